@@ -54,7 +54,7 @@ export function scheduleBackups(
   const stopped = new AbortController()
   const threads = [new OwnThread(), new OwnThread()] as const
   const start = async () => {
-    const shared = { keys: withChosenKey(keys, () => node.backupDuty().keyId), signal: stopped.signal }
+    const shared = { keys: withChosenKey(keys, () => dutyOf(node).keyId), signal: stopped.signal }
     const backups = await openStorage(settings.backupDir, { ...shared, files: threads[0] })
     const freeBytesMin = reservesMin * settings.diskReserveBytes
     const rounds = await openStorage(settings.backupDir, { ...shared, files: threads[1], freeBytesMin })
@@ -74,9 +74,12 @@ export function scheduleBackups(
   }
 }
 
+/** The node must be a member of its cluster. */
+const dutyOf = (node: Node) => node.view.backupDuty(node.controller.metadata!)
+
 /** Whether this node takes the backups. Gossip can still name it as the meta leader after it has lost that role, so it checks its replica. */
 function hasDuty(self: string, node: Node): boolean {
-  const { nodeId, isStandIn } = node.backupDuty()
+  const { nodeId, isStandIn } = dutyOf(node)
   return nodeId === self && (isStandIn || node.host.group(metaGroup)?.isLeader === true)
 }
 
@@ -89,7 +92,7 @@ function watchDuty(nodeId: string, node: Node, log: Logger): () => void {
   const latest = () => node.controller.metadata!.backups?.[0]
   let [logged, mismatch, isRecording] = [latest(), undefined as string | undefined, false]
   const check = () => {
-    const { unrecorded, mismatches, isStandIn } = node.backupDuty()
+    const { unrecorded, mismatches, isStandIn } = dutyOf(node)
     if (mismatch !== mismatches.get(nodeId)) {
       mismatch = mismatches.get(nodeId)
       if (mismatch !== undefined) log.warn('this node takes no backups', { why: `it has ${mismatch}` })
@@ -140,8 +143,7 @@ function serviceOf(
     isOwn: ({ archive }) => archive === undefined || settings.backupContinuous || !hasArchives(),
     storage,
     clusterId: controller.metadata!.clusterId,
-    plan: () =>
-      node.backupDuty().plan ?? { intervalMs: settings.backupIntervalMs, keep: settings.backupKeep },
+    plan: () => dutyOf(node).plan ?? { intervalMs: settings.backupIntervalMs, keep: settings.backupKeep },
     reserveBytes: settings.diskReserveBytes,
     clock: systemClock,
     log,

@@ -47,7 +47,9 @@ export const addressFaults = {
     for (const each of machines) void each.start()
     const startedMs = cluster.world.nowMs
     const areFound = () =>
-      machines.every(({ node }) => machines.every(each => node?.addressOf(each.nodeId) === each.address))
+      machines.every(({ node }) =>
+        machines.every(each => node?.nodes.addressOf(each.nodeId) === each.address),
+      )
     await cluster.world.run(startedMs + faultMs, areFound)
     const tookMs = Math.round(cluster.world.nowMs - startedMs)
     return tookMs > 500 ? `they found each other after ${tookMs} ms` : await recovery(scene)
@@ -83,7 +85,7 @@ export const addressFaults = {
     added.moveTo(address)
     void added.start({ seeds: [observer.address] })
     await pass(scene, faultMs)
-    if (observer.node!.addressOf(stopped.nodeId) !== null)
+    if (observer.node!.nodes.addressOf(stopped.nodeId) !== null)
       return 'calls to the stopped node go to the new one'
     const wrong = shownAlive(observer, stopped) ?? (await slowWrite(scene, added, 1_000))
     restart(scene, stopped)

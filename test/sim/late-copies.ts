@@ -74,7 +74,7 @@ export class LateCopies {
         const count = this.callCount++
         const step = stepOf(count)
         if (random.next() < 0.25) return step(node, null)
-        const id = sessionId(Math.floor(node.clusterTimeMs || cluster.world.wallMs), firstTail + count)
+        const id = sessionId(Math.floor(node.clusterClock.timeMs || cluster.world.wallMs), firstTail + count)
         const session = { id, sequence: 1, ackedBelow: 1 }
         this.later(other => step(other, session))
         return step(node, session)

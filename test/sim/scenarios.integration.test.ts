@@ -366,7 +366,8 @@ describe('a simulated cluster', () => {
       void mover.start()
       const isKnown = () =>
         machines.every(
-          ({ node }) => node?.addressOf(mover.nodeId) === mover.address || node?.nodeId === mover.nodeId,
+          ({ node }) =>
+            node?.nodes.addressOf(mover.nodeId) === mover.address || node?.nodeId === mover.nodeId,
         )
       assert.ok(
         await world.run(world.nowMs + 30_000, isKnown),
@@ -385,7 +386,7 @@ describe('a simulated cluster', () => {
     void first!.node!.administration.leave(former!.nodeId, false)
     assert.ok(await world.run(world.nowMs + 60_000, () => former!.node === null), 'it does not leave')
     assert.ok(await world.run(world.nowMs + 30_000, () => cluster.isSettled(3)), 'not settled')
-    assert.equal(first!.node!.memberCount, 3)
+    assert.equal(first!.node!.detector.view.size, 3)
     await world.run(world.nowMs + 5_000)
 
     const contacted = new Set<string>()

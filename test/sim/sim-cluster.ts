@@ -3,9 +3,8 @@ import { assert } from '../../src/base/lib/assert.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
 import type { Logger } from '../../src/base/lib/logger.ts'
 import { silentLogger } from '../../src/base/lib/logger.ts'
-import type { ClusterClock } from '../../src/cluster/node/control/cluster-clock.ts'
 import type { EventBacklog } from '../../src/cluster/node/event-log/ports.ts'
-import { Node } from '../../src/cluster/node/node.ts'
+import { createNode, type Node } from '../../src/cluster/node/node.ts'
 import type { NodeOptions } from '../../src/cluster/node/node-options.ts'
 import type { Identity } from '../../src/cluster/node/ports.ts'
 import { expectedForMs, type FollowerLag } from '../../src/cluster/shard/catch-up/follower-lag.ts'
@@ -302,10 +301,10 @@ export class SimMachine {
     }
     const peers = network.peersOf(
       this.endpoint,
-      node => this.node?.addressOf(node) ?? null,
+      node => this.node?.nodes.addressOf(node) ?? null,
       address => this.node?.nodes.nodeAt(address) ?? null,
     )
-    const node = new Node({
+    const node = createNode({
       nodeId: this.nodeId,
       storeId: this.storeId,
       clusterId: this.clusterId,
@@ -433,7 +432,7 @@ export class SimMachine {
 
   /** Whether its current or next process knows the cluster time from more than wall clocks. */
   get knowsTime(): boolean {
-    return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).heartbeatTimeMs > 0)
+    return this.rememberedMs !== null && (this.node === null || this.node.clusterClock.heartbeatTimeMs > 0)
   }
 
   get isJournalPinned(): boolean {
@@ -443,7 +442,7 @@ export class SimMachine {
   /** Whether its node still has a reading of a clock that was set ahead and has since been corrected. */
   get remembersWrongClock(): boolean {
     if (this.node === null) return false
-    const { readings } = clusterClockOf(this.node) as unknown as { readings: Map<string, { wall: number }> }
+    const { readings } = this.node.clusterClock as unknown as { readings: Map<string, { wall: number }> }
     return [...readings.values()].some(({ wall }) => wall + this.clock.now() > this.clock.wall() + 500)
   }
 
@@ -846,7 +845,7 @@ export class SimCluster {
         machine.overAtFrame = Number.POSITIVE_INFINITY
         continue
       }
-      const { timeMs } = clusterClockOf(node)
+      const { timeMs } = node.clusterClock
       const wrong =
         timeMs === 0 ? null : this.clockSteps.violationOf(timeMs - this.latestTrueMs(), this.world.nowMs)
       if (wrong !== null) invariants.violated(`${nodeId}: the cluster's time is ${wrong}`)
@@ -919,10 +918,6 @@ const statesByLogLine: ReadonlyMap<string, Sometimes> = new Map([
   ['snapshot pull failed', 'snapshotPullFailed'],
   ['uneven load recorded', 'loadRecorded'],
 ])
-
-function clusterClockOf(node: Node): ClusterClock {
-  return (node as unknown as { readonly clusterClock: ClusterClock }).clusterClock
-}
 
 /** Whether this is an error that a disk may return at any time, as opposed to a bug in the program. */
 function isFromTheDisk(error: unknown): boolean {

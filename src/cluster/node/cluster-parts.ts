@@ -1,3 +1,8 @@
+/**
+ * Creates and connects the components that make a node a member of its cluster: gossip, the metadata, the event log and the
+ * replicas. They depend on each other in cycles, so a component reaches those created after it through callbacks, which
+ * no constructor may call.
+ */
 import { Intervals } from '../../base/lib/intervals.ts'
 import { thisRelease } from '../../core/commands/machine/release.ts'
 import { Detector, defaultSettings } from '../../core/gossip/detector.ts'
@@ -24,9 +29,7 @@ import { Observer } from './event-log/observer.ts'
 import { replicaEvent } from './event-log/replica-events.ts'
 import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
-import type { Pauses } from './pauses.ts'
 import { callPeer } from './peer-methods.ts'
-import type { WrongNode } from './ports.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
@@ -39,374 +42,388 @@ import type { Resolver } from './transactions/resolver.ts'
 const restMsMax = 250
 const requestTimeoutMs = 3_000
 
-/**
- * Creates and connects the components that make a node a member of its cluster: gossip, the metadata, the event log and the
- * replicas. The constructor calls none of the abstract methods, because the subclasses do not exist yet.
- */
-export abstract class ClusterParts {
-  readonly nodeId: string
+/** What the components that serve clients are doing. */
+export interface Activity {
+  /** Called when a replica of a data shard has made progress. */
+  progressed(replica: Replica): void
+  hasCalls(): boolean
+  operations(): number
+  forwarded(): number
+  otherUs(): number
+  overdueLocks(): ReturnType<Resolver['overdueLocks']>
+}
+
+export interface NodeHooks {
+  fail(error: Error): void
+  left(): void
+  onMetadata(metadata: ClusterMetadata): void
+  activity(): Activity
+}
+
+/** The components that are used by some that are created before them. */
+type Later = () => {
   readonly host: Host
   readonly controller: Controller
-  readonly detector: Detector
-  readonly eventLog: EventLog
+  readonly view: ClusterView
   readonly archives: Archives
-  readonly subscribers: SubscriberDirectory
-  protected readonly observer: Observer
-  protected readonly silentLeaders: SilentLeaders
-  /** They run from `start` until the node stops. */
-  readonly intervals: Intervals
-  readonly options: NodeOptions
-  readonly nodes: NodeTable
-  protected readonly view: ClusterView
-  protected readonly reachability: Reachability
-  protected readonly leaderWaits: LeaderWaits
-  readonly membership: Membership
-  protected readonly heartbeats: Heartbeats
-  readonly metaRequests: MetaRequests
-  readonly pauses: Pauses
-  readonly pace: MovePace
-  readonly sizes: SizeSurvey
-  readonly loadMeter: LoadMeter
-  readonly verifier: Verifier
-  protected readonly sessionPressure: SessionPressure
-  protected readonly clusterClock: ClusterClock
-  protected readonly ticker: Ticker
-  /** Former leaders whose writes wait to learn from the next leader whether they have committed. */
-  private readonly deposed = new Set<Replica>()
-  protected isStopping = false
-  protected isReady = false
-  readonly processGuard: ProcessGuard
-  protected readonly context: NodeContext
+  readonly heartbeats: Heartbeats
+}
 
-  constructor(options: NodeOptions) {
-    this.options = options
-    this.nodeId = options.nodeId
-    this.intervals = new Intervals(options.clock)
-    const { clock, random, peers, log, nodeId } = options
-    const { commands, level } = options.release ?? thisRelease
-    const self = {
-      nodeId,
-      storeId: options.storeId,
-      peerAddress: options.peerAddress,
-      clientAddress: options.clientAddress,
-      zone: options.zone,
-      ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
-      ...(options.backups && { backups: options.backups }),
-      ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
-      ...(options.version === undefined ? {} : { version: options.version }),
-      ...(options.memoryBytes === undefined ? {} : { memoryBytes: options.memoryBytes }),
-      incarnation: options.startCount,
-    }
-    const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)
-    this.detector = new Detector(self, gossip, random, clock.now())
-    const nodes = new NodeTable(
-      options,
-      this.detector,
-      () => this.controller.metadata,
-      () => this.host.isDiskHung,
-    )
-    this.nodes = nodes
-    const { electionTicks } = options.raft
-    this.reachability = new Reachability({ ticks: () => this.host.ticks, electionTicks })
-    this.leaderWaits = new LeaderWaits(clock)
-    this.clusterClock = new ClusterClock({
-      nodeId,
-      clock,
-      log,
-      stampedMs: () => this.host.stampedMs,
-      hasOthers: () => nodes.others.length > 0,
-      ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
-    })
-    this.eventLog = new EventLog({
-      nodeId,
-      startCount: options.startCount,
-      version: options.version ?? '',
-      clock,
-      log,
-      store: options.eventBacklog,
-      timeMs: () => this.clusterClock.timeMs,
-      level: () => this.controller.metadata?.level ?? 1,
-      rows: key => this.controller.row(key),
-      hasLeader: () => {
-        const leader = this.host.group(metaGroup)?.leaderNode ?? null
-        return leader !== null && !this.reachability.isUnreachable(leader) && this.view.hasQuorum(metaGroup)
-      },
-      send: reports => this.controller.execute('META.EVENTS', { reports }),
-    })
-    this.observer = new Observer({
-      node: options,
-      events: this.eventLog,
-      detector: this.detector,
-      metadata: () => this.controller.metadata,
-      disk: () => nodes.diskOf(nodeId),
-      hasQuorum: group => this.view.hasQuorum(group),
-    })
-    this.silentLeaders = new SilentLeaders({
-      node: options,
-      events: this.eventLog,
-      leadsOf: node => this.detector.view.member(node)?.leads ?? [],
-      leaderOf: shard => this.view.leaderOf(shard),
-      downCause: node => this.observer.downCause(node),
-    })
-    this.pace = new MovePace({
-      view: this.detector.view,
-      metadata: () => this.controller.metadata,
-      plan: () => this.controller.plan(),
-      downloads: () => this.host.snapshotReceiver.stages,
-    })
-    this.ticker = new Ticker({
-      clock,
-      tickMs: options.tickMs,
-      intervals: this.intervals,
-      // A rest must not delay gossip or sweeps by more than a fraction of their interval.
-      restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
-      host: () => this.host,
-      hasWork: () => this.hasCalls() || this.controller.hasOpenWork,
-      onTick: (nowMs, lateMs) => this.pace.own.sample(nowMs, lateMs, this.host.syncMs),
-      onPause: ms => this.isReady && this.observer.paused(ms),
-    })
-    this.pauses = this.ticker.pauses
-    this.metaRequests = new MetaRequests({
-      clock,
-      random,
-      pauses: this.pauses,
-      timeoutMsMax: options.messageTimeoutMs,
-      timeMs: () => this.clusterClock.timeMs,
-      metadata: () => this.controller.metadata,
-      send: (command, request, once) => this.controller.execute(command, request, 0, once),
-    })
-    this.subscribers = new SubscriberDirectory({
-      clock,
-      random,
-      peers,
-      others: () => nodes.liveAddresses,
-      level: () => this.controller.metadata?.level ?? 1,
-    })
-    const subscribers = this.subscribers.counts
-    const { memory } = options
-    const host = new Host({
-      nodeId,
-      journal: options.journal,
-      state: options.state,
-      outbox: peers,
-      clock,
-      random,
-      log,
-      raft: options.raft,
-      timeoutMsMax: options.messageTimeoutMs,
-      tickMs: options.tickMs,
-      ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
-      uncommittedBytesMax: memory?.uncommittedBytes,
-      memtablesBytesMax: memory?.memtablesBytes,
-      longRunner: options.scriptThreads,
-      subscribers,
-      schedule: options.schedule,
-      ticker: this.ticker,
-      tableOf: group => (group === metaGroup ? metaCommands : commands),
-      clusterMs: voters => this.clusterClock.nowMs(voters),
-      level: () => this.controller.metadata?.level ?? 1,
-      fetch: async (node, request) =>
-        peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
-      fetchBytesPerSecond: options.rebalanceBytesPerSecond,
-      pace: this.pace,
-      // The metadata is small, and the node serves nothing until it has arrived.
-      isHurried: group => group === metaGroup || this.view.isHurried(group),
-      hasMetadata: () => this.controller.metadata !== null,
-      reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
-      freeSpace: {
-        isFull: () => options.disk?.state === 'full',
-        freeBytes: () => options.disk?.freeBytes ?? Number.POSITIVE_INFINITY,
-        isNearlyFull: node => nodes.isDiskFull(node),
-        isExhausted: node => nodes.isDiskExhausted(node),
-        freeBytesOf: node => nodes.freeBytesOf(node),
-        isAbsent: (group, replica, node) =>
-          nodes.isDown(node) ||
-          nodes.diskOf(node) === 'hung' ||
-          this.controller.metadata?.shards.get(group)?.unfit.includes(replica) === true,
-        isOfUsers: group => group !== metaGroup,
-      },
-      archivedIndex: group => this.archives.archivedIndex(group),
-      onFatal: error => this.fail(error),
-      onNotice: notice =>
-        notice.kind === 'election'
-          ? this.silentLeaders.elected(notice)
-          : this.eventLog.note(replicaEvent(nodeId, notice)),
-      onLeader: replica => {
-        this.leaderWaits.changed(replica.group)
-        if (replica.leaderNode === null) this.leaderWaits.noteUnknown(replica.group)
-        this.heartbeats.leaderChanged(replica)
-        if (replica.leaderNode === null && replica.writes.isWaiting) this.deposed.add(replica)
-      },
-      onProgress: replicas => {
-        for (const replica of replicas) {
-          if (replica.group === metaGroup) this.controller.refresh()
-          else this.progressed(replica)
-        }
-      },
-    })
-    this.host = host
-    const context: NodeContext = {
-      nodeId,
-      host,
-      peers,
-      clock,
-      random,
-      log,
-      commands,
-      hash64: options.hash64,
-      subscribers,
-      writeMebibytes: () => nodes.writeMebibytes,
-      metadata: () => this.controller.metadata,
-      shardCount: () => this.controller.metadata?.settings.shardCount ?? null,
-      meta: (command, request) => this.metaRequests.execute(command, request),
-      decide: (session, plan) => this.metaRequests.decide(session, plan),
-      candidates: shard => this.view.candidates(shard),
-      leaderOf: shard => this.view.leaderOf(shard)?.nodeId ?? null,
-      isDown: node => nodes.isDown(node),
-      isSilent: node => !this.detector.isResponsive(node) || this.reachability.isUnreachable(node),
-      addressOf: node => nodes.addressOf(node),
-      clientAddressOf: node => nodes.clientAddressOf(node),
-      timeMs: () => this.clusterClock.timeMs,
-      timeoutMsMax: options.messageTimeoutMs,
-    }
-    this.context = context
-    this.archives = new Archives(context, options.journal)
-    this.loadMeter = new LoadMeter({
-      clock,
-      replicas: () => host.all(),
-      forwarded: () => this.forwarded(),
-      otherUs: () => this.otherUs(),
-      limitPercent: options.cpuLimitPercent,
-    })
-    this.sizes = new SizeSurvey({
-      ...context,
-      bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
-      isSlowStart: () => this.controller.slowStart.isActive,
-      isLost: node => nodes.isLost(node),
-      spareBytes: () => options.spareBytes?.() ?? null,
-      fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),
-      loadMin: options.busyLoadMin ?? Number.POSITIVE_INFINITY,
-      bytesPerSecondMax: options.rebalanceBytesPerSecond,
-      loadMeter: this.loadMeter,
-      busiestPercent: () => Math.max(...this.detector.view.records().map(({ work }) => work?.percent ?? 0)),
-      record: (command, request) => this.controller.execute(command, request),
-    })
-    this.controller = new Controller({
-      ...context,
-      isLost: node => nodes.isLost(node),
-      isFull: node => nodes.isDiskFull(node),
-      isStopping: node => this.detector.view.member(node)?.isStopping === true,
-      isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
-      movesMax: options.rebalanceMovesMax,
-      yieldsToClients: () => this.pace.yieldsToClients,
-      quarantine: options.quarantine,
-      members: () => nodes.known,
-      delaysRemoval: (leader, operation) => this.archives.delaysRemoval(leader, operation),
-      measureForJoin: () => this.sizes.measureFor('join'),
-      measureForLeave: () => this.sizes.measureFor('leave'),
-      onMetadata: metadata => this.onMetadata(metadata),
-      onEvent: event => this.eventLog.note(event),
-    })
-    this.processGuard = new ProcessGuard({
-      node: options,
-      detector: this.detector,
-      metadata: () => this.controller.metadata,
-      onAdmitted: () => {
-        if (this.isStopping) return
-        this.heartbeats.sendToAll()
-        void this.heartbeats.search()
-        if (this.isReady) void this.membership.announce()
-      },
-      onFatal: error => this.fail(error),
-    })
-    this.membership = new Membership({
-      mayAnnounce: () => this.processGuard.mayAnnounce,
-      node: options,
-      host,
-      controller: this.controller,
-      isStopping: () => this.isStopping,
-      addresses: () => nodes.known.flatMap(node => nodes.addressOf(node) ?? []),
-      onMembers: members => nodes.note(members),
-      onLeft: () => this.left(),
-      onFatal: error => this.fail(error),
-    })
-    this.verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
-    this.sessionPressure = new SessionPressure({
-      leaders: () => [...host.all()].filter(replica => replica.isLeader),
-      level: () => this.controller.metadata?.level ?? 1,
-      log,
-    })
-    this.view = new ClusterView(
-      host,
-      this.controller,
-      this.detector,
-      clock,
-      this.clusterClock,
-      this.pace,
-      this.reachability,
-    )
-    this.heartbeats = new Heartbeats({
-      processGuard: this.processGuard,
-      node: options,
-      host,
-      controller: this.controller,
-      detector: this.detector,
-      nodes,
-      membership: this.membership,
-      clusterClock: this.clusterClock,
-      view: this.view,
-      pace: this.pace,
-      reachability: this.reachability,
-      onLeader: shard => this.leaderWaits.changed(shard),
-      operations: () => this.operations(),
-      loadMeter: this.loadMeter,
-      stored: () => this.sizes.stored(),
-      overdueLocks: () => this.overdueLocks(),
-    })
-    peers.onRefused(node => {
-      host.elections.noteDead(node)
-      this.reachability.refused(node)
-      this.observer.refused(node)
-    })
-    peers.onWrongNode?.(wrong => this.reachedWrongNode(wrong))
+type BaseParts = ReturnType<typeof createBaseParts>
+export type ClusterParts = Readonly<
+  BaseParts & { host: Host; context: NodeContext } & ReturnType<typeof createControlParts>
+>
+
+export function createClusterParts(options: NodeOptions, hooks: NodeHooks): ClusterParts {
+  const later = () => parts
+  const base = createBaseParts(options, hooks, later)
+  const host = createHost(base, hooks, later)
+  const context = contextOf(base, host, later)
+  const parts: ClusterParts = { host, context, ...base, ...createControlParts(base, context, hooks) }
+  return parts
+}
+
+/** The components that the replicas need: the failure detector, the clocks and the event log. */
+function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
+  const { clock, random, peers, log, nodeId } = options
+  const { level } = options.release ?? thisRelease
+  const phase = { isReady: false, isStopping: false }
+  const intervals = new Intervals(clock)
+  const self = {
+    nodeId,
+    storeId: options.storeId,
+    peerAddress: options.peerAddress,
+    clientAddress: options.clientAddress,
+    zone: options.zone,
+    ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
+    ...(options.backups && { backups: options.backups }),
+    ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
+    ...(options.version === undefined ? {} : { version: options.version }),
+    ...(options.memoryBytes === undefined ? {} : { memoryBytes: options.memoryBytes }),
+    incarnation: options.startCount,
   }
-
-  protected abstract fail(error: Error): void
-  protected abstract left(): void
-  protected abstract onMetadata(metadata: ClusterMetadata): void
-  /** Called when a replica of a data shard has made progress. */
-  protected abstract progressed(replica: Replica): void
-  protected abstract hasCalls(): boolean
-  protected abstract operations(): number
-  protected abstract forwarded(): number
-  protected abstract otherUs(): number
-  protected abstract overdueLocks(): ReturnType<Resolver['overdueLocks']>
-
-  /** A node that is cut off cannot learn the outcome of its writes, so their callers should not wait for it. */
-  protected reviewDeposed(): void {
-    for (const replica of this.deposed) {
-      const { group, writes, leaderNode } = replica
-      if (leaderNode !== null || !writes.isWaiting || this.host.group(group) !== replica)
-        this.deposed.delete(replica)
-      else if (!this.view.hasQuorum(group))
-        writes.abandonUpTo(Number.POSITIVE_INFINITY, `this node has lost the quorum of shard ${group}`)
-    }
+  const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)
+  const detector = new Detector(self, gossip, random, clock.now())
+  const nodes = new NodeTable(
+    options,
+    detector,
+    () => later().controller.metadata,
+    () => later().host.isDiskHung,
+  )
+  const { electionTicks } = options.raft
+  const reachability = new Reachability({ ticks: () => later().host.ticks, electionTicks })
+  const leaderWaits = new LeaderWaits(clock)
+  const clusterClock = new ClusterClock({
+    nodeId,
+    clock,
+    log,
+    stampedMs: () => later().host.stampedMs,
+    hasOthers: () => nodes.others.length > 0,
+    ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
+  })
+  const eventLog = new EventLog({
+    nodeId,
+    startCount: options.startCount,
+    version: options.version ?? '',
+    clock,
+    log,
+    store: options.eventBacklog,
+    timeMs: () => clusterClock.timeMs,
+    level: () => later().controller.metadata?.level ?? 1,
+    rows: key => later().controller.row(key),
+    hasLeader: () => {
+      const leader = later().host.group(metaGroup)?.leaderNode ?? null
+      return leader !== null && !reachability.isUnreachable(leader) && later().view.hasQuorum(metaGroup)
+    },
+    send: reports => later().controller.execute('META.EVENTS', { reports }),
+  })
+  const observer = new Observer({
+    node: options,
+    events: eventLog,
+    detector,
+    metadata: () => later().controller.metadata,
+    disk: () => nodes.diskOf(nodeId),
+    hasQuorum: group => later().view.hasQuorum(group),
+  })
+  const silentLeaders = new SilentLeaders({
+    node: options,
+    events: eventLog,
+    leadsOf: node => detector.view.member(node)?.leads ?? [],
+    leaderOf: shard => later().view.leaderOf(shard),
+    downCause: node => observer.downCause(node),
+  })
+  const pace = new MovePace({
+    view: detector.view,
+    metadata: () => later().controller.metadata,
+    plan: () => later().controller.plan(),
+    downloads: () => later().host.snapshotReceiver.stages,
+  })
+  const ticker = new Ticker({
+    clock,
+    tickMs: options.tickMs,
+    intervals,
+    // A rest must not delay gossip or sweeps by more than a fraction of their interval.
+    restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
+    host: () => later().host,
+    hasWork: () => hooks.activity().hasCalls() || later().controller.hasOpenWork,
+    onTick: (nowMs, lateMs) => pace.own.sample(nowMs, lateMs, later().host.syncMs),
+    onPause: ms => phase.isReady && observer.paused(ms),
+  })
+  const { pauses } = ticker
+  const metaRequests = new MetaRequests({
+    clock,
+    random,
+    pauses,
+    timeoutMsMax: options.messageTimeoutMs,
+    timeMs: () => clusterClock.timeMs,
+    metadata: () => later().controller.metadata,
+    send: (command, request, once) => later().controller.execute(command, request, 0, once),
+  })
+  const subscribers = new SubscriberDirectory({
+    clock,
+    random,
+    peers,
+    others: () => nodes.liveAddresses,
+    level: () => later().controller.metadata?.level ?? 1,
+  })
+  return {
+    nodeId,
+    options,
+    phase,
+    /** They run from `start` until the node stops. */
+    intervals,
+    detector,
+    nodes,
+    reachability,
+    leaderWaits,
+    clusterClock,
+    eventLog,
+    observer,
+    silentLeaders,
+    pace,
+    ticker,
+    pauses,
+    metaRequests,
+    subscribers,
+    /** Former leaders whose writes wait to learn from the next leader whether they have committed. */
+    deposed: new Set<Replica>(),
   }
+}
 
-  private reachedWrongNode(wrong: WrongNode): void {
-    // The member may have announced a new address since the call was sent.
-    if (this.nodes.lastAddressOf(wrong.node) !== wrong.address) return
-    this.reachability.misdirected(wrong.node)
-    this.observer.reachedWrongNode(wrong)
-  }
-
-  private reportFailure(node: string, group: number, receiver: number): void {
-    const address = this.nodes.addressOf(node)
+function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
+  const { options, nodes, leaderWaits, clusterClock } = parts
+  const { clock, random, peers, log, nodeId, memory } = options
+  const { commands } = options.release ?? thisRelease
+  const reportFailure = (node: string, group: number, receiver: number) => {
+    const address = nodes.addressOf(node)
     if (address === null) return
-    callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(
-      () => {
-        // The sender also notices when its snapshot is no longer being read.
-      },
-    )
+    callPeer(peers, address, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(() => {
+      // The sender also notices when its snapshot is no longer being read.
+    })
+  }
+  return new Host({
+    nodeId,
+    journal: options.journal,
+    state: options.state,
+    outbox: peers,
+    clock,
+    random,
+    log,
+    raft: options.raft,
+    timeoutMsMax: options.messageTimeoutMs,
+    tickMs: options.tickMs,
+    ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
+    uncommittedBytesMax: memory?.uncommittedBytes,
+    memtablesBytesMax: memory?.memtablesBytes,
+    longRunner: options.scriptThreads,
+    subscribers: parts.subscribers.counts,
+    schedule: options.schedule,
+    ticker: parts.ticker,
+    tableOf: group => (group === metaGroup ? metaCommands : commands),
+    clusterMs: voters => clusterClock.nowMs(voters),
+    level: () => later().controller.metadata?.level ?? 1,
+    fetch: async (node, request) =>
+      peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
+    fetchBytesPerSecond: options.rebalanceBytesPerSecond,
+    pace: parts.pace,
+    // The metadata is small, and the node serves nothing until it has arrived.
+    isHurried: group => group === metaGroup || later().view.isHurried(group),
+    hasMetadata: () => later().controller.metadata !== null,
+    reportFailure,
+    freeSpace: {
+      isFull: () => options.disk?.state === 'full',
+      freeBytes: () => options.disk?.freeBytes ?? Number.POSITIVE_INFINITY,
+      isNearlyFull: node => nodes.isDiskFull(node),
+      isExhausted: node => nodes.isDiskExhausted(node),
+      freeBytesOf: node => nodes.freeBytesOf(node),
+      isAbsent: (group, replica, node) =>
+        nodes.isDown(node) ||
+        nodes.diskOf(node) === 'hung' ||
+        later().controller.metadata?.shards.get(group)?.unfit.includes(replica) === true,
+      isOfUsers: group => group !== metaGroup,
+    },
+    archivedIndex: group => later().archives.archivedIndex(group),
+    onFatal: error => hooks.fail(error),
+    onNotice: notice =>
+      notice.kind === 'election'
+        ? parts.silentLeaders.elected(notice)
+        : parts.eventLog.note(replicaEvent(nodeId, notice)),
+    onLeader: replica => {
+      leaderWaits.changed(replica.group)
+      if (replica.leaderNode === null) leaderWaits.noteUnknown(replica.group)
+      later().heartbeats.leaderChanged(replica)
+      if (replica.leaderNode === null && replica.writes.isWaiting) parts.deposed.add(replica)
+    },
+    onProgress: replicas => {
+      for (const replica of replicas) {
+        if (replica.group === metaGroup) later().controller.refresh()
+        else hooks.activity().progressed(replica)
+      }
+    },
+  })
+}
+
+function contextOf(parts: BaseParts, host: Host, later: Later): NodeContext {
+  const { options, nodes, detector, reachability, clusterClock, metaRequests } = parts
+  const { clock, random, peers, log, nodeId } = options
+  const { commands } = options.release ?? thisRelease
+  return {
+    nodeId,
+    host,
+    peers,
+    clock,
+    random,
+    log,
+    commands,
+    hash64: options.hash64,
+    subscribers: parts.subscribers.counts,
+    writeMebibytes: () => nodes.writeMebibytes,
+    metadata: () => later().controller.metadata,
+    shardCount: () => later().controller.metadata?.settings.shardCount ?? null,
+    meta: (command, request) => metaRequests.execute(command, request),
+    decide: (session, plan) => metaRequests.decide(session, plan),
+    candidates: shard => later().view.candidates(shard),
+    leaderOf: shard => later().view.leaderOf(shard)?.nodeId ?? null,
+    isDown: node => nodes.isDown(node),
+    isSilent: node => !detector.isResponsive(node) || reachability.isUnreachable(node),
+    addressOf: node => nodes.addressOf(node),
+    clientAddressOf: node => nodes.clientAddressOf(node),
+    timeMs: () => clusterClock.timeMs,
+    timeoutMsMax: options.messageTimeoutMs,
+  }
+}
+
+/** The components that use the replicas: the controller of the metadata, membership, heartbeats and surveys. */
+function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeHooks) {
+  const { options, phase, nodes, detector, reachability, clusterClock, pace } = parts
+  const { leaderWaits, eventLog, observer } = parts
+  const { host, clock, peers, log } = context
+  const archives = new Archives(context, options.journal)
+  const loadMeter = new LoadMeter({
+    clock,
+    replicas: () => host.all(),
+    forwarded: () => hooks.activity().forwarded(),
+    otherUs: () => hooks.activity().otherUs(),
+    limitPercent: options.cpuLimitPercent,
+  })
+  const sizes: SizeSurvey = new SizeSurvey({
+    ...context,
+    bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
+    isSlowStart: () => controller.slowStart.isActive,
+    isLost: node => nodes.isLost(node),
+    spareBytes: () => options.spareBytes?.() ?? null,
+    fullestBytes: () => Math.max(...detector.view.records().map(({ load }) => load.storedBytes)),
+    loadMin: options.busyLoadMin ?? Number.POSITIVE_INFINITY,
+    bytesPerSecondMax: options.rebalanceBytesPerSecond,
+    loadMeter,
+    busiestPercent: () => Math.max(...detector.view.records().map(({ work }) => work?.percent ?? 0)),
+    record: (command, request) => controller.execute(command, request),
+  })
+  const controller: Controller = new Controller({
+    ...context,
+    isLost: node => nodes.isLost(node),
+    isFull: node => nodes.isDiskFull(node),
+    isStopping: node => detector.view.member(node)?.isStopping === true,
+    isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
+    movesMax: options.rebalanceMovesMax,
+    yieldsToClients: () => pace.yieldsToClients,
+    quarantine: options.quarantine,
+    members: () => nodes.known,
+    delaysRemoval: (leader, operation) => archives.delaysRemoval(leader, operation),
+    measureForJoin: () => sizes.measureFor('join'),
+    measureForLeave: () => sizes.measureFor('leave'),
+    onMetadata: metadata => hooks.onMetadata(metadata),
+    onEvent: event => eventLog.note(event),
+  })
+  const processGuard: ProcessGuard = new ProcessGuard({
+    node: options,
+    detector,
+    metadata: () => controller.metadata,
+    onAdmitted: () => {
+      if (phase.isStopping) return
+      heartbeats.sendToAll()
+      void heartbeats.search()
+      if (phase.isReady) void membership.announce()
+    },
+    onFatal: error => hooks.fail(error),
+  })
+  const membership = new Membership({
+    mayAnnounce: () => processGuard.mayAnnounce,
+    node: options,
+    host,
+    controller,
+    isStopping: () => phase.isStopping,
+    addresses: () => nodes.known.flatMap(node => nodes.addressOf(node) ?? []),
+    onMembers: members => nodes.note(members),
+    onLeft: () => hooks.left(),
+    onFatal: error => hooks.fail(error),
+  })
+  const verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
+  const sessionPressure = new SessionPressure({
+    leaders: () => [...host.all()].filter(replica => replica.isLeader),
+    level: () => controller.metadata?.level ?? 1,
+    log,
+  })
+  const view = new ClusterView(host, controller, detector, clock, clusterClock, pace, reachability)
+  const heartbeats = new Heartbeats({
+    processGuard,
+    node: options,
+    host,
+    controller,
+    detector,
+    nodes,
+    membership,
+    clusterClock,
+    view,
+    pace,
+    reachability,
+    onLeader: shard => leaderWaits.changed(shard),
+    operations: () => hooks.activity().operations(),
+    loadMeter,
+    stored: () => sizes.stored(),
+    overdueLocks: () => hooks.activity().overdueLocks(),
+  })
+  peers.onRefused(node => {
+    host.elections.noteDead(node)
+    reachability.refused(node)
+    observer.refused(node)
+  })
+  peers.onWrongNode?.(wrong => {
+    // The member may have announced a new address since the call was sent.
+    if (nodes.lastAddressOf(wrong.node) !== wrong.address) return
+    reachability.misdirected(wrong.node)
+    observer.reachedWrongNode(wrong)
+  })
+  return {
+    archives,
+    loadMeter,
+    sizes,
+    controller,
+    processGuard,
+    membership,
+    verifier,
+    sessionPressure,
+    view,
+    heartbeats,
   }
 }

@@ -1,8 +1,8 @@
+/** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
-import type { Replica } from '../shard/replica/replica.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
-import { ClusterParts } from './cluster-parts.ts'
+import type { Activity, ClusterParts } from './cluster-parts.ts'
 import { Administration } from './control/administration.ts'
 import { MetricsSampler } from './control/metrics.ts'
 import { PlacementChanges } from './control/placement-changes.ts'
@@ -13,7 +13,6 @@ import { Databases } from './eviction/databases.ts'
 import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
-import type { NodeOptions } from './node-options.ts'
 import type { Call, CallResult } from './ports.ts'
 import { ProducerCoordinator } from './producers/coordinator.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
@@ -27,276 +26,286 @@ import { ScanCursors } from './routing/scan-cursors.ts'
 import { ScriptKill } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { readSlowCalls } from './slow-log/cluster-log.ts'
-import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
+import type { SlowCallsQuery } from './slow-log/ports.ts'
 import { SlowLog } from './slow-log/slow-log.ts'
 import { Streams } from './streams/streams.ts'
 import { sampleCluster } from './top/cluster-sample.ts'
-import type { ClusterSample, TopQuery } from './top/ports.ts'
+import type { TopQuery } from './top/ports.ts'
 import { Sampler } from './top/sampler.ts'
 import { Tracking } from './tracking/tracking.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
-/** Creates and connects the components that serve clients: routing, and one or two for each feature. */
-export abstract class FeatureParts extends ClusterParts {
-  readonly router: Router
-  readonly leaderContact: LeaderContact
-  readonly evictor: Evictor
-  readonly databases: Databases
-  readonly streams: Streams
-  readonly producers: ProducerCoordinator
-  readonly producerTimeouts: ProducerTimeouts
-  readonly fences: Fences
-  readonly watches: Watches
-  readonly geoWatches: GeoWatches
-  readonly movements: Watches
-  readonly channels: Channels
-  readonly scripts: Scripts
-  readonly pops: WaitingPops
-  readonly keyNotifications: KeyNotifications
-  readonly tracking: Tracking
-  readonly promptExpiry: PromptExpiry
-  readonly termination: Termination
-  readonly stopCheck: StopCheck
-  readonly copies: ShardCopies
-  readonly images: ImageInstalls
-  readonly staging: Streams['staging']
-  readonly metrics: MetricsSampler
-  readonly placement: PlacementChanges
-  readonly administration: Administration
-  readonly replication: Replication
-  readonly scanCursors: ScanCursors
-  readonly slowLog: SlowLog
-  readonly slowCalls: (query: SlowCallsQuery) => Promise<SlowCalls>
-  readonly top: (query: TopQuery) => Promise<ClusterSample>
-  readonly scriptKill: ScriptKill
+interface FeatureHooks {
+  fail(error: Error): void
+  execute(call: Call): Promise<CallResult>
+  stats(): Readonly<Record<string, number>>
+}
 
-  constructor(options: NodeOptions) {
-    super(options)
-    const { clock, peers, log, nodeId, memory } = options
-    const { context, host, nodes } = this
-    const sampler = new Sampler({ ...context, streamName: id => this.streams.known(id)?.name })
-    this.top = query => sampleCluster(context, sampler, query)
-    const slowLog = new SlowLog({
-      sampler,
-      nodeId,
-      clock,
-      delays: host.delays,
-      thresholdMs: options.slowlogThresholdMs,
-      level: () => this.controller.metadata?.level ?? 1,
-      hasQuorum: shard => this.view.hasQuorum(shard),
-      notePause: () => this.ticker.notePause(),
-    })
-    this.slowLog = slowLog
-    this.slowCalls = query => readSlowCalls(context, slowLog, query)
-    const leaderTerm = (shard: number) => this.view.leaderOf(shard)?.term ?? 0
-    const evictor = new Evictor({
-      ...context,
-      leaderTerm,
-      space: () => options.disk?.cacheSpace?.(),
-      recencyBytesMax: memory?.recencyBytes,
-      onFatal: error => this.fail(error),
-    })
-    this.evictor = evictor
-    this.router = new Router({
-      ...context,
-      evictor,
-      slowLog,
-      callBytesMax: memory?.callsBytes,
-      replyBytesMax: memory?.repliesBytes,
-      recentWritesBytesMax: memory?.recentWritesBytes,
-      leaderTerm,
-      hasQuorum: shard => this.view.hasQuorum(shard),
-      // A stopping node refuses connections, but still responds on the open ones.
-      isGone: node => context.isSilent(node) && this.detector.view.member(node)?.isStopping !== true,
-      hasRefused: node => this.reachability.hasRefused(node),
-      probe: node => this.heartbeats.probe(node),
-      leaderWaits: this.leaderWaits,
-      catalog: (command, args, session) => this.fences.execute(command, args, session),
-      pauses: this.pauses,
-    })
-    this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
-    this.images = new ImageInstalls(context)
-    const contact = new LeaderContact({ ...context, electionMs: options.raft.electionTicks * options.tickMs })
-    this.leaderContact = contact
-    this.streams = new Streams({
-      ...context,
-      contact,
-      router: this.router,
-      slowLog,
-      onEvent: event => this.eventLog.note(event),
-    })
-    this.staging = this.streams.staging
-    this.producers = new ProducerCoordinator({ ...context, router: this.router, streams: this.streams })
-    this.producerTimeouts = new ProducerTimeouts(context, this.producers.calls)
-    this.fences = new Fences({
-      ...context,
-      execute: call => this.router.execute(call),
-      isDecided: session => this.metaRequests.isDecided(session),
-      streamInAllShards: (name, maySpread) => this.streams.changes.inAllShards(name, maySpread),
-    })
-    const watching = { ...context, contact, router: this.router, ringsBytesMax: memory?.changesBytes }
-    this.watches = new Watches(watching)
-    this.movements = new Watches(watching, geoChanges)
-    this.geoWatches = new GeoWatches({ ...context, watches: this.movements, router: this.router })
-    const others = () => nodes.liveAddresses
-    this.termination = new Termination({ clock, peers, others })
-    this.stopCheck = new StopCheck({
-      ...context,
-      status: () => this.view.status(),
-      isStopping: () => this.detector.view.self.isStopping === true,
-    })
-    this.channels = new Channels({
-      clock,
-      peers,
-      others,
-      log,
-      directory: this.subscribers,
-      sampler,
-      backlogBytesMax: memory?.publishedBytes,
-      overloadBytes: memory?.allConnectionsBytes,
-    })
-    this.scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
-    this.scripts = new Scripts({
-      ...context,
-      evictor,
-      slowLog,
-      recallPosition: id => this.scanCursors.recall(id),
-      kill: () => this.scriptKill.killEverywhere(),
-      channels: this.channels,
-      execute: (call, run) => this.router.execute(call, run),
-      interact: interaction => this.router.transactions.interact(interaction),
-      noteBusy: shard => this.router.shards.busy.note(shard),
-      cacheBytes: memory?.scriptBodiesBytes,
-    })
-    this.pops = new WaitingPops({
-      execute: call => this.execute(call),
-      watches: this.watches,
-      clock,
-      timeoutMs: options.messageTimeoutMs,
-    })
-    this.keyNotifications = new KeyNotifications({
-      watches: this.watches,
-      channels: this.channels,
-      clock,
-      onStart: () => this.promptExpiry.start(),
-    })
-    this.tracking = new Tracking({
-      watches: this.watches,
-      clock,
-      bytesMax: memory?.trackingBytes,
-      onStart: () => this.promptExpiry.start(),
-    })
-    this.promptExpiry = new PromptExpiry({
-      clock,
-      peers,
-      others,
-      hasListeners: () => this.keyNotifications.areWanted || this.tracking.isWanted,
-      sweep: () => host.sweep(),
-    })
-    this.metrics = new MetricsSampler({
-      ...context,
-      router: this.router,
-      clockAheadMs: () => this.clusterClock.offMs(nodeId),
-      stats: () => this.stats(),
-    })
-    this.placement = new PlacementChanges({
-      ...context,
-      isLost: node => nodes.isLost(node),
-      isFull: node => nodes.isDiskFull(node),
-      movesMax: options.rebalanceMovesMax,
-      bytesPerSecondMax: options.rebalanceBytesPerSecond,
-      survey: () => this.sizes.collect(),
-    })
-    this.databases = new Databases({
-      ...context,
-      evictor,
-      shards: this.router.shards,
-      catchUp: () => this.placement.catchUp(),
-      sizes: this.sizes,
-    })
-    this.administration = new Administration(this)
-    this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
-    this.scanCursors = new ScanCursors({
-      ...context,
-      others,
-      cache: threadCursors,
-      execute: call => this.router.execute(call),
-    })
+type DataParts = ReturnType<typeof createDataParts>
+export type NodeParts = ClusterParts & Readonly<DataParts & ReturnType<typeof createAdminParts>>
+
+export function addFeatureParts(cluster: ClusterParts, hooks: FeatureHooks): NodeParts {
+  const data = createDataParts(cluster, hooks)
+  return { ...cluster, ...data, ...createAdminParts(cluster, data, hooks) }
+}
+
+/** The components that read and write data. */
+function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
+  const { options, context, host, nodes, controller, view, detector, reachability, heartbeats } = cluster
+  const { ticker, pauses, leaderWaits, eventLog, metaRequests, subscribers } = cluster
+  const { clock, peers, log, nodeId, memory } = options
+  const others = () => nodes.liveAddresses
+  const sampler = new Sampler({ ...context, streamName: id => streams.known(id)?.name })
+  const top = (query: TopQuery) => sampleCluster(context, sampler, query)
+  const slowLog = new SlowLog({
+    sampler,
+    nodeId,
+    clock,
+    delays: host.delays,
+    thresholdMs: options.slowlogThresholdMs,
+    level: () => controller.metadata?.level ?? 1,
+    hasQuorum: shard => view.hasQuorum(shard),
+    notePause: () => ticker.notePause(),
+  })
+  const slowCalls = (query: SlowCallsQuery) => readSlowCalls(context, slowLog, query)
+  const leaderTerm = (shard: number) => view.leaderOf(shard)?.term ?? 0
+  const evictor = new Evictor({
+    ...context,
+    leaderTerm,
+    space: () => options.disk?.cacheSpace?.(),
+    recencyBytesMax: memory?.recencyBytes,
+    onFatal: error => hooks.fail(error),
+  })
+  const router: Router = new Router({
+    ...context,
+    evictor,
+    slowLog,
+    callBytesMax: memory?.callsBytes,
+    replyBytesMax: memory?.repliesBytes,
+    recentWritesBytesMax: memory?.recentWritesBytes,
+    leaderTerm,
+    hasQuorum: shard => view.hasQuorum(shard),
+    // A stopping node refuses connections, but still responds on the open ones.
+    isGone: node => context.isSilent(node) && detector.view.member(node)?.isStopping !== true,
+    hasRefused: node => reachability.hasRefused(node),
+    probe: node => heartbeats.probe(node),
+    leaderWaits,
+    catalog: (command, args, session) => fences.execute(command, args, session),
+    pauses,
+  })
+  const leaderContact = new LeaderContact({
+    ...context,
+    electionMs: options.raft.electionTicks * options.tickMs,
+  })
+  const streams = new Streams({
+    ...context,
+    contact: leaderContact,
+    router,
+    slowLog,
+    onEvent: event => eventLog.note(event),
+  })
+  const producers = new ProducerCoordinator({ ...context, router, streams: streams })
+  const producerTimeouts = new ProducerTimeouts(context, producers.calls)
+  const fences: Fences = new Fences({
+    ...context,
+    execute: call => router.execute(call),
+    isDecided: session => metaRequests.isDecided(session),
+    streamInAllShards: (name, maySpread) => streams.changes.inAllShards(name, maySpread),
+  })
+  const watching = { ...context, contact: leaderContact, router, ringsBytesMax: memory?.changesBytes }
+  const watches = new Watches(watching)
+  const movements = new Watches(watching, geoChanges)
+  const geoWatches = new GeoWatches({ ...context, watches: movements, router: router })
+  const channels = new Channels({
+    clock,
+    peers,
+    others,
+    log,
+    directory: subscribers,
+    sampler,
+    backlogBytesMax: memory?.publishedBytes,
+    overloadBytes: memory?.allConnectionsBytes,
+  })
+  const scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
+  const scripts = new Scripts({
+    ...context,
+    evictor,
+    slowLog,
+    recallPosition: id => scanCursors.recall(id),
+    kill: () => scriptKill.killEverywhere(),
+    channels,
+    execute: (call, run) => router.execute(call, run),
+    interact: interaction => router.transactions.interact(interaction),
+    noteBusy: shard => router.shards.busy.note(shard),
+    cacheBytes: memory?.scriptBodiesBytes,
+  })
+  const pops = new WaitingPops({
+    execute: call => hooks.execute(call),
+    watches,
+    clock,
+    timeoutMs: options.messageTimeoutMs,
+  })
+  const keyNotifications = new KeyNotifications({
+    watches,
+    channels,
+    clock,
+    onStart: () => promptExpiry.start(),
+  })
+  const tracking = new Tracking({
+    watches,
+    clock,
+    bytesMax: memory?.trackingBytes,
+    onStart: () => promptExpiry.start(),
+  })
+  const promptExpiry: PromptExpiry = new PromptExpiry({
+    clock,
+    peers,
+    others,
+    hasListeners: () => keyNotifications.areWanted || tracking.isWanted,
+    sweep: () => host.sweep(),
+  })
+  const scanCursors = new ScanCursors({
+    ...context,
+    others,
+    cache: threadCursors,
+    execute: call => router.execute(call),
+  })
+  return {
+    top,
+    slowLog,
+    slowCalls,
+    evictor,
+    router,
+    leaderContact,
+    streams,
+    staging: streams.staging,
+    producers,
+    producerTimeouts,
+    fences,
+    watches,
+    movements,
+    geoWatches,
+    channels,
+    scriptKill,
+    scripts,
+    pops,
+    keyNotifications,
+    tracking,
+    promptExpiry,
+    scanCursors,
   }
+}
 
-  abstract execute(call: Call): Promise<CallResult>
-
-  protected progressed(replica: Replica): void {
-    this.controller.progressed(replica)
-    this.router.shards.gate.progressed(replica)
-    this.router.transactions.resolver.progressed(replica)
-    this.streams.tails.progressed(replica)
-    this.watches.progressed(replica)
-    this.movements.progressed(replica)
-    this.evictor.progressed(replica)
+/** The components behind the administrative calls and backups. */
+function createAdminParts(cluster: ClusterParts, { router, evictor }: DataParts, hooks: FeatureHooks) {
+  const { options, context, nodes, view, detector, clusterClock, sizes } = cluster
+  const { clock, peers, nodeId } = options
+  const others = () => nodes.liveAddresses
+  const termination = new Termination({ clock, peers, others })
+  const stopCheck = new StopCheck({
+    ...context,
+    status: () => view.status(),
+    isStopping: () => detector.view.self.isStopping === true,
+  })
+  const copies = new ShardCopies(context, router.transactions.coordinator.admission)
+  const images = new ImageInstalls(context)
+  const metrics = new MetricsSampler({
+    ...context,
+    router,
+    clockAheadMs: () => clusterClock.offMs(nodeId),
+    stats: () => hooks.stats(),
+  })
+  const placement = new PlacementChanges({
+    ...context,
+    isLost: node => nodes.isLost(node),
+    isFull: node => nodes.isDiskFull(node),
+    movesMax: options.rebalanceMovesMax,
+    bytesPerSecondMax: options.rebalanceBytesPerSecond,
+    survey: () => sizes.collect(),
+  })
+  const databases = new Databases({
+    ...context,
+    evictor,
+    shards: router.shards,
+    catchUp: () => placement.catchUp(),
+    sizes,
+  })
+  const administration = new Administration({ ...cluster, placement, stopCheck })
+  const replication = new Replication({ ...context, execute: call => router.execute(call) })
+  return {
+    termination,
+    stopCheck,
+    copies,
+    images,
+    metrics,
+    placement,
+    databases,
+    administration,
+    replication,
   }
+}
 
-  protected hasCalls(): boolean {
-    return this.router.callsInFlight > 0
+export function activityOf(parts: NodeParts): Activity {
+  const { controller, router, streams, watches, movements, evictor, channels, scripts } = parts
+  return {
+    progressed(replica) {
+      controller.progressed(replica)
+      router.shards.gate.progressed(replica)
+      router.transactions.resolver.progressed(replica)
+      streams.tails.progressed(replica)
+      watches.progressed(replica)
+      movements.progressed(replica)
+      evictor.progressed(replica)
+    },
+    hasCalls: () => router.callsInFlight > 0,
+    otherUs: () => channels.spentUs + scripts.spentUs,
+    forwarded: () => router.counters.forwarded,
+    operations: () => router.counters.calls - router.restoreCalls + streams.counters.reads,
+    overdueLocks: () => router.transactions.resolver.overdueLocks(),
   }
+}
 
-  protected otherUs(): number {
-    return this.channels.spentUs + this.scripts.spentUs
-  }
-
-  protected forwarded(): number {
-    return this.router.counters.forwarded
-  }
-
-  protected operations(): number {
-    return this.router.counters.calls - this.router.restoreCalls + this.streams.counters.reads
-  }
-
-  protected overdueLocks() {
-    return this.router.transactions.resolver.overdueLocks()
-  }
-
-  stats(): Readonly<Record<string, number>> {
-    const { turns, messagesIn, messagesDropped, messagesWithoutSpace, leaderChanges } = this.host.counters
-    return {
-      ...this.options.processStats(),
-      loop_turns: turns,
-      messages_in: messagesIn,
-      messages_dropped: messagesDropped,
-      messages_without_space: messagesWithoutSpace,
-      messages_without_room: messagesWithoutSpace,
-      leader_changes: leaderChanges,
-      checkpoints: this.host.checkpointer.count,
-      entries_applied: this.host.applier.count,
-      keys_expired: this.host.applier.expiredKeys,
-      sweep_backlog_ms: this.host.sweepBacklogMs(),
-      proposals: this.router.shards.local.proposals.count,
-      calls: this.router.counters.calls,
-      calls_in_flight: this.router.callsInFlight,
-      calls_under_way: this.router.callsInFlight,
-      calls_forwarded: this.router.counters.forwarded,
-      replies_delayed: this.router.shards.replies.waits,
-      calls_retried: this.router.counters.retried,
-      calls_rejected: this.router.counters.rejected,
-      calls_refused: this.router.counters.rejected,
-      session_table_ratio: this.sessionPressure.usage.sessions,
-      receipt_table_ratio: this.sessionPressure.usage.receipts,
-      ...this.router.transactions.stats(),
-      stream_batches: this.streams.counters.batches,
-      stream_records: this.streams.counters.records,
-      stream_reads: this.streams.counters.reads,
-      ...this.tracking.stats(),
-      ...this.channels.stats(),
-      blocked_pops: this.pops.size,
-      stream_waiting: this.streams.tails.size,
-      stream_maintenance_failing: this.streams.maintenance.failing,
-      watches: this.watches.size + this.movements.size,
-      snapshots_sent: this.host.snapshotter.counters.sent,
-      snapshots_received: this.host.snapshotReceiver.counters.received,
-      snapshot_bytes_sent: this.host.snapshotter.counters.bytesSent,
-      snapshot_bytes_received: this.host.snapshotReceiver.counters.bytesReceived,
-      snapshot_bytes_reused: this.host.snapshotReceiver.counters.bytesReused,
-    }
+export function statsOf(parts: NodeParts): Readonly<Record<string, number>> {
+  const { host, router, sessionPressure, streams, tracking, channels, pops, watches, movements } = parts
+  const { turns, messagesIn, messagesDropped, messagesWithoutSpace, leaderChanges } = host.counters
+  return {
+    ...parts.options.processStats(),
+    loop_turns: turns,
+    messages_in: messagesIn,
+    messages_dropped: messagesDropped,
+    messages_without_space: messagesWithoutSpace,
+    messages_without_room: messagesWithoutSpace,
+    leader_changes: leaderChanges,
+    checkpoints: host.checkpointer.count,
+    entries_applied: host.applier.count,
+    keys_expired: host.applier.expiredKeys,
+    sweep_backlog_ms: host.sweepBacklogMs(),
+    proposals: router.shards.local.proposals.count,
+    calls: router.counters.calls,
+    calls_in_flight: router.callsInFlight,
+    calls_under_way: router.callsInFlight,
+    calls_forwarded: router.counters.forwarded,
+    replies_delayed: router.shards.replies.waits,
+    calls_retried: router.counters.retried,
+    calls_rejected: router.counters.rejected,
+    calls_refused: router.counters.rejected,
+    session_table_ratio: sessionPressure.usage.sessions,
+    receipt_table_ratio: sessionPressure.usage.receipts,
+    ...router.transactions.stats(),
+    stream_batches: streams.counters.batches,
+    stream_records: streams.counters.records,
+    stream_reads: streams.counters.reads,
+    ...tracking.stats(),
+    ...channels.stats(),
+    blocked_pops: pops.size,
+    stream_waiting: streams.tails.size,
+    stream_maintenance_failing: streams.maintenance.failing,
+    watches: watches.size + movements.size,
+    snapshots_sent: host.snapshotter.counters.sent,
+    snapshots_received: host.snapshotReceiver.counters.received,
+    snapshot_bytes_sent: host.snapshotter.counters.bytesSent,
+    snapshot_bytes_received: host.snapshotReceiver.counters.bytesReceived,
+    snapshot_bytes_reused: host.snapshotReceiver.counters.bytesReused,
   }
 }

@@ -2,7 +2,7 @@ import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { type JoinRequest, metaCommands } from '../../core/metadata/commands.ts'
 import { levelOfNode } from '../../core/metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../../core/metadata/metadata.ts'
-import type { FeatureParts } from './feature-parts.ts'
+import type { NodeParts } from './feature-parts.ts'
 import {
   type ClusterResponse,
   isPeerMethod,
@@ -28,12 +28,12 @@ const openMethods: ReadonlySet<string> = new Set<PeerMethod>(['cluster', 'join']
 
 /** The server side of `peer-methods.ts`: checks who is calling, and runs the method's handler. */
 export class PeerRequests {
-  private readonly parts: FeatureParts
+  private readonly parts: NodeParts
   /** True if this node's cluster metadata lists all members. */
   private readonly isMetadataCurrent: () => boolean
   private readonly handlers: Handlers
 
-  constructor(parts: FeatureParts, isMetadataCurrent: () => boolean) {
+  constructor(parts: NodeParts, isMetadataCurrent: () => boolean) {
     this.parts = parts
     this.isMetadataCurrent = isMetadataCurrent
     const { host, controller, verifier, copies } = parts

@@ -9,7 +9,8 @@ import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { connect } from '../../../../src/client/entry.ts'
-import { Node } from '../../../../src/cluster/node/node.ts'
+import { Lifecycle } from '../../../../src/cluster/node/lifecycle.ts'
+import type { Node } from '../../../../src/cluster/node/node.ts'
 import { plainCall, type Session } from '../../../../src/cluster/node/ports.ts'
 import type { Stage } from '../../../../src/cluster/node/transactions/attempt.ts'
 import { atomicArgs, repliesOf } from '../../../../src/core/commands/server/atomic.ts'
@@ -91,11 +92,11 @@ const total = (name: string) => nodes().reduce((sum, node) => sum + node.stats()
 
 before(async () => {
   // The test cluster does not expose its nodes.
-  const start = mock.method(Node.prototype, 'start')
+  const start = mock.method(Lifecycle.prototype, 'start')
   for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
   const paths = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
   cluster = await startCluster({ nodes: 3, shardCount, settings: { ...paths, message_timeout: '20s' } })
-  started.push(...start.mock.calls.map(call => call.this as Node))
+  started.push(...start.mock.calls.map(call => (call.this as Lifecycle).parts as Node))
   start.mock.restore()
   // The last node runs its trials at the leaders, like a node of a larger cluster that has no replica.
   const { options } = nodeOf(2).router.transactions.steps
