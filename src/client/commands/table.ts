@@ -88,16 +88,18 @@ const customMethods = {
       ...(fields.length === 1 ? pairs('HSET', fields[0]) : inPairs(fields)),
     ],
   ),
-  /** Sets one field with its own time to live, in seconds. */
-  hsetex: method('HSET', 'integer', (key: Input, field: Input, value: Input, seconds: number) => [
+  /** Sets one field with its own time to live, in seconds, or 0 for none; returns 1. */
+  hsetex: method('HSETEX', 'integer', (key: Input, field: Input, value: Input, seconds: number) => [
     key,
+    ...(seconds === 0 ? [] : ['EX', seconds]),
+    'FIELDS',
+    1,
     field,
     value,
-    seconds,
   ]),
   /** Returns the value of a field. */
   hget: method('HGET', 'value', (key: Input, field: Input) => [key, field]),
-  /** Deletes fields of a hash; returns how many existed. A field is required: without one, HDEL deletes the hash. */
+  /** Deletes fields of a hash; returns how many existed. */
   hdel: method('HDEL', 'integer', (key: Input, field: Input, ...more: Input[]) => [key, field, ...more]),
 
   /** Sets the element at an index of a list. */

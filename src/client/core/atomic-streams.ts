@@ -2,11 +2,8 @@
  * Sends transactions to one node on StreamAtomic calls that stay open, which costs a third of a unary call each. A
  * transaction may wait for a lock, so each stream carries one at a time and none waits behind another.
  */
-import {
-  type AtomicRequest,
-  type AtomicResponse,
-  ClusterNodeClient,
-} from '../../base/gen/clusterpb/cluster.ts'
+import { CommandClient } from '../../base/api/command-service.ts'
+import type { AtomicRequest, AtomicResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CommandStream } from './command-stream.ts'
 import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
 import type { NodeConnection } from './node-connection.ts'
@@ -76,7 +73,7 @@ export class AtomicStreams {
   private open(connection: NodeConnection): AtomicStream | null {
     if (!this.isSupported || this.all.size >= streamsMax) return null
     const stream: AtomicStream = new CommandStream(
-      connection.stub(ClusterNodeClient).streamAtomic(),
+      connection.stub(CommandClient).streamAtomic(),
       this.address,
       failureIn,
       () => {

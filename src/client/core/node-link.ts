@@ -7,10 +7,10 @@
  * suspended laptop may have dropped it, and TCP takes minutes to notice.
  */
 import { type ClientReadableStream, Metadata, type ServiceError } from '@grpc/grpc-js'
+import { CommandClient } from '../../base/api/command-service.ts'
 import {
   type AtomicRequest,
   type AtomicResponse,
-  ClusterNodeClient,
   CommandRequest,
   type CommandResponse,
 } from '../../base/gen/clusterpb/cluster.ts'
@@ -210,7 +210,7 @@ export class NodeLink {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<Attempt<CommandResponse>> {
-    const attempt = await this.call(ClusterNodeClient, node => node.runCommand, request, timeoutMs, signal)
+    const attempt = await this.call(CommandClient, node => node.runCommand, request, timeoutMs, signal)
     return attempt.ok && attempt.response.code !== ''
       ? { ok: false, failure: inBandFailure(attempt.response) }
       : attempt
@@ -227,14 +227,7 @@ export class NodeLink {
 
   private async ping(connection: NodeConnection, timeoutMs: number): Promise<boolean> {
     const ping = CommandRequest.fromPartial({ command: 'PING' })
-    const attempt = await this.call(
-      ClusterNodeClient,
-      node => node.runCommand,
-      ping,
-      timeoutMs,
-      null,
-      connection,
-    )
+    const attempt = await this.call(CommandClient, node => node.runCommand, ping, timeoutMs, null, connection)
     this.pings.delete(connection)
     const isAlive = attempt.ok || attempt.failure.isFromNode
     if (isAlive) this.noteContact()
@@ -248,7 +241,7 @@ export class NodeLink {
   ): Promise<Attempt<AtomicResponse>> {
     const streamed = await this.atomicStreams.send(this.connection, request, timeoutMs, signal)
     if (streamed !== null) return streamed
-    const attempt = await this.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
+    const attempt = await this.call(CommandClient, node => node.atomic, request, timeoutMs, signal)
     const failure = attempt.ok ? failureIn(attempt.response) : null
     return failure === null ? attempt : { ok: false, failure }
   }
@@ -381,7 +374,7 @@ export class NodeLink {
   private openStream(onEnd: (stream: CommandStream) => void): CommandStream {
     const { connection } = this
     const stream: CommandStream = new CommandStream(
-      connection.stub(ClusterNodeClient).streamCommand(),
+      connection.stub(CommandClient).streamCommand(),
       this.address,
       commandFailureIn,
       () => onEnd(stream),

@@ -11,6 +11,7 @@ import { decodeMessage } from '../../base/net/grpc/proto-io.ts'
 import type { Session } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
+import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { atomicArgs } from '../../core/commands/server/atomic.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
@@ -59,6 +60,7 @@ export async function readAtomic(
   service: Service,
   budget: TurnBudget,
   isKeyed: (command: string) => boolean,
+  isGokv: boolean,
 ): Promise<RequestedAtomic> {
   const { length } = request.operations
   if (length === 0 || length > commandLimits.operationsMax)
@@ -91,6 +93,7 @@ export async function readAtomic(
           `${command} with its own session, database, read, no_forward or hops in an atomic entry`,
           'no options on an operation; set the session and the database on the atomic request',
         )
+      if (!isGokv) requireRedisForm(command, args)
       operations.push({ command, args })
     } else if (operation?.$case === 'append')
       operations.push(...(await appendOf(operation.value, service, readSession(request))))

@@ -25,6 +25,8 @@ export interface Call<Request> extends ServerCall<Request> {
   readonly principal: Principal
   readonly memory: CallMemory
   readonly connection: Pick<Connection, 'addressKind' | 'from' | 'pacedRead' | 'aheadBytesMax'>
+  /** See `isGokvPath`. */
+  readonly isGokv: boolean
   /** The value of `sessionHeader`. */
   readonly sessionText?: string | undefined
 }
@@ -56,6 +58,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   readonly memory: CallMemory
   readonly connection: Connection
   readonly sessionText: string | undefined
+  readonly isGokv: boolean
   isCanceled = false
   lifetime: Lifetime = 'input'
   private readonly method: ServerMethod<unknown>
@@ -88,6 +91,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     readonly connection: Connection
     readonly deadlineMs: number
     readonly encoding: Encoding
+    readonly isGokv: boolean
     readonly sessionText: string | undefined
     readonly onDenied: (reason: string) => void
   }) {
@@ -97,6 +101,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.stream = options.stream
     this.principal = options.principal
     this.encoding = options.encoding
+    this.isGokv = options.isGokv
     this.sessionText = options.sessionText
     const bytesMax = options.method.messageBytesMax ?? grpcLimits.messageBytesMax
     const mayCompress = this.encoding !== 'identity'

@@ -36,7 +36,7 @@ import { grpcLimits } from './limits.ts'
 import type { Arrived } from './method.ts'
 import { needOf, passesRestoreHold } from './needs.ts'
 import { okTrailers, responseHeaders, statusAlone } from './response-headers.ts'
-import { knownPath } from './service-names.ts'
+import { isGokvPath, knownPath } from './service-names.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
 /** What the RunCommand handler needs of a call, on the fast path or not. */
@@ -48,6 +48,8 @@ export interface UnaryArrival<Message> {
   readonly from: string
   /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
+  /** See `isGokvPath`. */
+  readonly isGokv: boolean
   readonly wasCanceled: boolean
   lifetime: Lifetime
   /** `run` is also called at the normal end of a call. A handler that has responded must ignore it. */
@@ -150,7 +152,9 @@ export class GrpcCalls implements RequestService {
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {
     if (!isGrpc(headers)) return null
-    const path = knownPath(headerOf(headers, ':path') ?? '')
+    const given = headerOf(headers, ':path') ?? ''
+    const path = knownPath(given)
+    const isGokv = isGokvPath(given)
     const memory = connection.startCall()
     const served = this.find(path)
     if (served === undefined)
@@ -202,7 +206,16 @@ export class GrpcCalls implements RequestService {
       connection.isPeer ||= path === peerMethods.frames.path
       const unary = encoding === 'identity' ? this.unary.get(path) : undefined
       if (unary !== undefined)
-        return new CommandCall(unary, stream, principal, memory, connection.from, deadlineMs, onDenied)
+        return new CommandCall(
+          unary,
+          stream,
+          principal,
+          memory,
+          connection.from,
+          deadlineMs,
+          isGokv,
+          onDenied,
+        )
       const call = new GrpcCall({
         method,
         handler,
@@ -211,6 +224,7 @@ export class GrpcCalls implements RequestService {
         memory,
         deadlineMs,
         encoding,
+        isGokv,
         sessionText: headerOf(headers, sessionHeader),
         connection,
         onDenied,
@@ -247,6 +261,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   readonly memory: CallMemory
   readonly from: string
   readonly deadlineMs: number
+  readonly isGokv: boolean
   private readonly method: CommandMethod<unknown>
   private readonly stream: Stream
   private readonly onDenied: (reason: string) => void
@@ -261,6 +276,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     memory: CallMemory,
     from: string,
     deadlineMs: number,
+    isGokv: boolean,
     onDenied: (reason: string) => void,
   ) {
     this.method = method
@@ -269,6 +285,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.memory = memory
     this.from = from
     this.deadlineMs = deadlineMs
+    this.isGokv = isGokv
     this.onDenied = onDenied
   }
 

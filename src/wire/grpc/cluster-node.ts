@@ -23,6 +23,7 @@ import type { Call, CallReceiver, CallResult, Session } from '../../cluster/node
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
+import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { commands } from '../../core/commands/table.ts'
 import { type Caller, requireIdentity, requireNode } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
@@ -128,6 +129,7 @@ export class ClusterNodeHandlers {
         if (message.transfer !== undefined) throw misplacedTransfer()
         const requested = readRequest(message, isKeyed)
         requireForwarder(caller, requested)
+        if (!arrival.isGokv) requireRedisForm(requested.command, requested.args)
         const call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival, end)
         call.callerTimeoutMs = callerTimeoutOf(arrival.deadlineMs, message.startWithinMs)
         startCall(service, call, call)
@@ -178,12 +180,12 @@ export class ClusterNodeHandlers {
 
   private async runAtomic(
     message: ArrivedAtomic,
-    { principal, deadlineMs, connection, memory }: Unary<ArrivedAtomic>,
+    { principal, deadlineMs, connection, memory, isGokv }: Unary<ArrivedAtomic>,
   ): Promise<Buffer> {
     const { service } = principal
     const timeoutMs = Math.min(this.timeoutMs(deadlineMs), message.timeoutMs || Number.POSITIVE_INFINITY)
     const { clock, isKeyed } = this.options
-    const requested = await readAtomic(message, service, turnBudgetOf(clock), isKeyed)
+    const requested = await readAtomic(message, service, turnBudgetOf(clock), isKeyed, isGokv)
     const { command, args, database, session } = requested
     const call: Call = {
       command,
@@ -255,6 +257,7 @@ export class ClusterNodeHandlers {
       if (message.transfer !== undefined) throw misplacedTransfer()
       const requested = readRequest(message, isKeyed)
       requireForwarder(caller, requested)
+      if (!stream.isGokv) requireRedisForm(requested.command, requested.args)
       // Copied field by field. In V8, a spread followed by more fields costs as much as the rest of the request path.
       const call: Call = {
         command: requested.command,
@@ -331,13 +334,14 @@ function exchangeHeartbeats(request: HeartbeatRequest, service: Service, { calle
 
 /** Adapts a compressed RunCommand call, which does not take the fast path. */
 function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
-  const { request, principal, memory, deadlineMs } = call
+  const { request, principal, memory, deadlineMs, isGokv } = call
   return {
     request,
     principal,
     memory,
     from: call.connection.from,
     deadlineMs,
+    isGokv,
     get wasCanceled() {
       return call.isCanceled
     },

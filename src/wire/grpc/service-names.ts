@@ -16,6 +16,9 @@ export function knownPath(path: string): string {
   return last.known
 }
 
+/** Whether the caller uses GOKV's name of the service, the only one that accepts GOKV's forms of commands. */
+export const isGokvPath = (path: string) => path.startsWith('/clusterpb.')
+
 function withFirstName(path: string): string {
   if (!path.startsWith('/roundhouse.v1.')) return path
   const [, service = '', method] = path.split('/')

@@ -7,6 +7,7 @@ import { incrementItems, mapWithPauses, type Pausable } from '../../base/lib/pau
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { UnfinishedLine, visitWords } from '../../base/lib/words.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
+import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { tooMany } from '../../core/commands/table.ts'
 import { commandLimits } from '../../core/keyspace/limits.ts'
 import type { IncomingRequest } from './exchange.ts'
@@ -22,7 +23,7 @@ export interface GivenCommand {
   readonly where: string
 }
 
-/** `accepted` describes a valid command. Throws INVALID_ARGUMENT. */
+/** `accepted` describes a valid command. Throws INVALID_ARGUMENT, and what `requireRedisForm` throws. */
 export async function commandsOf(
   request: IncomingRequest,
   commands: readonly GivenCommand[],
@@ -79,7 +80,9 @@ function* converted(
         accepted,
       )
     })
-    operations.push({ command: toUtf8(args.shift()!), args })
+    const command = toUtf8(args.shift()!)
+    requireRedisForm(command, args)
+    operations.push({ command, args })
   }
   return operations
 }

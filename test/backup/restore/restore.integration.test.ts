@@ -446,7 +446,7 @@ async function fill(client: Client): Promise<void> {
   await client.run('RPUSH', 'list', ...Array.from({ length: 2_500 }, (_, i) => String(i)))
   await client.run('HSET', 'hash', 'b', '2', 'a', '1', '', 'empty')
   await client.run('PEXPIREAT', 'hash', '4000000000456')
-  await client.run('HSET', 'hash', 'leaves', 'sooner', '1000000')
+  await client.hsetex('hash', 'leaves', 'sooner', 1_000_000)
   await client.run('SADD', 'set', 'x', 'y', 'm'.repeat(600))
   await client.run('ZADD', 'scores', 'inf', 'top', '0.1', 'tenth', '-1e300', 'low', '7', 'n'.repeat(600))
   await client.run('SET', '\u2028', 'a line separator')

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { Server, ServerCredentials } from '@grpc/grpc-js'
+import { CommandService } from '../../../src/base/api/command-service.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
-import { AtomicRequest, ClusterNodeService } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { AtomicRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { NodeLink } from '../../../src/client/core/node-link.ts'
@@ -80,7 +81,7 @@ describe('transactions on streaming calls', () => {
     const server = new Server()
     let calls = 0
     server.addService(
-      { atomic: ClusterNodeService.atomic },
+      { atomic: CommandService.atomic },
       {
         atomic: (_: unknown, respond: (error: null, response: object) => void) =>
           respond(null, { responses: [], revision: BigInt(++calls) }),

@@ -10,11 +10,8 @@ import {
   type sendUnaryData,
   status,
 } from '@grpc/grpc-js'
-import {
-  ClusterNodeService,
-  type CommandRequest,
-  CommandResponse,
-} from '../../../src/base/gen/clusterpb/cluster.ts'
+import { CommandService } from '../../../src/base/api/command-service.ts'
+import { type CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
 import {
   HealthCheckResponse_ServingStatus,
   HealthService,
@@ -66,7 +63,7 @@ export async function fakeNode(responses: FakeResponses, port = 0): Promise<Fake
     else if (response instanceof Error) callback(response as ServiceError)
     else callback(null, response)
   }
-  server.addService(ClusterNodeService, {
+  server.addService(CommandService, {
     heartbeat: (_call, callback) => callback(unimplemented),
     streamCommand: call => {
       if (responses.command === undefined) {

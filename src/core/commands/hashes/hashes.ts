@@ -30,10 +30,12 @@ const hsetnx = write({
   },
 })
 
+/** For GOKV's clients, several fields return a list. */
 const hget = read({
   name: 'HGET',
-  summary: 'Returns the value of a field, or a list if several fields are given',
-  usage: 'key field [field …]',
+  summary: 'Returns the value of a field',
+  usage: 'key field',
+  arity: { min: 2, max: Number.POSITIVE_INFINITY },
   returns: 'custom',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'bulk', arity: { min: 2, max: 2 } },
   names: args => args.slice(1),
@@ -63,10 +65,12 @@ const hmget = read({
     ),
 })
 
+/** For GOKV's clients, a call without a field deletes the hash. */
 const hdel = write({
   name: 'HDEL',
-  summary: 'Deletes fields, or the whole hash if no field is given, and returns how many existed',
-  usage: 'key [field …]',
+  summary: 'Deletes fields and returns how many existed',
+  usage: 'key field [field …]',
+  arity: { min: 1, max: Number.POSITIVE_INFINITY },
   returns: 'custom',
   rights: writeOnly,
   events: removes('hdel'),

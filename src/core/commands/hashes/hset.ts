@@ -6,15 +6,15 @@ import { fieldsAndValues } from '../shared/element-slices.ts'
 import { absoluteMs, readAbsoluteMs, seconds } from '../shared/expiry.ts'
 import { integerBytes, parseAmount } from '../shared/integer.ts'
 
-const usage = 'key field value [ttl in seconds], or key field value [field value …]'
+const usage = 'key field value [field value …]'
 
 /**
- * As in GOKV, an extra argument after one field and value is that field's time to live in seconds, or 0 for none. The
- * entry stores it as Unix milliseconds. A field that is set without it loses its expiry; the key keeps its own.
+ * For GOKV's clients, an extra argument after one field and value is that field's time to live in seconds, or 0 for none.
+ * The entry stores it as Unix milliseconds. A field that is set without it loses its expiry; the key keeps its own.
  */
 export const hset = write({
   name: 'HSET',
-  summary: 'Sets fields of a hash; a single field can have a time to live',
+  summary: 'Sets fields of a hash',
   usage,
   returns: 'custom',
   rights: writeOnly,

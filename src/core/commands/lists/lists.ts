@@ -63,8 +63,8 @@ const lindex = read({
  */
 const lset = write({
   name: 'LSET',
-  summary: 'Sets the element at an index, or replaces the whole list if no index is given',
-  usage: 'key index element, or key element [element …]',
+  summary: 'Sets the element at an index',
+  usage: 'key index element',
   returns: 'custom',
   rights: writeOnly,
   arity: { min: 2, max: Number.POSITIVE_INFINITY },

@@ -39,12 +39,8 @@ const units = '(M | KM | FT | MI)'
 const area = `(FROMMEMBER member | FROMLONLAT longitude latitude) (BYRADIUS radius ${units} | BYBOX width height ${units})`
 const search = `${area} [ASC | DESC] [COUNT count [ANY]]`
 
-/** Replaces a usage in the table that includes forms which Redis does not have, or that needs parentheses (arguments.ts). */
+/** Replaces a usage in the table that needs parentheses (arguments.ts). */
 export const redisUsages: Readonly<Record<string, string>> = {
-  hset: 'key field value [field value …]',
-  hget: 'key field',
-  hdel: 'key field [field …]',
-  lset: 'key index element',
   geosearch: `key ${search} [WITHCOORD] [WITHDIST] [WITHHASH]`,
   geosearchstore: `destination source ${search} [STOREDIST]`,
 }
