@@ -1,5 +1,5 @@
 /** Reads geo objects from GeoJSON, a JSON array, or JSON lines (including RFC 8142 sequences). */
-import { JsonError, JsonNumber, JsonObject, type JsonValue, parseJson } from '../../base/api/json/parse.ts'
+import { isJsonObject, JsonError, numberText, parseJson } from '../../base/api/json/parse.ts'
 import {
   columnError,
   findColumns,
@@ -17,7 +17,16 @@ type ColumnsOf = (names: readonly string[]) => Readonly<Record<keyof GeoColumns,
 
 /** Throws UnknownFormat for a syntax error in a single document. In JSON lines, it is an error of that row only. */
 export function* jsonRows(text: string, chosen: GeoColumns): Generator<Row> {
-  const reader = { chosen, columnsOf: columnFinder(chosen) }
+  const reader = { chosen, columnsOf: columnFinder(chosen), lines: new Map<unknown, number>() }
+  const tryParse = (json: string): unknown => {
+    reader.lines.clear()
+    try {
+      return parseJson(json, { onObject: (object, line) => reader.lines.set(object, line) })
+    } catch (error) {
+      if (error instanceof JsonError) return error
+      throw error
+    }
+  }
   const whole = tryParse(text.replaceAll(recordSeparator, ' '))
   if (!(whole instanceof JsonError)) return yield* rowsOf(whole, 0, reader)
   const lines = text.replaceAll(recordSeparator, ' ').split('\n')
@@ -30,15 +39,6 @@ export function* jsonRows(text: string, chosen: GeoColumns): Generator<Row> {
     const value = tryParse(line)
     if (value instanceof JsonError) yield { where: `line ${i + 1}`, error: value.message }
     else yield* rowsOf(value, i, reader)
-  }
-}
-
-function tryParse(text: string): JsonValue | JsonError {
-  try {
-    return parseJson(text)
-  } catch (error) {
-    if (error instanceof JsonError) return error
-    throw error
   }
 }
 
@@ -57,12 +57,14 @@ function columnFinder(chosen: GeoColumns): ColumnsOf {
 interface Reader {
   readonly chosen: GeoColumns
   readonly columnsOf: ColumnsOf
+  /** The line on which each object of the latest parsed text starts. */
+  readonly lines: ReadonlyMap<unknown, number>
 }
 
-function* rowsOf(value: JsonValue, linesBefore: number, reader: Reader): Generator<Row> {
-  const isCollection = value instanceof JsonObject && value.fields.get('type') === 'FeatureCollection'
-  const list = isCollection ? value.fields.get('features') : value
-  const lineOf = (each: JsonValue) => `line ${linesBefore + (each instanceof JsonObject ? each.line : 1)}`
+function* rowsOf(value: unknown, linesBefore: number, reader: Reader): Generator<Row> {
+  const isCollection = isJsonObject(value) && value.type === 'FeatureCollection'
+  const list = isCollection ? value.features : value
+  const lineOf = (each: unknown) => `line ${linesBefore + (reader.lines.get(each) ?? 1)}`
   if (!Array.isArray(list)) {
     if (isCollection) yield { where: lineOf(value), error: 'the FeatureCollection has no "features" array' }
     else yield rowOf(value, lineOf(value), reader)
@@ -70,15 +72,15 @@ function* rowsOf(value: JsonValue, linesBefore: number, reader: Reader): Generat
   }
   for (const [i, each] of list.entries()) {
     const where = `${isCollection ? 'feature' : 'object'} ${i + 1}`
-    yield rowOf(each, each instanceof JsonObject ? `${where} (${lineOf(each)})` : where, reader)
+    yield rowOf(each, isJsonObject(each) ? `${where} (${lineOf(each)})` : where, reader)
   }
 }
 
-function rowOf(value: JsonValue, where: string, { chosen, columnsOf }: Reader): Row {
-  if (!(value instanceof JsonObject)) return { where, error: 'expected a JSON object' }
-  const isFeature = value.fields.get('type') === 'Feature'
-  const holder = isFeature ? value.fields.get('properties') : value
-  const properties = holder instanceof JsonObject ? [...holder.fields] : []
+function rowOf(value: unknown, where: string, { chosen, columnsOf }: Reader): Row {
+  if (!isJsonObject(value)) return { where, error: 'expected a JSON object' }
+  const isFeature = value.type === 'Feature'
+  const holder = isFeature ? value.properties : value
+  const properties = isJsonObject(holder) ? Object.entries(holder) : []
   const names = properties.map(([name]) => name)
   const found = columnsOf(names)
   const errorIn = (field: keyof GeoColumns) => ({
@@ -86,11 +88,11 @@ function rowOf(value: JsonValue, where: string, { chosen, columnsOf }: Reader): 
     error: columnError(field, found[field], names, chosen),
   })
 
-  let point: readonly (JsonValue | undefined)[]
-  if (value.fields.has('coordinates') && found.lat.length === 0)
+  let point: readonly unknown[]
+  if ('coordinates' in value && found.lat.length === 0)
     return { where, error: 'a bare geometry has no ID; put it in a Feature' }
   if (isFeature && chosen.lat === undefined && chosen.lon === undefined) {
-    const coordinates = pointOf(value.fields.get('geometry'))
+    const coordinates = pointOf(value.geometry)
     if (typeof coordinates === 'string') return { where, error: coordinates }
     point = coordinates
   } else if (found.lat.length !== 1) return errorIn('lat')
@@ -98,7 +100,7 @@ function rowOf(value: JsonValue, where: string, { chosen, columnsOf }: Reader): 
   else point = [properties[found.lon[0]!]![1], properties[found.lat[0]!]![1]]
 
   const wantsOwnId = chosen.id === undefined || (chosen.id === 'id' && found.id.length === 0)
-  const ownId = isFeature && wantsOwnId ? (value.fields.get('id') ?? null) : null
+  const ownId = isFeature && wantsOwnId ? (value.id ?? null) : null
   if (ownId === null && found.id.length !== 1) return errorIn('id')
   const [idName, id] = ownId === null ? properties[found.id[0]!]! : (['id', ownId] as const)
   if (id !== null && idOf(id) === undefined) return { where, error: 'the ID must be a string or a number' }
@@ -116,10 +118,10 @@ function rowOf(value: JsonValue, where: string, { chosen, columnsOf }: Reader): 
 }
 
 /** Returns the longitude and latitude, or the reason why the geometry has none. */
-function pointOf(geometry: JsonValue | undefined): readonly JsonValue[] | string {
-  if (!(geometry instanceof JsonObject)) return 'the feature has no geometry'
-  const type = textOf(geometry.fields.get('type'))?.slice(0, 60)
-  const given = geometry.fields.get('coordinates')
+function pointOf(geometry: unknown): readonly unknown[] | string {
+  if (!isJsonObject(geometry)) return 'the feature has no geometry'
+  const type = textOf(geometry.type)?.slice(0, 60)
+  const given = geometry.coordinates
   // GIS programs often export a point as a MultiPoint with one member.
   const isSingle = type === 'MultiPoint' && Array.isArray(given) && given.length === 1
   if (type !== 'Point' && !isSingle)
@@ -128,15 +130,15 @@ function pointOf(geometry: JsonValue | undefined): readonly JsonValue[] | string
   return Array.isArray(coordinates) ? coordinates : 'the Point has no coordinates'
 }
 
-function textOf(value: JsonValue | undefined): string | undefined {
-  if (value instanceof JsonNumber) return value.text
+function textOf(value: unknown): string | undefined {
   if (value === null || value === undefined) return undefined
-  return value instanceof JsonObject ? '{…}' : Array.isArray(value) ? '[…]' : String(value)
+  return isJsonObject(value) ? '{…}' : Array.isArray(value) ? '[…]' : String(value)
 }
 
 /** `7.0` is the ID 7. A number that a double may not hold exactly keeps all its digits. */
-function idOf(value: JsonValue): string | undefined {
-  if (!(value instanceof JsonNumber)) return typeof value === 'string' ? value : undefined
-  const isExact = value.text.length <= 15 && Number.isFinite(Number(value.text))
-  return isExact ? String(Number(value.text)) : value.text.replace(/\.0+$/, '')
+function idOf(value: unknown): string | undefined {
+  const text = numberText(value)
+  if (text === null) return typeof value === 'string' ? value : undefined
+  const isExact = text.length <= 15 && Number.isFinite(Number(text))
+  return isExact ? String(Number(text)) : text.replace(/\.0+$/, '')
 }

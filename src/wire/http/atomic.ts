@@ -1,5 +1,6 @@
 /** `POST /atomic` applies commands and stream appends together or not at all. The response matches `run --atomic -o json`. */
 
+import { isJsonObject, numberText } from '../../base/api/json/parse.ts'
 import { fieldsOfRecord, NoRecord, recordFields, recordForm, recordOf } from '../../base/api/json/record.ts'
 import { invalid } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
@@ -16,7 +17,6 @@ import { commandsOf, type GivenCommand } from './command-words.ts'
 import type { HttpRequest } from './exchange.ts'
 import { fieldsOf } from './fields.ts'
 import { jsonOfBody } from './json-body.ts'
-import { numberText } from './json-numbers.ts'
 import { databaseOf, databaseQuery } from './query.ts'
 import { atomicJson, respondWith } from './reply-json.ts'
 import { idempotency, type Run, sessionOf } from './run.ts'
@@ -40,7 +40,7 @@ export function atomicRoute(run: Run, clock: Clock): Route {
       const listed = parse(await jsonOfBody(request, commandBodyBytesMax, accepted, clock))
       const parsed = await commandsOf(
         request,
-        listed.filter(({ given }) => !isAppend(given)),
+        listed.filter(({ given }) => !isJsonObject(given)),
         operationForms,
         clock,
       )
@@ -48,7 +48,7 @@ export function atomicRoute(run: Run, clock: Clock): Route {
       let next = 0
       for (const { given, where } of listed) {
         if (operations.length > 0 && budget.isSpent) await budget.pause('parsing a transaction')
-        operations.push(isAppend(given) ? await appendOf(given, where, request) : parsed[next++]!)
+        operations.push(isJsonObject(given) ? await appendOf(given, where, request) : parsed[next++]!)
       }
       const { command, args } = operations[0]!
       const checked = withoutLongKeys(command, args, commands)
@@ -67,9 +67,6 @@ function parse(body: unknown): readonly GivenCommand[] {
   if (count === 0 || count > commandLimits.operationsMax) throw invalid('body', accepted)
   return (operations as unknown[]).map((given, i) => ({ given, where: `operation ${i + 1}` }))
 }
-
-const isAppend = (given: unknown): given is object =>
-  typeof given === 'object' && given !== null && !Array.isArray(given) && numberText(given) === null
 
 async function appendOf(given: object, where: string, request: HttpRequest): Promise<Operation> {
   const { streams } = request.principal.service

@@ -1,5 +1,6 @@
 /** Converts the commands of a JSON body, each a line or a list of words, to arguments. */
 import { bytesOfJson, unpairedSurrogate } from '../../base/api/json/bytes.ts'
+import { numberText } from '../../base/api/json/parse.ts'
 import { invalid } from '../../base/errors.ts'
 import { toUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
@@ -11,7 +12,6 @@ import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { tooMany } from '../../core/commands/table.ts'
 import { commandLimits } from '../../core/keyspace/limits.ts'
 import type { IncomingRequest } from './exchange.ts'
-import { numberText } from './json-numbers.ts'
 
 /** The memory that an argument holds besides its bytes. */
 const argumentOverheadBytes = 96

@@ -35,7 +35,7 @@ export interface IncomingRequest {
   reserve(bytes: number): Promise<void>
   /** `name` must be in lower case. */
   header(name: string): string | undefined
-  /** Reads the whole body. Throws TOO_LARGE. */
+  /** Reads the whole body and decodes its Content-Encoding. Throws INVALID_ARGUMENT and TOO_LARGE. */
   body(bytesMax: number): Promise<Buffer>
 }
 

@@ -107,7 +107,7 @@ export function hasBody(request: IncomingRequest): boolean {
 /** For a write that takes no body: its parameters must not be there by mistake, as JSON or as the form of `curl -d`. */
 export async function checkNoBody(request: IncomingRequest, target: Target): Promise<void> {
   const body = await request.body(ignoredBodyBytesMax)
-  const json: unknown = await decodedJson(request, body, ignoredBodyBytesMax)
+  const json: unknown = await decodedJson(request, body)
     .then(text => JSON.parse(text.toString()))
     .catch(() => undefined)
   const fields: [string, unknown][] =

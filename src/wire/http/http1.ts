@@ -159,7 +159,7 @@ class Http1Exchange extends ServedRequest implements IncomingRequest, PipelinedR
     return Array.isArray(value) ? value.join(', ') : value
   }
 
-  async body(bytesMax: number): Promise<Buffer> {
+  protected async receive(bytesMax: number): Promise<Buffer> {
     const parts: Buffer[] = []
     let bytes = Number(this.header('content-length') ?? 0)
     const rejectAbove = () => {

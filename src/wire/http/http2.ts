@@ -87,7 +87,7 @@ class Http2Exchange extends ServedRequest implements IncomingRequest, StreamRece
     return name === 'host' ? this.header(':authority') : undefined
   }
 
-  async body(bytesMax: number): Promise<Buffer> {
+  protected async receive(bytesMax: number): Promise<Buffer> {
     const declared = Number(this.header('content-length') ?? 0)
     this.stream.release()
     while (true) {

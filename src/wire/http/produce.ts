@@ -126,7 +126,7 @@ async function recordsOf(request: HttpRequest, budget: TurnBudget): Promise<Give
   const [common] = request.query.bytesOf('key')
   const type = request.header('content-type') ?? ''
   if (!jsonTypes.test(type)) return [{ value: raw, key: common, headers: [], type: 0 }]
-  const body = await decodedJson(request, raw, bodyBytesMax)
+  const body = await decodedJson(request, raw)
   const whole = /^application\/json\b/i.test(type) ? await budget.run(parsing, wholeOf(body)) : null
   const records = whole ?? (await budget.run(parsing, linesOf(body)))
   return records.map(record => ({ ...record, key: record.key ?? common }))

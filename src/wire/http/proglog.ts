@@ -71,10 +71,7 @@ export function proglogRoutes(
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
           return isBrowser ? indexResponse(request) : text(help)
         }
-        const { offset } = parse(
-          await parsedJson(request, body, bodyBytesMax, 'a JSON object', clock),
-          'offset',
-        )
+        const { offset } = parse(await parsedJson(request, body, 'a JSON object', clock), 'offset')
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
           throw invalid('offset', '{"offset": 0}')
         const location = await streams.find(defaultStream, 0)

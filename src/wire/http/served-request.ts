@@ -3,6 +3,7 @@ import { setMaxListeners } from 'node:events'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Lifetime } from '../../base/net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
+import { decodedBody } from './content-encoding.ts'
 import { Query } from './query.ts'
 
 /** Shared, because capturing a stack trace per abort costs more than a whole request. */
@@ -63,6 +64,15 @@ export abstract class ServedRequest {
   endLifetime(lifetime: Lifetime): void {
     this.endedRank = Math.max(this.endedRank, ranks[lifetime])
     this.abortIfEnded()
+  }
+
+  abstract header(name: string): string | undefined
+
+  /** Reads the whole body as it was sent. Throws TOO_LARGE. */
+  protected abstract receive(bytesMax: number): Promise<Buffer>
+
+  async body(bytesMax: number): Promise<Buffer> {
+    return decodedBody(this, await this.receive(bytesMax), bytesMax)
   }
 
   async reserve(bytes: number): Promise<void> {

@@ -6,6 +6,7 @@ import { isExpected } from '../../base/net/grpc/status.ts'
 import type { Need } from '../auth/principal.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
+import { unsupportedEncoding } from './content-encoding.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpRequest, HttpResponse, IncomingRequest, ResponseSink } from './exchange.ts'
 import { errorResponse, failure } from './failure.ts'
@@ -137,6 +138,8 @@ export class HttpService {
         'INVALID_ARGUMENT',
         'PUT does not support Content-Range: send the whole value',
       )
+    const unsupported = unsupportedEncoding(request)
+    if (unsupported !== null) return unsupported
     checkQuery(request, found)
     if (method !== 'GET' && found.route.takes === undefined && hasBody(request))
       await checkNoBody(request, found)

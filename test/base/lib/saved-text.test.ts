@@ -2,15 +2,13 @@ import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { isUtf16, LineTooLarge, linesOf, textOf, UnreadableText } from '../../../src/base/lib/saved-text.ts'
+import { LineTooLarge, linesOf, textOf, UnreadableText } from '../../../src/base/lib/saved-text.ts'
 
 const encodings = {
   'utf-8': (text: string) => Buffer.from(text),
   'utf-8 with a mark': (text: string) => Buffer.from(`\ufeff${text}`),
   'utf-16le with a mark': (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le'),
   'utf-16be with a mark': (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
-  'utf-16le': (text: string) => Buffer.from(text, 'utf16le'),
-  'utf-16be': (text: string) => Buffer.from(text, 'utf16le').swap16(),
 } as const
 type Encoding = keyof typeof encodings
 const lineBytesMax = 200
@@ -35,9 +33,8 @@ describe('saved text', () => {
     const line = fc.string({ unit: fc.constantFrom(...characters), maxLength: 12 })
     const saved = fc.record({
       encoding: fc.constantFrom(...(Object.keys(encodings) as Encoding[])),
-      end: fc.constantFrom('\n', '\r\n', '\r'),
+      end: fc.constantFrom('\n', '\r\n'),
       hasLastEnd: fc.boolean(),
-      // UTF-16 without a byte order mark is detected by a first line of Latin letters.
       lines: fc.array(line, { minLength: 1, maxLength: 6 }).map(lines => ['SET é 1', ...lines, 'last']),
       splitPoints: fc.array(fc.nat(), { maxLength: 8 }),
     })
@@ -52,10 +49,10 @@ describe('saved text', () => {
   })
 
   it('keeps bytes that are not UTF-8, zeros, and a CR within a line', async () => {
-    const any = Buffer.from([0x61, 0, 0x62, 0, 10, 0xff, 0xfe, 10, 13, 0x61, 13, 13, 10, 10, 0xc3])
+    const any = Buffer.from([0x61, 0, 0, 0x62, 10, 0xff, 0xfe, 10, 13, 0x61, 13, 13, 10, 10, 0xc3])
     const lines: Buffer[] = []
     for await (const some of linesOf(Readable.from([any]), { lineBytesMax })) lines.push(...some)
-    const expected = [[0x61, 0, 0x62, 0], [0xff, 0xfe], [13, 0x61, 13], [], [0xc3]]
+    const expected = [[0x61, 0, 0, 0x62], [0xff, 0xfe], [13, 0x61, 13], [], [0xc3]]
     assert.deepEqual(
       lines.map(each => [...each]),
       expected,
@@ -121,20 +118,18 @@ describe('saved text', () => {
     await assert.rejects(read([half]), new UnreadableText(message))
   })
 
-  it('distinguishes UTF-16 from UTF-8 and from binary data', () => {
-    const utf16 = [
-      encodings['utf-16le']('hello\r\n'),
-      encodings['utf-16be']('hello'),
-      encodings['utf-16le with a mark']('é'),
-    ]
-    const others = ['', 'a', 'a\0', 'hello', '\ufeffhello', 'a\0b\0\n'].map(text => Buffer.from(text))
-    // 32-bit numbers, an MP3 frame and truncated UTF-16.
-    const data = [
-      [1, 0, 0, 0, 2, 0, 0, 0],
-      [0xff, 0xfb, 0x90, 0x64],
-      [0xff, 0xfe, 0x61],
-    ].map(each => Buffer.from(each))
-    assert.deepEqual(utf16.map(isUtf16), [true, true, true])
-    assert.deepEqual([...others, ...data].filter(isUtf16), [])
+  it('rejects UTF-16 without a byte order mark, however it is chunked', async () => {
+    const cause = /UTF-16 without a byte order mark/
+    for (const text of ['SET a 1\r\n', 'a\nb\n', '\na'])
+      for (const bytes of [Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16()]) {
+        assert.throws(() => textOf(bytes), cause)
+        await assert.rejects(read(piecesOf(bytes, [2, 3])), cause)
+      }
+  })
+
+  it('converts CR line endings in a file, and rejects them in a stream of any length', async () => {
+    assert.equal(textOf(Buffer.from('a\rb\r')), 'a\nb\n')
+    for (const count of [2, 1_000]) await assert.rejects(read(Array(count).fill('a\r')), /lines end with CR/)
+    assert.deepEqual(await read(['a\rb', '\nc\rd']), ['a\rb', 'c\rd'])
   })
 })

@@ -1,11 +1,11 @@
 /** What a client sends is stored exactly, or rejected with the cause. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { deflateSync, gzipSync } from 'node:zlib'
+import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib'
 import fc from 'fast-check'
+import { numberText, parseJson } from '../../../src/base/api/json/parse.ts'
 import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import { commandLimits } from '../../../src/core/keyspace/limits.ts'
-import { numberText, parseKeepingDigits } from '../../../src/wire/http/json-numbers.ts'
 import { parsingJson } from '../../../src/wire/http/long-json.ts'
 import { Query } from '../../../src/wire/http/query.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
@@ -51,7 +51,7 @@ describe('the body of a command', () => {
       for (const each of [`\ufeff${body}`, utf16, Buffer.from(utf16).swap16()])
         assert.equal(await stored(each), 'Müller')
       const members = Buffer.concat([gzipSync(body.slice(0, -1)), gzipSync('}')])
-      for (const each of [gzipSync(`\ufeff${body}`), members, body])
+      for (const each of [gzipSync(`\ufeff${body}`), members])
         assert.equal(await stored(each, gzip), 'Müller')
     })
 
@@ -60,9 +60,10 @@ describe('the body of a command', () => {
       const cases = [
         [Buffer.from(body, 'latin1'), {}, /not UTF-8/],
         [bodyOf('"\\ud800"'), {}, /word 3 has an unpaired surrogate/],
-        [gzipSync(body), {}, /Content-Encoding: gzip/],
+        [gzipSync(body), {}, /with Content-Encoding if it is compressed/],
         [gzipSync(body).subarray(0, 20), gzip, /gzip: unexpected end/],
-        [deflateSync(body), { 'content-encoding': 'deflate' }, /deflate.*gzip or none/],
+        [body, gzip, /gzip: incorrect header/],
+        [Buffer.from(body, 'utf16le'), {}, /UTF-16 without a byte order mark/],
       ] as const
       const calls = server.service.calls.length
       for (const [given, headers, cause] of cases) {
@@ -88,11 +89,53 @@ describe('the body of a command', () => {
     const { text } = await server.call('POST', '/command', {}, `{"command": "DEL${' a'.repeat(count)}"}`)
     assert.match(text, new RegExp(`number of arguments ${count}`))
   })
+})
 
-  it('is stored as it is by PUT, also if it is compressed', async () => {
-    const body = gzipSync('value')
-    await server.call('PUT', '/kv/k', gzip, body)
-    assert.deepEqual((await server.call('GET', '/kv/k')).body, body)
+describe('a body with Content-Encoding', () => {
+  let server: HttpHarness
+  before(async () => {
+    server = await startHttp()
+  })
+  after(() => server.close())
+  const codings = { gzip: gzipSync, 'X-GZIP': gzipSync, deflate: deflateSync, br: brotliCompressSync }
+  const put = (coding: string, body: Buffer) =>
+    server.call('PUT', '/kv/k', { 'content-encoding': coding }, body)
+
+  for (const [coding, encode] of Object.entries(codings)) {
+    it(`is stored decoded for ${coding}`, async () => {
+      for (const value of [Buffer.alloc(0), Buffer.of(0xff, 0xfe, 0), Buffer.alloc(100_000, 'ab')]) {
+        assert.equal((await put(coding, encode(value))).status, 204)
+        assert.deepEqual((await server.call('GET', '/kv/k')).body, value)
+      }
+    })
+
+    it(`is rejected if it is not exactly ${coding} data`, async () => {
+      const whole = encode('some value')
+      const calls = server.service.calls.length
+      for (const body of [whole.subarray(0, -2), Buffer.concat([whole, Buffer.from('\0more')])])
+        assert.equal((await put(coding, body)).status, 400)
+      assert.equal(server.service.calls.length, calls)
+    })
+  }
+
+  it('is rejected if it expands beyond the limit of a value', async () => {
+    assert.equal((await put('gzip', gzipSync(Buffer.alloc(8 * 2 ** 20 + 1)))).status, 413)
+  })
+
+  it('is rejected on every route if the encoding is unknown', async () => {
+    const calls = server.service.calls.length
+    for (const [method, path] of [
+      ['PUT', '/kv/k'],
+      ['PUT', '/streams/s'],
+      ['POST', '/streams/s/records'],
+      ['POST', '/command'],
+      ['POST', '/'],
+    ] as const)
+      for (const coding of ['zstd', 'utf-8', 'gzip, gzip']) {
+        const { status, headers } = await server.call(method, path, { 'content-encoding': coding }, '{}')
+        assert.deepEqual([status, headers['accept-encoding']], [415, 'gzip, deflate, br'])
+      }
+    assert.equal(server.service.calls.length, calls)
   })
 })
 
@@ -106,7 +149,7 @@ describe('a JSON number', () => {
     fc.assert(
       fc.property(fc.array(item), fc.constantFrom(0, 6_000, 20_000), (items, spaces) => {
         const body = Buffer.from(`[${items.join(`${' '.repeat(spaces)},`)}]`)
-        const parsed = runToEnd(parsingJson(body, { parse: parseKeepingDigits })) as unknown[]
+        const parsed = runToEnd(parsingJson(body, { parse: parseJson })) as unknown[]
         assert.deepEqual(
           parsed.map(each => numberText(each) ?? JSON.stringify(each)),
           items,

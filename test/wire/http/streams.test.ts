@@ -55,7 +55,7 @@ describe('streams over HTTP', () => {
       linesOf((await h.call('GET', '/streams/exact/records')).text).map(({ key, value }) => [key, value]),
       [
         ['Müller', 'a'],
-        [{ base64: '/w==' }, { base64: body.toString('base64') }],
+        [{ base64: '/w==' }, '\ufeff{"value": "a"}\r\n'],
       ],
     )
     const rejected = [

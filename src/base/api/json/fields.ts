@@ -7,12 +7,12 @@ import { JsonError, parseJson } from './parse.ts'
  */
 export function keepJsonText(line: Record<string, unknown>, text: string, names: readonly string[]): boolean {
   const wanted = names.filter(name => isJsonText(line[name]))
+  const onField = (name: string, source: string) => {
+    if (wanted.includes(name)) line[name] = source
+  }
   try {
     // Lines of backups and exports never need this second, slower parse.
-    if (wanted.length > 0)
-      parseJson(text, (name, source) => {
-        if (wanted.includes(name)) line[name] = source
-      })
+    if (wanted.length > 0) parseJson(text, { onField })
     return true
   } catch (error) {
     if (error instanceof JsonError) return false

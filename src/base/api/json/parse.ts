@@ -1,28 +1,27 @@
-/**
- * A strict JSON parser for users' files. Unlike `JSON.parse`, it keeps the text of numbers, which a double would round, and
- * reports the line and column of an error.
- */
+/** Parses users' JSON. Unlike `JSON.parse`, it keeps the digits that a double would change, and reports the line of an error. */
 import { type JSONVisitor, printParseErrorCode, visit } from 'jsonc-parser'
 
-export type JsonValue = string | boolean | null | JsonNumber | JsonObject | JsonValue[]
-
-export class JsonNumber {
-  readonly text: string
+/** A number that a double would change. */
+class JsonNumber {
+  readonly #text: string
 
   constructor(text: string) {
-    this.text = text
+    this.#text = text
+  }
+
+  toString(): string {
+    return this.#text
   }
 }
 
-export class JsonObject {
-  readonly fields = new Map<string, JsonValue>()
-  /** The line of the opening brace, from 1. */
-  readonly line: number
+/** Returns the digits of a number that `parseJson` has returned, and null for any other value. */
+export const numberText = (value: unknown): string | null =>
+  typeof value === 'number' || value instanceof JsonNumber ? String(value) : null
 
-  constructor(line: number) {
-    this.line = line
-  }
-}
+export type JsonObject = Record<string, unknown>
+
+export const isJsonObject = (value: unknown): value is JsonObject =>
+  typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof JsonNumber)
 
 /** The message starts with the column. */
 export class JsonError extends Error {
@@ -35,38 +34,47 @@ export class JsonError extends Error {
   }
 }
 
+export interface JsonListeners {
+  /** Receives the source text of each field of the outermost object. */
+  readonly onField?: (name: string, source: string) => void
+  /** Receives each object with the line of its opening brace, from 1. */
+  readonly onObject?: (object: JsonObject, line: number) => void
+}
+
 /** The parser is recursive, so nesting must be limited. */
 const depthMax = 500
 
-/** Throws JsonError. `onField` receives the source text of each field of the outermost object. */
-export function parseJson(text: string, onField?: (name: string, source: string) => void): JsonValue {
-  const root: JsonValue[] = []
-  const open: (JsonObject | JsonValue[])[] = [root]
+/** Throws JsonError. */
+export function parseJson(text: string, { onField, onObject }: JsonListeners = {}): unknown {
+  const root: unknown[] = []
+  const open: (JsonObject | unknown[])[] = [root]
   let name = ''
   let outer = { name: '', offset: 0 }
   let isAfterComma = false
-  const add = (value: JsonValue, offset: number) => {
+  const add = (value: unknown, offset: number) => {
     const parent = open.at(-1)!
-    if (parent instanceof JsonObject) parent.fields.set(name, value)
-    else parent.push(value)
+    if (Array.isArray(parent)) parent.push(value)
+    else if (name !== '__proto__') parent[name] = value
+    else Object.defineProperty(parent, name, { value, enumerable: true, configurable: true })
     if (open.length === 2) outer = { name, offset }
     isAfterComma = false
   }
   const finish = (end: number) => {
     if (open.length === 2) onField?.(outer.name, text.slice(outer.offset, end))
   }
-  const start = (value: JsonObject | JsonValue[], offset: number, line: number, column: number) => {
+  const start = (value: JsonObject | unknown[], offset: number, line: number, column: number) => {
     if (open.length > depthMax)
       throw new JsonError(line + 1, column + 1, `more than ${depthMax} levels of nesting`)
     add(value, offset)
     open.push(value)
+    if (!Array.isArray(value)) onObject?.(value, line + 1)
   }
   const end = (offset: number, length: number) => {
     open.pop()
     finish(offset + length)
   }
   const visitor: JSONVisitor = {
-    onObjectBegin: (offset, _, line, column) => start(new JsonObject(line + 1), offset, line, column),
+    onObjectBegin: (offset, _, line, column) => start({}, offset, line, column),
     onArrayBegin: (offset, _, line, column) => start([], offset, line, column),
     onObjectEnd: end,
     onArrayEnd: end,
@@ -77,7 +85,7 @@ export function parseJson(text: string, onField?: (name: string, source: string)
       isAfterComma = character === ','
     },
     onLiteralValue(value, offset, length) {
-      add(typeof value === 'number' ? new JsonNumber(text.slice(offset, offset + length)) : value, offset)
+      add(typeof value === 'number' ? numberOf(value, text.slice(offset, offset + length)) : value, offset)
       finish(offset + length)
     },
     onError(code, offset, _, line, column) {
@@ -87,5 +95,20 @@ export function parseJson(text: string, onField?: (name: string, source: string)
     },
   }
   visit(text, visitor, { disallowComments: true })
-  return root[0]!
+  return root[0]
+}
+
+function numberOf(value: number, text: string): number | JsonNumber {
+  const converted = String(value)
+  if (converted === text) return value
+  // Many languages write a whole number as 60.0 or 1e3, which a command that takes an integer would reject.
+  const isSameInteger = /^-?\d+$/.test(converted) && significantDigits(converted) === significantDigits(text)
+  return isSameInteger ? value : new JsonNumber(text)
+}
+
+function significantDigits(number: string): string {
+  const digits = number.replace(/[eE].*|[-.]/g, '')
+  let end = digits.length
+  while (digits[end - 1] === '0') end--
+  return digits.slice(0, end).replace(/^0+/, '')
 }

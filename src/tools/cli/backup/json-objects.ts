@@ -5,13 +5,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Numbering } from '../../../base/api/json/fields.ts'
 import { invalid } from '../../../base/errors.ts'
-import {
-  opened,
-  type Source,
-  textLinesOf,
-  UnreadableText,
-  utf8ChunksOf,
-} from '../../../base/lib/saved-text.ts'
+import { type Source, textLinesOf, UnreadableText, utf8ChunksOf } from '../../../base/lib/saved-text.ts'
 
 export interface JsonTexts {
   readonly numbering: Numbering
@@ -23,7 +17,22 @@ const headBytesMax = 64 * 1024
 
 /** The texts throw INVALID_ARGUMENT, LineTooLarge or UnreadableText, after all earlier ones have been yielded. */
 export async function jsonTextsOf(source: Source, textBytesMax: number): Promise<JsonTexts> {
-  const { found, all } = await opened(utf8ChunksOf(source), numberingOf)
+  const chunks = utf8ChunksOf(source)
+  const head: Buffer[] = []
+  let found: Numbering | null = null
+  while (found === null) {
+    const next = await chunks.next()
+    if (next.done !== true) head.push(next.value)
+    found = numberingOf(Buffer.concat(head), next.done === true)
+  }
+  const all = (async function* () {
+    try {
+      yield* head
+      yield* chunks
+    } finally {
+      await chunks.return(null)
+    }
+  })()
   const texts = found === 'line' ? textLinesOf(all, textBytesMax) : objectsOf(all, textBytesMax)
   return { numbering: found, texts }
 }
