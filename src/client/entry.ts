@@ -1,8 +1,5 @@
 /** The public exports of the `roundhouse` package. */
 
-import type { NearbyObject } from './geo/geo.ts'
-import type { GeoObject } from './geo/types.ts'
-
 export type { RebalancePlan } from '../base/api/placement.ts'
 export type { Compression } from '../base/api/streams/compression.ts'
 export type { Partitioner } from '../base/api/streams/partitioner.ts'
@@ -127,8 +124,3 @@ export {
   type WatchOptions,
   type WatchTarget,
 } from './watch/watch.ts'
-
-/** @deprecated Use `GeoObject`. */
-export type GeoThing<Data> = GeoObject<Data>
-/** @deprecated Use `NearbyObject`. */
-export type NearThing<Data> = NearbyObject<Data>

@@ -12,8 +12,6 @@ import { modulePath } from '../support/program.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/guides/typescript.md'), 'utf8')
-/** The page as released. Programs based on it must keep working. */
-const released = readFileSync(join(root, 'test/client/released.md'), 'utf8')
 const modules = {
   "'roundhouse'": join(root, 'src/client/entry.ts'),
   "'roundhouse/testing'": join(root, 'src/testing.ts'),
@@ -57,13 +55,10 @@ describe('the client guide, docs/guides/typescript.md,', () => {
   })
   after(() => rmSync(directory, { recursive: true, force: true }))
 
-  for (const [which, text] of Object.entries({ 'holds code': page, 'held code at the release': released }))
-    it(`${which} that does what it says`, () => runs(text))
-
-  async function runs(text: string): Promise<void> {
+  it('holds code that does what it says', async () => {
     const cluster = await startCluster({ nodes: 1 })
     try {
-      const { program, checks } = programOf(text, cluster.addresses.join(','), modulePath)
+      const { program, checks } = programOf(page, cluster.addresses.join(','), modulePath)
       assert.ok(checks >= 25, `${checks} checks`)
       const path = join(directory, 'page.mts')
       writeFileSync(path, program)
@@ -72,14 +67,11 @@ describe('the client guide, docs/guides/typescript.md,', () => {
     } finally {
       await cluster.stop()
     }
-  }
+  })
 
   it('holds code that type-checks', () => {
-    const paths = [page, released].map((text, i) => {
-      const path = join(directory, `page${i}.mts`)
-      writeFileSync(path, programOf(text, 'a:1').program)
-      return path
-    })
+    const path = join(directory, 'page.mts')
+    writeFileSync(path, programOf(page, 'a:1').program)
     const options = {
       extends: join(root, 'tsconfig.json'),
       compilerOptions: {
@@ -88,7 +80,7 @@ describe('the client guide, docs/guides/typescript.md,', () => {
         noUnusedLocals: false,
         rewriteRelativeImportExtensions: false,
       },
-      files: paths,
+      files: [path],
       include: [],
     }
     writeFileSync(join(directory, 'tsconfig.json'), JSON.stringify(options))
@@ -98,7 +90,7 @@ describe('the client guide, docs/guides/typescript.md,', () => {
     const { stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
     // Errors in other source files are outside the scope of this test.
     assert.deepEqual(
-      stdout.split('\n').filter(line => /page\d\.mts/.test(line)),
+      stdout.split('\n').filter(line => line.includes('page.mts')),
       [],
     )
   })

@@ -2,7 +2,6 @@
 import { csvRows } from './csv-rows.ts'
 import { jsonRows, recordSeparator } from './json-rows.ts'
 import { degreesOf, type GeoColumns, type ObjectRow } from './row.ts'
-import { SummaryRows } from './summary-rows.ts'
 
 export interface GeoFileObject {
   readonly id: string
@@ -30,17 +29,7 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
   const rows = (notes: string[]) => (isJson ? jsonRows(text, columns) : csvRows(text, columns, notes))
   let replaced = 0
   let advice: string | null = null
-  const summaries = new SummaryRows()
-  const skipped: string[] = []
-  /** Set if the latest row has the label of a summary, but other numbers. */
-  let doubt: string | null = null
   for (const row of rows(warnings)) {
-    const kind = isJson || 'error' in row ? 'data' : summaries.classify(row)
-    doubt = null
-    if (kind === 'summary') {
-      skipped.push(row.where)
-      continue
-    }
     const object = 'error' in row ? row.error : objectOf(row)
     if (typeof object === 'string') {
       errors.push(`${row.where}: ${object}`)
@@ -56,12 +45,11 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
     if (first === undefined) firstSeen.set(object.id, row.where)
     else replaced++
     objects.set(object.id, object)
-    if (kind === 'unclear')
-      doubt = `${row.where}: ${quoted(object.id)} was read as a geo object, because its numbers are not the totals of the rows above`
   }
-  if (skipped.length > 0)
-    warnings.push(`rows with totals or averages were left out: ${skipped.length}, first on ${skipped[0]}`)
-  if (doubt !== null) warnings.push(doubt)
+  // Sums that are valid degrees look like any other position.
+  const [id = '', where] = [...firstSeen].at(-1) ?? []
+  if (!isJson && /\btotal\W*$/i.test(id))
+    warnings.push(`${where}: ${quoted(id)} was read as a geo object; if it is a row of totals, remove it`)
   return { objects, replaced, errors, warnings }
 }
 

@@ -38,12 +38,8 @@ export interface GeoImportOptions {
 export interface GeoImportResult {
   /** The number of objects saved. */
   readonly objects: number
-  /** @deprecated Use `objects`. */
-  readonly things: number
   /** One message for each row that `skipBad` skipped. */
   readonly errors: readonly string[]
-  /** @deprecated Use `errors`. */
-  readonly mistakes: readonly string[]
   /** The number of rows that a later row with the same ID replaced. Absent if there are none. */
   readonly replaced?: number
   /** Assumptions that were needed to read the file. Absent if there are none. */
@@ -150,17 +146,12 @@ export class Geo<Data> {
     if (errors.length > 0 && !skipBad)
       throw new TypeError(`geo.import: nothing was saved: ${errors.slice(0, errorsNamedMax).join('; ')}`)
     await this.saveAll(namespace, objects.values())
-    const result = {
-      things: objects.size,
-      mistakes: errors,
+    return {
+      objects: objects.size,
+      errors,
       ...(replaced > 0 && { replaced }),
       ...(warnings.length > 0 && { warnings }),
     }
-    // Not enumerable, so that a program that compares or serializes the result sees what earlier releases returned.
-    return Object.defineProperties(result, {
-      objects: { value: objects.size },
-      errors: { value: errors },
-    }) as GeoImportResult
   }
 
   /** Yields a file with all objects of a namespace, CSV by default: `await writeFile(path, client.geo.export('fleet'))`. */

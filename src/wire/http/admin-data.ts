@@ -20,7 +20,7 @@ export function adminDataRoute(service: NodeService): Route {
     const state = states[node.state] ?? 'Alive'
     const stats = state === 'Alive' ? await statsOf(service, node.nodeId) : {}
     const megabytes = (name: string) => Math.floor((stats[name] ?? 0) / 2 ** 20)
-    const calls = stats.calls_under_way ?? 0
+    const calls = stats.calls_in_flight ?? 0
     return {
       Name: node.nodeId,
       Address: node.clientAddress,

@@ -581,7 +581,6 @@ export class Connections {
       connections_refused: this.table.rejected,
       connections_too_slow: this.table.tooSlow,
       connections_overflowed: this.forcedCloses,
-      connections_cut: this.forcedCloses,
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits + this.reads.waits,
       requests_delayed: this.budget.waits,

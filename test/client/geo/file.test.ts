@@ -51,30 +51,12 @@ describe('a CSV file of positions', () => {
     ])
   })
 
-  it('leaves out totals, subtotals and averages, but not a place called Total', () => {
-    const rows = 'name,lat,lon\na,1.25,2\nb,3.5,-5\n'
-    const places = ['a 1.25 2', 'b 3.5 -5']
-    for (const last of [
-      'Total,4.75,-3',
-      'TOTAL:,4.8,-3',
-      'Grand Total,,',
-      'Summe,,-3',
-      'Average,2.38,-1.5',
-    ]) {
-      assert.deepEqual(read(rows + last), places, last)
-      assert.match(readGeoFile(rows + last).warnings.join(), /left out: 1, first on line 4/)
-    }
-    assert.deepEqual(read(`${rows}North Total,4.75,-3\nc,89,1\nSouth Total,89,1\nTotal,93.75,-2`), [
-      ...places,
-      'c 89 1',
-    ])
-    assert.deepEqual(read('city,id,lat,lon\nx,1,1,2\ny,2,3,4\nTotal,3,4,6'), ['1 1 2', '2 3 4'])
-    assert.deepEqual(read(`${rows}c,4.75,-3`), [...places, 'c 4.75 -3'])
-    assert.deepEqual(read(`${rows}Total,48.85,2.35`), [...places, 'Total 48.85 2.35'])
-    assert.match(
-      readGeoFile(`${rows}Total,48.85,2.35`).warnings.join(),
-      /line 4: "Total" was read as a geo object/,
-    )
+  it('reports a row of totals like any other row without a position', () => {
+    const rows = 'name,lat,lon\na,61,2\n'
+    assert.deepEqual(read(`${rows}Total,,`), ['a 61 2', 'line 3: the latitude is missing'])
+    assert.match(read(`${rows}Total,122,4`)[1]!, /^line 3: invalid latitude "122"/)
+    assert.deepEqual(read(`${rows}Total,48.85,2.35`), ['a 61 2', 'Total 48.85 2.35'])
+    assert.match(readGeoFile(`${rows}Total,61,2`).warnings.join(), /line 3: "Total" was read as a geo object/)
   })
 
   it('never saves a row whose cells have shifted', () => {

@@ -36,8 +36,7 @@ describe('geo files in the client', () => {
       )
       const text = await joined(from.geo.export('n', { format }))
       const result = await to.geo.import('n', text)
-      assert.deepEqual([result.objects, result.errors], [ids.length, []])
-      assert.deepEqual(result, { things: ids.length, mistakes: [] })
+      assert.deepEqual(result, { objects: ids.length, errors: [] })
       assert.deepEqual(to.saved, from.saved)
       assert.doesNotMatch(text, /^(=|@|-1\+)/m, 'a spreadsheet finds no formula')
     })
@@ -50,7 +49,7 @@ describe('geo files in the client', () => {
       /nothing was saved: line 4: invalid latitude "north"/,
     )
     assert.equal(saved.size, 0)
-    const { mistakes: errors } = await geo.import('n', file, { id: 'plate', skipBad: true })
+    const { errors } = await geo.import('n', file, { id: 'plate', skipBad: true })
     assert.deepEqual([[...saved], errors.length], [[['a', '33.5 -112.2']], 1])
   })
 })

@@ -68,7 +68,6 @@ describe('config check', () => {
   it('prints JSON with -o json', async () => {
     const response = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
     assert.deepEqual([response.file, response.ok, response.errors.length], [bad, false, 2])
-    assert.deepEqual(response.mistakes, response.errors)
   })
 })
 

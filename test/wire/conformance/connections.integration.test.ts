@@ -120,7 +120,7 @@ for (const endpoint of endpoints)
       assert.equal(await (await node.connect()).request(), 'ok')
       client.setReading(true)
       assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
-      assert.equal((await node.counters()).connections_cut, 0)
+      assert.equal((await node.counters()).connections_overflowed, 0)
     })
 
     // Together they send more than the hard limit. A Loggerhead line has at most 64 KiB.

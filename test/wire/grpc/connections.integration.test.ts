@@ -422,7 +422,7 @@ describe('a connection that holds too much memory', () => {
         stream.write(part)
       }
       await until('it is gone', () => greedy.destroyed)
-      const { connections_cut: splitAt, calls_bytes: bytes } = await h.counters()
+      const { connections_overflowed: splitAt, calls_bytes: bytes } = await h.counters()
       assert.equal(splitAt, 1)
       assert.ok(bytes! < 2 * callBytes)
       assert.equal(h.rejections.length, 1)
@@ -440,7 +440,7 @@ describe('a connection that holds too much memory', () => {
         for (let j = 0; j < 10; j++) stream.write(get)
       }
       await until('it is gone', () => greedy.destroyed, 20_000)
-      assert.equal((await h.counters()).connections_cut, 1)
+      assert.equal((await h.counters()).connections_overflowed, 1)
     })
   })
 
@@ -476,7 +476,7 @@ describe('a connection that holds too much memory', () => {
         stream.write(prefixed(frame))
         await until('it is taken', () => h.peerService.received.length === i)
       }
-      assert.equal((await h.counters()).connections_cut, 0)
+      assert.equal((await h.counters()).connections_overflowed, 0)
       const greedy = session(h)
       for (let i = 0; i < 8; i++) frames(greedy).write(prefixed(frame, 10 * frame.length))
       await until('it is cut', () => greedy.destroyed)
@@ -499,7 +499,7 @@ describe('a connection that holds too much memory', () => {
         stream.write(request)
         await until('it is answered', () => bytes >= i * 100_000)
       }
-      assert.equal((await h.counters()).connections_cut, 0)
+      assert.equal((await h.counters()).connections_overflowed, 0)
       stream.close()
       await until('nothing is held', async () => (await h.counters()).calls_bytes! < 2 * callBytes)
       reader.destroy()

@@ -76,7 +76,7 @@ async function publishToMany(t: TestContext, subscribe: Subscribe): Promise<void
   for (const message of sent)
     void node.service.channels.publish(Buffer.from('c'), Buffer.from(message), false)
   await until('all have every message', async () => {
-    assert.equal((await node.counters()).connections_cut, 0)
+    assert.equal((await node.counters()).connections_overflowed, 0)
     return received.every(own => own.length === sent.length)
   })
   assert.ok(received.flat().every(Boolean))

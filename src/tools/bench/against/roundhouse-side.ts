@@ -108,7 +108,7 @@ export class RoundhouseSide implements Side {
         const { counters } = stats
         // The counter covers all commands. That is enough, because no other client uses the cluster during a run.
         const calls = counters.calls
-        const served = calls === undefined ? null : calls - (counters.calls_refused ?? 0)
+        const served = calls === undefined ? null : calls - (counters.calls_rejected ?? 0)
         return {
           nodeId: id,
           cpuS: stats.cpuS,

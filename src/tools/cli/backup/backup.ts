@@ -192,15 +192,20 @@ function report(output: Output, isJson: boolean, manifest: Manifest, description
   const { shards, streams, started, finished, cluster_id, held_ms } = manifest
   const sum = (name: 'keys' | 'places' | 'records' | 'groups') =>
     shards.reduce((all, each) => all + each[name], 0)
-  const counts = { keys: sum('keys'), places: sum('places'), records: sum('records'), groups: sum('groups') }
+  const counts = {
+    keys: sum('keys'),
+    geo_objects: sum('places'),
+    records: sum('records'),
+    groups: sum('groups'),
+  }
   if (isJson) {
     const facts = { cluster_id, started, finished, shards: shards.length, streams: streams.length }
-    printJson(output, { ...facts, ...counts, geo_objects: counts.places, bytes: bytesOf(shards), held_ms })
+    printJson(output, { ...facts, ...counts, bytes: bytesOf(shards), held_ms })
     return
   }
   const contents = [
     countText(counts.keys, 'key'),
-    ...(counts.places === 0 ? [] : [countText(counts.places, 'geo object')]),
+    ...(counts.geo_objects === 0 ? [] : [countText(counts.geo_objects, 'geo object')]),
     `${countText(counts.records, 'record')} of ${countText(streams.length, 'stream')}`,
     countText(counts.groups, 'group'),
   ]

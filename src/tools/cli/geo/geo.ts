@@ -162,7 +162,7 @@ const importAll: Subcommand = {
     for (const error of errors.slice(0, errorsShownMax)) shell.stderr.write(`${error}\n`)
     if (errors.length > errorsShownMax) shell.stderr.write(`… and ${errors.length - errorsShownMax} more\n`)
     if (errors.length > 0 && input.options['skip-bad'] !== true) {
-      if (isJson(input)) printJson(shell.stdout, { outcome: 'not_applied', errors, mistakes: errors })
+      if (isJson(input)) printJson(shell.stdout, { outcome: 'not_applied', errors })
       else shell.stderr.write('nothing was saved; --skip-bad skips these rows\n')
       return exitCodes.failed
     }
@@ -173,13 +173,7 @@ const importAll: Subcommand = {
         ...(replaced > 0 ? [`${countText(replaced, 'row')} replaced by a later row with the same ID`] : []),
         ...(errors.length > 0 ? [`${countText(errors.length, 'row')} skipped`] : []),
       ]
-      const json = {
-        outcome: 'applied',
-        objects: objects.size,
-        things: objects.size,
-        replaced,
-        skipped: errors.length,
-      }
+      const json = { outcome: 'applied', objects: objects.size, replaced, skipped: errors.length }
       printResult(input, shell, json, summary.join('; '))
     })
   },

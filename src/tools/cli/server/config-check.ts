@@ -37,12 +37,7 @@ export const configCheckSubcommand: Subcommand = {
     for (const note of notes) shell.stderr.write(`warning: ${note}\n`)
     const ok = problems.length === 0
     const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}` : problems.join('\n')
-    printResult(
-      input,
-      shell,
-      { file: path, ok, settings: count, errors: problems, mistakes: problems, notes },
-      text,
-    )
+    printResult(input, shell, { file: path, ok, settings: count, errors: problems, notes }, text)
     return ok ? exitCodes.done : exitCodes.badConfig
   },
 }

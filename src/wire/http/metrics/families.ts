@@ -207,10 +207,14 @@ export const families: readonly Family[] = [
     'Failed client commands, by error kind. outcome_unknown is a write that may have been applied.',
     failures(({ failures }) => failures),
   ),
-  gauge('commands_in_flight', 'Commands in flight.', 'calls_under_way'),
+  gauge('commands_in_flight', 'Commands in flight.', 'calls_in_flight'),
   counter('commands_forwarded_total', 'Commands forwarded to the leader of their shard.', 'calls_forwarded'),
   counter('commands_retried_total', 'Commands that were retried.', 'calls_retried'),
-  counter('commands_overloaded_total', 'Commands rejected because too many were in flight.', 'calls_refused'),
+  counter(
+    'commands_overloaded_total',
+    'Commands rejected because too many were in flight.',
+    'calls_rejected',
+  ),
 
   gauge(
     'session_table_usage_ratio',
@@ -363,11 +367,6 @@ export const families: readonly Family[] = [
     'connections_overflowed_total',
     'Connections closed because they buffered too much data.',
     'connections_overflowed',
-  ),
-  counter(
-    'connections_cut_total',
-    'Deprecated name of roundhouse_connections_overflowed_total.',
-    'connections_cut',
   ),
   counter(
     'slow_subscribers_total',
