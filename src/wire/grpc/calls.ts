@@ -25,7 +25,7 @@ import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/ht
 import type { Identity } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
-import { addresseeHeader, reachedHeader, reachedInstead } from '../peer/addressee.ts'
+import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -174,10 +174,8 @@ export class GrpcCalls implements RequestService {
     // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
     const addressee = headerOf(headers, addresseeHeader)
     const reached = addressee && this.identity && reachedInstead(addressee, this.identity())
-    if (reached) {
-      const details = 'the call is addressed to another node'
-      return reject(stream, memory, statusWith(status.UNAVAILABLE, details, { [reachedHeader]: reached }))
-    }
+    if (reached && !isForNamesake(path, addressee, this.identity!()))
+      return reject(stream, memory, wrongNodeStatus(reached))
     const clusterId = headerOf(headers, clusterHeader)
     try {
       if (clusterId !== undefined) this.checkCluster(clusterId, path)
@@ -189,6 +187,7 @@ export class GrpcCalls implements RequestService {
     const peerProof = headerOf(headers, peerHeader)
     const onDenied = (reason: string) => connection.reportDenied(path, reason)
     const deny = (error: unknown) => {
+      if (reached) return reject(stream, memory, wrongNodeStatus(reached))
       const denial = statusOf(error)
       onDenied(denial.details)
       return reject(stream, memory, denial)
@@ -351,4 +350,8 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     if (rejection.code === status.PERMISSION_DENIED) this.onDenied(rejection.details)
     stream.respond(statusAlone(rejection), true)
   }
+}
+
+function wrongNodeStatus(reached: string) {
+  return statusWith(status.UNAVAILABLE, 'the call is addressed to another node', { [reachedHeader]: reached })
 }

@@ -10,6 +10,7 @@ import type { Identity } from '../../cluster/node/ports.ts'
 
 export const addresseeHeader = 'roundhouse-addressee'
 export const reachedHeader = 'roundhouse-reached'
+export const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 /** These requests find out who is at an address, so they have no addressee. */
 export const unaddressedMethods: readonly string[] = ['cluster', 'join', 'process']
 /** A caller that does not know the cluster's ID is not told the node's. No node can have this ID. */
@@ -41,6 +42,14 @@ export function reachedInstead(addressee: string, node: NodeName): string | null
   if (nodeId === node.nodeId) return null
   if (clusterId !== node.clusterId || clusterId === '') return stranger
   return nodeId === anyMember ? null : node.nodeId
+}
+
+/**
+ * Whether a call to another node passes nevertheless. A heartbeat for this node's ID in another cluster may show that the node has
+ * lost its directory (former-cluster.ts). It changes nothing else, and the caller checks who has responded.
+ */
+export function isForNamesake(path: string, addressee: string, { nodeId }: NodeName): boolean {
+  return path === heartbeatPath && addressee.endsWith(`/${nodeId}`)
 }
 
 export function describeReached(reached: string): string {

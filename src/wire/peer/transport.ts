@@ -34,6 +34,7 @@ import {
   addresseeText,
   anyMember,
   describeReached,
+  heartbeatPath,
   reachedInstead,
   unaddressedMethods,
 } from './addressee.ts'
@@ -76,7 +77,6 @@ export const idleMs = 120_000
 const sweepMs = 30_000
 /** The errors of a peer that does not accept this node's credentials. */
 const rejectionCodes = ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER', 'WRONG_IDENTITY']
-const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 
 export class GrpcPeers implements Peers {
   private readonly options: GrpcPeersOptions
