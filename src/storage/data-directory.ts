@@ -6,6 +6,7 @@
  *                   "startCount": a number, "crc32": 8 hex digits, over the compact JSON of the facts before it }
  *     LOCK        held while the directory is open (directory-lock.ts)
  *     CLEAN       written by a clean shutdown and removed at startup
+ *     left/       the files of an earlier node that has left its cluster. It is named left.new until all have been moved.
  *
  * node.json is created first and always exists after that. It is replaced atomically (temporary file, fsync, rename,
  * fsync of the directory), so a crash leaves the old or the new version. An unreadable node.json is treated as
@@ -42,10 +43,12 @@ const format = 1
 const fileName = 'node.json'
 const temporaryName = 'node.json.tmp'
 const cleanName = 'CLEAN'
+const leftName = 'left'
+const leftDraftName = 'left.new'
 /** Larger than any valid node.json. A longer file is not read. */
 const fileBytesMax = 4096
 /** Names that file systems and operators may have put in an otherwise unused directory. */
-const harmlessNames = ['lost+found', 'logs', temporaryName]
+const harmlessNames = ['lost+found', 'logs', temporaryName, leftName, leftDraftName]
 
 const nodeIdPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 const clusterIdPattern = /^[\x21-\x7e]{1,128}$/
@@ -90,6 +93,7 @@ export async function openDataDirectory({
   if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path, random)
   if (lock.kind !== 'locked') throw dataDirError(path, lock.reason)
   try {
+    if (nodeId !== null) finishSettingAside(path)
     const found = readIdentity(path, nodeId)
     const identity: NodeIdentity =
       found === null
@@ -110,6 +114,44 @@ export async function openDataDirectory({
   } catch (error) {
     lock.release()
     throw error
+  }
+}
+
+/**
+ * Has the next start move the files of a node that has left its cluster aside, and so start as a new node. They replace any
+ * that were moved earlier. The directory itself stays, because it may be a mount point. Returns where they will be. Throws DATA_DIR.
+ */
+export function setAside(path: string): string {
+  withOldFiles(path, () => mkdirSync(join(path, leftDraftName), { recursive: true }))
+  return join(path, leftName)
+}
+
+/** Needs the lock. After a crash, the next start continues. */
+function finishSettingAside(path: string): void {
+  const draft = join(path, leftDraftName)
+  if (!existsSync(draft)) return
+  const move = (names: readonly string[]) => {
+    syncDirectory(path)
+    for (const name of names) renameSync(join(path, name), join(draft, name))
+    syncDirectory(draft)
+  }
+  withOldFiles(path, () => {
+    const names = readdirSync(path).filter(name => !harmlessNames.includes(name) && !isLockName(name))
+    // node.json goes last, because a directory that has other files without it is rejected.
+    move(names.filter(name => name !== fileName))
+    move(names.filter(name => name === fileName))
+    rmSync(join(path, leftName), { recursive: true, force: true })
+    renameSync(draft, join(path, leftName))
+    syncDirectory(path)
+  })
+}
+
+function withOldFiles(path: string, work: () => void): void {
+  try {
+    work()
+  } catch (error) {
+    const why = `this node has left the cluster, and its files cannot be moved to ${leftName}/: ${systemReason(error)}`
+    throw dataDirError(path, why)
   }
 }
 

@@ -9,6 +9,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
@@ -21,7 +22,7 @@ import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
 import { isError } from '../../src/base/errors.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { openDataDirectory, parseIdentity } from '../../src/storage/data-directory.ts'
+import { openDataDirectory, parseIdentity, setAside } from '../../src/storage/data-directory.ts'
 import { lockDirectory } from '../../src/storage/directory-lock.ts'
 import { programArguments } from '../support/program.ts'
 
@@ -563,4 +564,19 @@ describe('the clean shutdown flag of a data directory', () => {
     await child.kill()
     assert.equal((await open(path)).wasClean, false, 'kill -9 of its last user')
   })
+})
+
+describe('the directory of a node that has left', () => {
+  for (const moved of [[], ['journal'], ['journal', 'state'], ['journal', 'state', 'node.json']])
+    it(`starts a new node if a crash has left ${moved.length} of its 3 names moved`, async () => {
+      const path = await usedDirectory()
+      for (const name of ['journal', 'state', 'lost+found']) mkdirSync(join(path, name))
+      const left = setAside(path)
+      for (const name of moved) renameSync(join(path, name), join(`${left}.new`, name))
+      const directory = await open(path)
+      directory.close()
+      assert.deepEqual([directory.isNew, directory.identity.clusterId], [true, null])
+      assert.deepEqual(readdirSync(left).sort(), ['journal', 'node.json', 'state'])
+      assert.ok(existsSync(join(path, 'lost+found')))
+    })
 })

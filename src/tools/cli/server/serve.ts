@@ -10,9 +10,10 @@ import { isUnspecified, joinAddress } from '../../../server/config/forms.ts'
 import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
 import type { NodeExit, StartNode } from '../../../server/ports.ts'
+import { setAside } from '../../../storage/data-directory.ts'
 import { colorsFor } from '../core/colors.ts'
 import { exitCodes, type OptionSpec, type Subcommand } from '../core/shell.ts'
-import { setAside, standBy } from './stand-by.ts'
+import { standBy } from './stand-by.ts'
 
 /** Container runtimes wait 10 s between SIGTERM and SIGKILL. */
 export const stopMsMax = 8_000

@@ -2,12 +2,9 @@
  * Keeps the process of a node that has left its cluster running, because a supervisor would restart it in a loop if it
  * exited. Its port serves /livez and /readyz, reporting alive but not ready.
  */
-import { renameSync, rmSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
 import { createServer as createTlsServer } from 'node:https'
-import { RoundhouseError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
-import { systemReason } from '../../../base/lib/system-reason.ts'
 import { loadCertificates } from '../../../base/net/tls/certificates.ts'
 import { tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
@@ -38,17 +35,4 @@ export async function standBy(
   await stopped
   server.close()
   return exitCodes.done
-}
-
-/** Moves the old node's files aside to make way for a new node, replacing any moved earlier. Throws DATA_DIR. */
-export function setAside(dataDir: string): string {
-  const old = `${dataDir}.left`
-  try {
-    rmSync(old, { recursive: true, force: true })
-    renameSync(dataDir, old)
-  } catch (error) {
-    const why = `this node has left the cluster, and its files cannot be moved to ${old}: ${systemReason(error)}`
-    throw new RoundhouseError('DATA_DIR', { path: dataDir, why })
-  }
-  return old
 }

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
 import { type LogFields, type RootLogger, silentLogger } from '../../../../src/base/lib/logger.ts'
+import { systemRandom } from '../../../../src/base/lib/prng.ts'
 import type { Settings } from '../../../../src/server/config/table.ts'
 import type { RunningNode, StartNode } from '../../../../src/server/ports.ts'
+import { openDataDirectory } from '../../../../src/storage/data-directory.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { serveSubcommand } from '../../../../src/tools/cli/server/serve.ts'
 import { freePort } from '../../../support/cluster-node.ts'
@@ -102,17 +104,19 @@ describe('serve', () => {
     const dir = mkdtempSync(join(tmpdir(), 'roundhouse-serve-'))
     context.after(() => rmSync(dir, { recursive: true }))
     const dataDir = join(dir, 'node')
-    const found: string[][] = []
-    const startNode: StartNode = settings => {
-      found.push(existsSync(settings.dataDir) ? readdirSync(settings.dataDir) : [])
-      mkdirSync(settings.dataDir, { recursive: true })
-      writeFileSync(join(settings.dataDir, `${found.length}`), '')
+    const found: boolean[] = []
+    const startNode: StartNode = async ({ dataDir: path, nodeId }) => {
+      const directory = await openDataDirectory({ path, nodeId, random: systemRandom })
+      directory.close()
+      found.push(directory.isNew)
+      writeFileSync(join(path, `${found.length}`), '')
       const exit = found.length < 3 ? { code: 0, hadLeft: true } : { code: 1 }
-      return Promise.resolve({ stop: () => Promise.resolve(), finished: Promise.resolve(exit) })
+      return { stop: () => Promise.resolve(), finished: Promise.resolve(exit) }
     }
-    assert.equal(await serve(startNode, '--after-leave', 'stay', '--data-dir', dataDir).ended, 1)
-    assert.deepEqual(found, [[], [], []])
-    assert.deepEqual(readdirSync(`${dataDir}.left`), ['2'])
+    assert.equal(await serve(startNode, '--after-leave', 'stay', '--data-dir', `${dataDir}/`).ended, 1)
+    assert.deepEqual(found, [true, true, true])
+    assert.deepEqual(readdirSync(join(dataDir, 'left')).sort(), ['2', 'node.json'])
+    assert.deepEqual(readdirSync(dir), ['node'])
   })
 
   it('exits with 1 and one line that names the port in use, the data directory or another cause', async () => {
