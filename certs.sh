@@ -9,7 +9,8 @@ usage() {
 usage: ./certs.sh [--dir DIR] [--days N] [NAME...]
 
 Writes NAME.crt and NAME.key for each NAME, and the CA that signs them (ca.crt, ca.key), to certs/.
-The default names are the nodes node1 to node4, the clients "root" and "nobody", and the administrator "admin".
+In a new directory, the default names are the nodes node1 to node4, the clients "root" and "nobody", and the
+administrator "admin".
 
   NAME                  a node; its certificate is valid for NAME, localhost and 127.0.0.1
   NAME=HOST[,HOST...]   a node with additional host names or IP addresses
@@ -21,8 +22,8 @@ The default names are the nodes node1 to node4, the clients "root" and "nobody",
   --renew-days N        renew certificates that expire within N days [30]
   -h, --help            show this help
 
-Valid files are kept, so run it again to renew certificates, add names or repair broken files. Without names, it also
-checks every certificate that it created earlier. Keep ca.key off the nodes: anyone who has it can issue certificates.
+Valid files are kept, so run it again to renew certificates, add names or repair broken files. Without names, it checks
+every certificate that it created earlier, and adds none. Keep ca.key off the nodes: anyone who has it can issue certificates.
 
   ./certs.sh                                 # everything that docker-compose.tls.yml needs
   ./certs.sh node5 node6=10.0.0.6,n6.lan     # more nodes
@@ -61,7 +62,20 @@ done
 [ "$renew_days" -lt "$days" ] || renew_days=$((days / 2))
 all=
 [ -n "$names" ] || all=yes
-names=${names:-node1 node2 node3 node4 client:root client:nobody admin:admin}
+if [ -n "$all" ]; then
+  # A directory in use gets a default name only to repair its files. A new one could grant access that nobody requested.
+  issued=
+  for file in "$dir"/*.crt; do [ ! -e "$file" ] || [ "$file" = "$dir/ca.crt" ] || issued=yes; done
+  for each in node1 node2 node3 node4 client:root client:nobody admin:admin; do
+    file=$dir/${each#*:}
+    if [ -n "$issued" ]; then
+      [ -e "$file.crt" ] || [ -e "$file.key" ] || continue
+      # The loop over the directory finds a readable certificate, and keeps its kind.
+      ! openssl x509 -in "$file.crt" -noout 2>/dev/null || continue
+    fi
+    names="$names $each"
+  done
+fi
 command -v openssl >/dev/null || fail 'openssl is not installed (Debian: apt-get install openssl)'
 # `openssl x509` loads all system CAs on every call, and none of them is needed here.
 export SSL_CERT_FILE=/dev/null

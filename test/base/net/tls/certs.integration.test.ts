@@ -68,6 +68,13 @@ describe('certs.sh', () => {
     assert.deepEqual(contents(), before)
   })
 
+  it('adds no default name to a directory in use, and keeps the kind of each certificate', () => {
+    const certificates = new CertificateDirectory('n1=10.0.0.1', 'client:admin')
+    assert.equal(certificates.create(), `0 created, 3 kept in ${certificates.path}/\n`)
+    assert.equal(readdirSync(certificates.path).length, 6)
+    assert.deepEqual(subjectOf(certificate(certificates, 'admin')).units, [])
+  })
+
   it('adds names with their host names, and maintains them from then on', () => {
     const certificates = new CertificateDirectory(created)
     const output = certificates.create('node5=10.0.0.5,n5.lan,fd00::5', 'client:ada', 'admin:bob')
