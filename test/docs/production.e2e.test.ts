@@ -8,6 +8,7 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { it } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { parseEnv, promisify } from 'node:util'
 import {
   inPath,
@@ -18,14 +19,17 @@ import {
 } from '../../src/tools/bench/own-process.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { programPath } from '../support/cluster-program.ts'
+import { modulePath } from '../support/program.ts'
 import { bucket, credentials, isolatedEnv, missingS3, S3Server } from '../support/s3-server.ts'
 import { scale } from '../support/scale.ts'
+import { type Application, type Connections, startApplication } from './production-application.ts'
 
 const root = resolve(import.meta.dirname, '../..')
-const skip = missingS3('minio') || (inPath('prometheus') === null && 'prometheus is not installed')
+const missing = ['prometheus', 'protoc', 'grpc_python_plugin'].find(name => inPath(name) === null)
+const skip = missingS3('minio') || (missing !== undefined && `${missing} is not installed`)
 const patienceMs = 120_000
 const workstation = 'workstation'
-const machines = ['127.0.0.11', '127.0.0.12', '127.0.0.13']
+const machines = ['127.0.0.11', '127.0.0.12', '127.0.0.13', '127.0.0.14']
 
 /** They run in the directory of a host, which is next to those of the others. */
 const standIns = `
@@ -66,22 +70,35 @@ function enabledUnit(home: string, hostName: string) {
   }
 }
 
-it('the steps of docs/operations/production.md lead to a secured cluster with a backup and metrics', {
+/** Runs the program of this section as if it had started in `home`. */
+function connectionsOf(section: string, home: string): Promise<Connections> {
+  const program = /^```js\n([\s\S]*?)^```$/m
+    .exec(section)![1]!
+    .replace("'roundhouse'", `'${modulePath(join(root, 'src/client/entry.ts'))}'`)
+    .replaceAll(/(?<=')(?=certs\/|passwords\/)/g, `${home}/`)
+  const path = join(home, 'application.mjs')
+  writeFileSync(path, `${program}export { client, redisOptions }\n`)
+  return import(pathToFileURL(path).href)
+}
+
+it('the cluster of docs/operations/production.md runs an application through the loss of a machine, and no node pauses', {
   skip,
 }, async t => {
   const directory = temporaryDirectory('roundhouse-production-')
   const running: OwnProcess[] = []
   const s3 = new S3Server('minio')
+  let application: Application | null = null
   t.after(async () => {
+    await application?.destroy()
     await Promise.all([...running.map(each => each.kill()), s3.stop()])
     removeDirectory(directory)
   })
   await s3.start(join(directory, 's3'))
   prepareHosts(directory)
   const port = await ownPort()
-  const page = readFileSync(join(root, 'docs/operations/production.md'), 'utf8')
-    .replaceAll('10.0.0.', '127.0.0.1')
-    .replaceAll('8081', `${port}`)
+  const local = (path: string) =>
+    readFileSync(join(root, path), 'utf8').replaceAll('10.0.0.', '127.0.0.1').replaceAll('8081', `${port}`)
+  const page = local('docs/operations/production.md')
     .replaceAll('acme-backups', bucket)
     .replace('YOUR_KEY_ID', credentials.accessKeyId)
     .replace('YOUR_SECRET', credentials.secretAccessKey)
@@ -105,48 +122,58 @@ it('the steps of docs/operations/production.md lead to a secured cluster with a 
     const options = { cwd, env: envOf(host), timeout: patienceMs }
     return (await promisify(execFile)('bash', ['--norc', '-euc', lines.join('\n')], options)).stdout
   }
-  const start = (host: string, command: string[], env: object = {}) =>
-    running.push(
-      new OwnProcess({
-        name: host,
-        command,
-        env: { ...envOf(host), ...env },
-        directory: join(directory, host),
-        isSupervised: false,
-      }),
-    )
-
-  let outputs = ''
-  for (const [, where, block] of page.matchAll(/^```sh\n(.*)\n([\s\S]*?)^```$/gm)) {
-    if (where === '# On the workstation:') {
-      shellState.push(...(block!.match(/^(export|umask) .*/gm) ?? []))
-      if (/^roundhouse status$/m.test(block!))
-        await eventually('the backup and the archive', patienceMs, async () => {
-          assert.match(await run(workstation, 'roundhouse status'), /^healthy.*^backup +\d.*^archive /ms)
-          return true
-        })
-      const output = await run(workstation, block!)
-      for (const [, shown] of block!.matchAll(/# → (.*)/g))
-        assert.ok(output.split('\n').includes(shown!), output)
-      outputs += output
-      continue
-    }
-    if (where === '# Everywhere, as root:') await run(workstation, block!)
-    else assert.equal(where, '# On each machine, as root:')
-    for (const [i, host] of machines.entries()) {
-      await run(host, block!.replace('@n1', `@n${i + 1}`))
-      if (!block!.includes('systemctl enable')) continue
-      const { command, env } = enabledUnit(join(directory, host), `machine${i + 1}`)
-      start(host, command, { ...env, SHARD_COUNT: `${scale(4, 64)}` })
-    }
+  const start = (host: string, command: string[], env: object = {}) => {
+    const started = new OwnProcess({
+      name: host,
+      command,
+      env: { ...envOf(host), ...env },
+      directory: join(directory, host),
+      isSupervised: false,
+    })
+    running.push(started)
+    return started
   }
+
+  const nodes = new Map<string, OwnProcess>()
+  /** Runs the shell blocks of these sections, and returns the workstation's output. */
+  const follow = async (text: string, hosts: readonly string[] = []) => {
+    let outputs = ''
+    for (const [, where, block] of text.matchAll(/^```sh\n(.*)\n([\s\S]*?)^```$/gm)) {
+      if (where === '# On the workstation:') {
+        shellState.push(...(block!.match(/^(export|umask) .*/gm) ?? []))
+        if (/^roundhouse status$/m.test(block!))
+          await eventually('the backup and the archive', patienceMs, async () => {
+            assert.match(await run(workstation, 'roundhouse status'), /^healthy.*^backup +\d.*^archive /ms)
+            return true
+          })
+        const output = await run(workstation, block!)
+        for (const [, shown] of block!.matchAll(/# → (.*)/g))
+          assert.ok(output.split('\n').includes(shown!), output)
+        outputs += output
+        continue
+      }
+      if (where !== '# Everywhere, as root:') assert.equal(where, '# On each machine, as root:')
+      else if (nodes.size === 0) await run(workstation, block!)
+      for (const host of hosts) {
+        const number = machines.indexOf(host) + 1
+        await run(host, block!.replace('@node1', `@node${number}`))
+        if (!block!.includes('systemctl enable')) continue
+        const { command, env } = enabledUnit(join(directory, host), `machine${number}`)
+        nodes.set(host, start(host, command, { ...env, SHARD_COUNT: `${scale(4, 64)}` }))
+      }
+    }
+    return outputs
+  }
+  const section = (heading: string) => page.split(/^## /m).find(each => each.startsWith(heading))!
+
+  const outputs = await follow(page.slice(0, page.indexOf('## 7. ')), machines.slice(0, 3))
   const web = `127.0.0.1:${await ownPort()}`
   start(workstation, ['prometheus', '--config.file=prometheus/prometheus.yml', `--web.listen-address=${web}`])
 
   assert.match(outputs, /^restored: 1 key/m)
-  assert.match(outputs, /^n3 .* alive +machine3 /m)
+  assert.match(outputs, /^node3 .* alive +machine3 /m)
   const as = (user: string) => `ROUNDHOUSE_USER=${user} ROUNDHOUSE_PASSWORD=$(cat passwords/${user})`
-  await run(workstation, 'roundhouse stream create app-events --partitions 1')
+  await run(workstation, `${as('app')} roundhouse stream create app-events --partitions 1`)
   const exchange = `export ${as('app')}; echo one | roundhouse produce app-events; roundhouse consume app-events --group g`
   assert.match(await run(workstation, exchange), /one$/m)
   await assert.rejects(run(workstation, `${as('app')} roundhouse get restored:greeting`), /NOPERM/)
@@ -164,4 +191,35 @@ it('the steps of docs/operations/production.md lead to a secured cluster with a 
     return true
   })
   assert.ok((await query('rules')).groups[0].rules.length > 0)
+
+  const example = /^```python\n([\s\S]*?)^```$/m.exec(local('docs/guides/grpc-examples.md'))![1]
+  const protoc = `protoc -I ${root}/proto --python_out=. --grpc_out=. --plugin=protoc-gen-grpc=$(command -v grpc_python_plugin)`
+  const python = `${protoc} ${root}/proto/roundhouse/v1/*.proto; /usr/bin/python3 - <<'END'\n${example}END`
+  assert.equal(await run(workstation, python), "b'hello'\n")
+
+  await run(workstation, 'roundhouse database change 2 --max-size 16MiB --eviction allkeys-lru --yes')
+  const since = new Date().toISOString()
+  application = await startApplication(await connectionsOf(section('7. '), join(directory, workstation)))
+  await application.progressed()
+
+  await follow(section('Renew the certificates'))
+  for (const node of nodes.values())
+    await eventually('the certificate is loaded', patienceMs, () =>
+      node.output.includes('certificates reloaded'),
+    )
+  await application.progressed()
+
+  await nodes.get(machines[2]!)!.kill()
+  await application.progressed()
+  const [preparation, replacement] = section('Replace a machine').split(/^Start /m)
+  await follow(section('2. ') + preparation + section('4. '), machines.slice(3))
+  await follow(replacement!)
+  await run(workstation, 'roundhouse health --wait --nodes 3')
+  assert.ok(readFileSync(join(directory, workstation, 'prometheus/prometheus.yml')).includes(machines[3]!))
+  await application.progressed()
+  await application.finish()
+  const events = await run(workstation, `roundhouse events --kind node --since ${since}`)
+  assert.match(events, / node_down /)
+  assert.doesNotMatch(events, / node_paused /)
+  await assert.rejects(run(workstation, `${as('app')} roundhouse stream delete app-orders`), /NOPERM/)
 })
