@@ -29,6 +29,7 @@ Environment:
   TEST_SEED          seed of the property tests: an integer, or "random"
   TEST_STRICT=1      fail if a test is skipped because a program is missing
   TEST_REMOTE_SHARDS=1  run the tests of protocols and libraries through nodes that lack most shards
+  TEST_SECURED=1     run the integration tests of the client with TLS, users and rules
   TEST_CONCURRENCY   number of test processes at a time (default: 2)
   TEST_TIMEOUT_MS    time after which a test process counts as hung`
 

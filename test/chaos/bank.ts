@@ -55,7 +55,8 @@ export class Bank {
   /** Opens the accounts and starts the transfers and audits. */
   static async start(members: Members, random: Random, lockMsMax = 5_000): Promise<Bank> {
     const addresses = members.members.map(({ process }) => process.address)
-    const bank = new Bank(members, random, await connect({ addresses, timeout: callMsMax }), lockMsMax)
+    const client = await connect({ addresses, timeout: callMsMax, ...members.secured?.login })
+    const bank = new Bank(members, random, client, lockMsMax)
     await bank.client.mset(Object.fromEntries(accounts.map(account => [account, openingBalance])))
     bank.running = Promise.all([
       ...bank.tellers.map(teller => bank.repeat(transferPauseMs, () => bank.transfer(teller))),

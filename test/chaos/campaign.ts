@@ -15,6 +15,7 @@ import type { Kind, Outcome, Verdicts } from '../../src/tools/bench/verify/ledge
 import { type Verification, verifyHistory } from '../../src/tools/bench/verify/verdict.ts'
 import { Workload } from '../../src/tools/bench/verify/workload.ts'
 import { programPath } from '../support/cluster-program.ts'
+import { Secured } from '../support/secured.ts'
 import { Bank } from './bank.ts'
 import { Members } from './members.ts'
 import { type FaultKind, faultKinds, Nemesis, Plan } from './nemesis.ts'
@@ -31,6 +32,8 @@ export interface ChaosOptions {
   /** Overrides how long an account may stay locked after a fault. */
   readonly lockMsMax?: number
   readonly kinds: readonly FaultKind[]
+  /** Whether the nodes use TLS, users and rules. */
+  readonly isSecured: boolean
   /** The directory for the history, the script and the logs. */
   readonly directory: string
   readonly onProgress: (line: string) => void
@@ -96,6 +99,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     nodes: options.nodes,
     shardCount: options.shardCount,
     flags,
+    secured: options.isSecured ? new Secured() : undefined,
     report,
     random: random.fork(),
   })
@@ -148,7 +152,11 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       prefix: 'chaos:',
     })
     workload.start()
-    records = new RecordLoad({ random: random.fork(), pick: members.pick })
+    records = new RecordLoad({
+      random: random.fork(),
+      pick: members.pick,
+      credentials: members.client.credentials,
+    })
     await records.start()
     bank = await Bank.start(members, random.fork(), options.lockMsMax)
     const { acknowledgedMs } = workload
@@ -192,7 +200,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     report('read', { keys: finalReads.keys, nodes: addresses.length, records: records.counts.read })
     let replicasEqual = false
     await attempt('verify', async () => {
-      await verify(addresses[0]!.address)
+      await verify(addresses[0]!.address, members.secured)
       replicasEqual = true
     })
     history.close()
@@ -235,10 +243,10 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
 }
 
 /** Throws unless all replicas of all shards are equal. It retries on "try again", which a busy machine causes. */
-async function verify(address: string): Promise<void> {
+async function verify(address: string, secured: Secured | undefined): Promise<void> {
   const args = [programPath(), 'verify', '-o', 'json', '--node', address]
   for (let tries = 1; ; tries++) {
-    const env = { PATH: process.env.PATH ?? '' }
+    const env = { PATH: process.env.PATH ?? '', ...secured?.env }
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env })
     let text = ''
     for (const stream of [child.stdout, child.stderr])

@@ -24,6 +24,7 @@ if a check fails, and prints the directory that holds the history, fault script,
   --lock-seconds N         how long a lock may outlive a fault (default 5). Raise it on a slow or busy machine
   --faults KIND[,KIND]     any of: ${faultKinds.slice(0, 10).join(' ')}
                            ${faultKinds.slice(10).join(' ')} (default: all)
+  --secured                run the nodes with TLS, users and rules
   -o, --output text|json   format of the result
   --keep                   keep the history and logs even if the run passes
   --quiet                  do not print each fault to standard error
@@ -39,6 +40,7 @@ const values = parseCommandLine(help, {
   'lock-seconds': { type: 'string', default: '5' },
   faults: { type: 'string', default: faultKinds.join(',') },
   output: { type: 'string', short: 'o', default: 'text' },
+  secured: { type: 'boolean', default: false },
   keep: { type: 'boolean', default: false },
   quiet: { type: 'boolean', default: false },
 })
@@ -69,6 +71,7 @@ try {
     seed,
     directory,
     kinds,
+    isSecured: values.secured,
     minutes: positive('minutes', false),
     nodes: positive('nodes'),
     shardCount: positive('shards'),
@@ -89,7 +92,7 @@ if (isGood && !values.keep) rmSync(directory, { recursive: true })
 else
   console.error(
     `kept: ${directory} (history.jsonl, script.jsonl, node*.log, result.json); rerun: npm run chaos -- --seed ${seed} ` +
-      `--minutes ${values.minutes} --nodes ${values.nodes}`,
+      `--minutes ${values.minutes} --nodes ${values.nodes}${values.secured ? ' --secured' : ''}`,
   )
 process.exit(isGood ? 0 : 1)
 

@@ -17,6 +17,7 @@ import {
   removeDirectory,
   temporaryDirectory,
 } from '../support/cluster-node.ts'
+import type { Secured } from '../support/secured.ts'
 import { Network, type NodeProxy } from './network.ts'
 
 const preload = pathToFileURL(join(import.meta.dirname, 'disk-faults.mjs')).href
@@ -50,13 +51,16 @@ export interface MembersOptions {
   readonly flags: readonly string[]
   /** Flags that take a port. Each node gets a free one. */
   readonly portFlags?: readonly string[]
+  /** The default is an open cluster. */
+  readonly secured?: Secured | undefined
   readonly random: Random
   readonly report: (description: string, facts?: object) => void
 }
 
 export class Members {
   readonly directory: string = temporaryDirectory()
-  readonly client: Client = new Client()
+  readonly client: Client
+  readonly secured: Secured | undefined
   readonly all: Member[] = []
   readonly network: Network
   /** The exits that were neither requested nor the intended effect of a fault. */
@@ -67,6 +71,8 @@ export class Members {
 
   constructor(options: MembersOptions) {
     this.options = options
+    this.secured = options.secured
+    this.client = new Client(options.secured?.grpcCredentials())
     this.network = new Network(options.random)
   }
 
@@ -109,6 +115,7 @@ export class Members {
     for (const flag of this.options.portFlags ?? []) ports.push(flag, String(await freePort()))
     const process = new NodeProcess(id, port, dataDir, [
       ...ports,
+      ...(this.secured?.flagsOf(id) ?? []),
       ...['--shard-count', String(this.options.shardCount), ...this.options.flags],
       ...['--advertise-addr', proxy.address, '--advertise-client-addr', `127.0.0.1:${port}`],
       ...(seeds === '' ? ['--bootstrap'] : ['--seed', seeds]),

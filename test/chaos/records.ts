@@ -5,7 +5,7 @@
  * appear that was never produced.
  */
 import { randomBytes } from 'node:crypto'
-import { credentials, type ServiceError, status } from '@grpc/grpc-js'
+import { type ChannelCredentials, credentials, type ServiceError, status } from '@grpc/grpc-js'
 import {
   ConsumeRequest,
   type ConsumeResponse,
@@ -20,6 +20,7 @@ export interface RecordLoadOptions {
   readonly random: Random
   /** The address of a node. */
   readonly pick: () => string
+  readonly credentials?: ChannelCredentials
 }
 
 const stream = 'chaos'
@@ -39,6 +40,7 @@ export class RecordLoad {
   readonly violations: string[] = []
   readonly counts = { produced: 0, unknown: 0, read: 0 }
   private readonly options: RecordLoadOptions
+  private readonly credentials: ChannelCredentials
   private readonly clients = new Map<string, LogClient>()
   /** The acknowledged value at each offset, by partition. */
   private readonly positions = Array.from({ length: partitions }, () => new Map<number, string>())
@@ -50,11 +52,12 @@ export class RecordLoad {
 
   constructor(options: RecordLoadOptions) {
     this.options = options
+    this.credentials = options.credentials ?? credentials.createInsecure()
   }
 
   /** Creates the stream and starts producing. */
   async start(): Promise<void> {
-    const streams = new StreamsClient(this.options.pick(), credentials.createInsecure())
+    const streams = new StreamsClient(this.options.pick(), this.credentials)
     try {
       const request = CreateStreamRequest.fromPartial({ name: stream, partitions, ifMissing: true })
       await new Promise<void>((resolve, reject) =>
@@ -80,7 +83,7 @@ export class RecordLoad {
   private at(address: string): LogClient {
     const known = this.clients.get(address)
     if (known !== undefined) return known
-    const client = new LogClient(address, credentials.createInsecure())
+    const client = new LogClient(address, this.credentials)
     this.clients.set(address, client)
     return client
   }

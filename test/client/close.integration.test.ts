@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { deferred } from '../../src/base/lib/deferred.ts'
-import { type Client, connect } from '../../src/client/entry.ts'
-import { startCluster } from '../../src/testing.ts'
+import type { Client } from '../../src/client/entry.ts'
+import { connect, startCluster } from './setup.ts'
 
 describe('closing a client', { timeout: 120_000 }, () => {
   let cluster: Awaited<ReturnType<typeof startCluster>>

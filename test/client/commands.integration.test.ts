@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { commands } from '../../src/client/commands/table.ts'
-import { type Client, connect, type GeoArea } from '../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../src/testing.ts'
+import type { Client, GeoArea } from '../../src/client/entry.ts'
+import type { Cluster } from '../../src/testing.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { errorOf } from './fake-nodes.ts'
+import { connect, startCluster } from './setup.ts'
 
 let cluster: Cluster
 let client: Client

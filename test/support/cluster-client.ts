@@ -4,7 +4,7 @@
  * outcome is known.
  */
 import { randomBytes } from 'node:crypto'
-import { Channel, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
+import { Channel, type ChannelCredentials, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
 import type { RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import {
   ClusterNodeClient,
@@ -66,7 +66,12 @@ interface Stubs {
 
 export class Client {
   private readonly stubs = new Map<string, Stubs>()
+  readonly credentials: ChannelCredentials
   private isClosed = false
+
+  constructor(channelCredentials: ChannelCredentials = credentials.createInsecure()) {
+    this.credentials = channelCredentials
+  }
 
   /** Makes one attempt. Rejects with the node's error or, without one, with what is known about the failure. */
   async run(address: string, command: Command, timeoutMs = attemptMsMax): Promise<CommandResponse> {
@@ -142,8 +147,7 @@ export class Client {
     const known = this.stubs.get(address)
     if (known !== undefined) return known
     if (this.isClosed) throw new Error('the client is closed')
-    const insecure = credentials.createInsecure()
-    const channel = new Channel(address, insecure, {
+    const channel = new Channel(address, this.credentials, {
       'grpc.max_receive_message_length': 32 * 2 ** 20,
       'grpc.use_local_subchannel_pool': 1,
       // A killed node returns quickly, so the default backoff of a second and more would waste time.
@@ -154,8 +158,8 @@ export class Client {
     const options = { channelOverride: channel }
     const cluster = {
       channel,
-      cluster: new ClusterNodeClient(address, insecure, options),
-      admin: new AdminClient(address, insecure, options),
+      cluster: new ClusterNodeClient(address, this.credentials, options),
+      admin: new AdminClient(address, this.credentials, options),
     }
     this.stubs.set(address, cluster)
     return cluster

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { CallError, type Client, connect, type Transaction } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { CallError, type Client, type Transaction } from '../../../src/client/entry.ts'
+import type { Cluster } from '../../../src/testing.ts'
+import { connect, startCluster } from '../setup.ts'
 
 let cluster: Cluster
 let client: Client

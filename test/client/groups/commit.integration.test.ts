@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { type Client, connect, type StreamRecord } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import type { Client, StreamRecord } from '../../../src/client/entry.ts'
+import type { Cluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
+import { connect, startCluster } from '../setup.ts'
 
 describe('manual commits of a consumer group', () => {
   let cluster: Cluster

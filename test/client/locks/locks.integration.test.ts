@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
-import { type Client, connect } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import type { Client } from '../../../src/client/entry.ts'
+import type { Cluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
+import { connect, startCluster } from '../setup.ts'
 
 let cluster: Cluster
 let client: Client

@@ -1,14 +1,9 @@
 import assert from 'node:assert/strict'
 import type { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
-import {
-  CallError,
-  type Client,
-  type ConsumeOptions,
-  connect,
-  type StreamRecord,
-} from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { CallError, type Client, type ConsumeOptions, type StreamRecord } from '../../../src/client/entry.ts'
+import type { Cluster } from '../../../src/testing.ts'
+import { connect, startCluster } from '../setup.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => `r${from + i}`)
 

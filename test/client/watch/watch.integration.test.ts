@@ -9,16 +9,16 @@ import {
   CallError,
   type Client,
   CompactedError,
-  connect,
   type WatchEvent,
   type Watcher,
 } from '../../../src/client/entry.ts'
 import { WatchState } from '../../../src/client/watch/state.ts'
 import { Watcher as WatcherOf, type WatcherOptions } from '../../../src/client/watch/watch.ts'
 import type { WatchResult } from '../../../src/cluster/node/watch/ports.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import type { Cluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
 import { count, FakeNodes } from '../fake-nodes.ts'
+import { connect, startCluster } from '../setup.ts'
 import { changed, reported } from '../watch-messages.ts'
 
 const text = ({ kind, key, value }: WatchEvent<string>) =>

@@ -1,12 +1,14 @@
 /**
  * Pausing never changes what a client sees. Impolite clients of every protocol call real nodes over real sockets, once while the nodes
- * pause at every chance and once while they never do. Both runs must satisfy the same model (model.ts).
+ * pause at every chance and once while they never do. Both runs must satisfy the same model (model.ts), on open
+ * nodes and on secured ones.
  */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect as connectTcp } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { connect as connectTls } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { turnLimits } from '../../../src/base/lib/turn-budget.ts'
@@ -18,11 +20,16 @@ import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
 import { lookAheadLimits } from '../../../src/wire/shared/look-ahead.ts'
 import { freePort } from '../../support/cluster-node.ts'
 import { scale } from '../../support/scale.ts'
+import { Secured } from '../../support/secured.ts'
 import { type Call, keyOf, Script, type Space, wordsOf } from './model.ts'
 import { longitudeOf, type Protocol, protocols } from './protocols.ts'
 
 const firstSeed = Number(process.env.TEST_SEED || 1)
 const patienceMs = 60_000
+
+const defaults = [turnLimits, shareLimits, lookAheadLimits, shortRunLimits].map(
+  each => [each, { ...each }] as const,
+)
 
 const budgets = {
   always() {
@@ -72,7 +79,11 @@ async function eventually(isTrue: () => boolean | Promise<boolean>): Promise<boo
 
 const describeCall = (call: Call) => wordsOf(call).join(' ').slice(0, 60)
 
-describe('impolite clients', () => {
+describe('impolite clients of open nodes', () => suite(false))
+describe('impolite clients of secured nodes', () => suite(true))
+
+function suite(isSecured: boolean): void {
+  let secured: Secured | null
   let cluster: Cluster
   let client: Client
   let loggerheadPort: number
@@ -85,12 +96,15 @@ describe('impolite clients', () => {
       loggerhead_write_port: `${loggerheadPort}`,
       message_timeout: '30s',
     }
-    cluster = await startCluster({ nodes: 1, settings })
+    // The nodes start under the usual limits, whichever budget the last test has left.
+    for (const [limits, values] of defaults) Object.assign(limits, values)
+    secured = isSecured ? new Secured() : null
+    cluster = await (secured?.startCluster({ nodes: 1, settings }) ?? startCluster({ nodes: 1, settings }))
     // Each shard of two nodes has one voter, so half of the calls are forwarded, and no election can fail one.
     delete settings.loggerhead_write_port
     await cluster.add()
     await cluster.balanced()
-    client = await connect({ addresses: cluster.addresses, timeout: patienceMs })
+    client = await connect({ addresses: cluster.addresses, timeout: patienceMs, ...secured?.login })
   })
   after(async () => {
     await client.close()
@@ -103,11 +117,14 @@ describe('impolite clients', () => {
     all: readonly Player[],
   ): Promise<string[]> {
     const port = protocol.store === 'objects' ? loggerheadPort : Number(cluster.addresses[0]!.split(':')[1])
-    const socket = connectTcp({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true })
-    await once(socket, 'connect')
+    const tcp = connectTcp({ host: '127.0.0.1', port, allowHalfOpen: true, noDelay: true })
+    await once(tcp, 'connect')
+    const socket =
+      secured === null ? tcp : connectTls({ socket: tcp, ...secured.socketOptions(protocol.identity) })
+    if (socket !== tcp) await once(socket, 'secureConnect')
     socket.on('error', () => {})
     const replies = new Map<Call, readonly string[]>()
-    const send = protocol.open(socket, (call, words) => replies.set(call, words))
+    const send = protocol.open(socket, (call, words) => replies.set(call, words), secured)
     if (readsSlowly) socket.on('data', () => setTimeout(() => socket.resume(), 5) && socket.pause())
     const faults: string[] = []
     for (const burst of script.bursts) {
@@ -119,7 +136,7 @@ describe('impolite clients', () => {
       await eventually(() => isComplete() || socket.readableEnded || socket.destroyed)
       if (!isComplete()) faults.push(`${burst.filter(call => !replies.has(call)).length} calls got no reply`)
     }
-    if (ending === 'resets') socket.resetAndDestroy()
+    if (ending === 'resets') tcp.resetAndDestroy()
     else socket.destroy()
     for (const [call, words] of replies) {
       const expected = script.replies.get(call)
@@ -205,4 +222,4 @@ describe('impolite clients', () => {
         const faults = await Promise.all(players.map(player => faultsOf(player, players)))
         assert.deepEqual(faults.flat(), [])
       })
-})
+}

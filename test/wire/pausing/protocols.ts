@@ -8,12 +8,12 @@ import { CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb
 import { writeMessage } from '../../../src/base/net/grpc/frame.ts'
 import { GrpcReader } from '../../../src/base/net/grpc/reader.ts'
 import { ClientConnection } from '../../../src/base/net/http2/client-connection.ts'
-import { requestBlock } from '../../../src/base/net/http2/grpc-call.ts'
 import { encodeHeaders } from '../../../src/base/net/http2/hpack.ts'
 import type { Stream } from '../../../src/base/net/http2/stream.ts'
 import { FrameSplitter } from '../../../src/wire/kafka/codec/frames.ts'
 import { produceSchema } from '../../../src/wire/kafka/records/produce.ts'
 import { requestOf } from '../../support/cluster-client.ts'
+import type { Secured } from '../../support/secured.ts'
 import { decodeResponse, encodeRequest } from '../kafka/raw-client.ts'
 import { batchOf } from '../kafka/records/batches.ts'
 import { type Abilities, type Call, wordsOf } from './model.ts'
@@ -28,7 +28,9 @@ export interface Protocol extends Abilities {
   readonly name: string
   /** Where its writes are stored. */
   readonly store: 'keys' | 'objects' | 'records'
-  open(socket: Socket, onReply: OnReply): Send
+  /** How its client identifies itself to a secured node. */
+  readonly identity: 'password' | 'certificate'
+  open(socket: Socket, onReply: OnReply, secured: Secured | null): Send
 }
 
 const kinds = ['put', 'putMany', 'move', 'move', 'move', 'append', 'get', 'range', 'names', 'names'] as const
@@ -46,10 +48,10 @@ function jsonWords(call: Call, json: { readonly error?: unknown; readonly reply?
 
 /** For a protocol whose replies follow the order of the calls. `read` passes each reply on, as a function of its call. */
 function inOrder(
-  encode: (call: Call) => Buffer | string,
+  encode: (call: Call, secured: Secured | null) => Buffer | string,
   read: (next: (wordsOf: (call: Call) => readonly string[]) => void) => (chunk: Buffer) => void,
 ): Protocol['open'] {
-  return (socket, onReply) => {
+  return (socket, onReply, secured) => {
     const waiting: Call[] = []
     socket.on(
       'data',
@@ -60,7 +62,7 @@ function inOrder(
     )
     return burst => {
       waiting.push(...burst)
-      const bytes = Buffer.concat(burst.map(call => Buffer.from(encode(call) as string)))
+      const bytes = Buffer.concat(burst.map(call => Buffer.from(encode(call, secured) as string)))
       return new Promise(resolve => socket.write(bytes, () => resolve()))
     }
   }
@@ -93,8 +95,10 @@ const resp = inOrder(
 const bodyOf = (call: Call) => JSON.stringify({ command: wordsOf(call) })
 
 const http1 = inOrder(
-  call =>
-    `POST /command HTTP/1.1\r\nhost: localhost\r\ncontent-length: ${bodyOf(call).length}\r\n\r\n${bodyOf(call)}`,
+  (call, secured) => {
+    const authorization = secured === null ? '' : `authorization: ${secured.authorization}\r\n`
+    return `POST /command HTTP/1.1\r\nhost: localhost\r\n${authorization}content-length: ${bodyOf(call).length}\r\n\r\n${bodyOf(call)}`
+  },
   next =>
     textReader(text => {
       const start = text.indexOf('\r\n\r\n') + 4
@@ -146,13 +150,22 @@ const kafka = inOrder(
   },
 )
 
-type OpenStream = (block: Uint8Array, onData: (bytes: Buffer) => void, onEnd?: () => void) => Stream
+type OpenStream = (fields: readonly string[], onData: (bytes: Buffer) => void, onEnd?: () => void) => Stream
 
 /** `sender` returns what sends one call. */
 function overHttp2(
   sender: (open: OpenStream, onReply: OnReply) => (call: Call, onSent: () => void) => void,
 ): Protocol['open'] {
-  return (socket, onReply) => {
+  return (socket, onReply, secured) => {
+    const common = [
+      ':method',
+      'POST',
+      ':scheme',
+      secured === null ? 'http' : 'https',
+      ':authority',
+      'localhost',
+    ]
+    const authorization = secured === null ? [] : ['authorization', secured.authorization]
     // HTTP/2 would still acknowledge frames after the test has closed the sending side.
     const facade = new Duplex({
       read: () => {},
@@ -165,7 +178,12 @@ function overHttp2(
       onClosed() {},
     })
     const send = sender(
-      (block, data, complete = () => {}) => connection.request(block, { data, complete, closed() {} })!,
+      (fields, data, complete = () => {}) =>
+        connection.request(encodeHeaders([...common, ...fields, ...authorization]), {
+          data,
+          complete,
+          closed() {},
+        })!,
       onReply,
     )
     return async burst => {
@@ -176,10 +194,9 @@ function overHttp2(
 }
 
 const http2 = overHttp2((open, onReply) => (call, onSent) => {
-  const fields = [':method', 'POST', ':scheme', 'http', ':path', '/command', ':authority', 'localhost']
   let text = ''
   const stream = open(
-    encodeHeaders(fields),
+    [':path', '/command'],
     bytes => {
       text += bytes.toString('latin1')
     },
@@ -193,7 +210,15 @@ const http2 = overHttp2((open, onReply) => (call, onSent) => {
 function grpcCall(open: OpenStream, method: string, onReply: OnReply) {
   const waiting: Call[] = []
   const reader = new GrpcReader(2 ** 26, () => assert.fail('a malformed response'))
-  const stream = open(requestBlock(`/clusterpb.ClusterNode/${method}`, 'localhost', false), bytes => {
+  const fields = [
+    ':path',
+    `/clusterpb.ClusterNode/${method}`,
+    'content-type',
+    'application/grpc',
+    'te',
+    'trailers',
+  ]
+  const stream = open(fields, bytes => {
     reader.push(Buffer.from(bytes))
     for (let message = reader.next(); message !== null; message = reader.next()) {
       const [call, response] = [waiting.shift()!, CommandResponse.decode(message)]
@@ -217,11 +242,25 @@ const runCommand = overHttp2((open, onReply) => (call, onSent) => {
 const streamCommand = overHttp2((open, onReply) => grpcCall(open, 'StreamCommand', onReply).send)
 
 export const protocols: readonly Protocol[] = [
-  { name: 'Redis', store: 'keys', kinds, isOrdered: true, open: resp },
-  { name: 'HTTP/1.1', store: 'keys', kinds, isOrdered: true, open: http1 },
-  { name: 'HTTP/2', store: 'keys', kinds, isOrdered: false, open: http2 },
-  { name: 'RunCommand', store: 'keys', kinds, isOrdered: false, open: runCommand },
-  { name: 'StreamCommand', store: 'keys', kinds, isOrdered: true, open: streamCommand },
-  { name: 'Loggerhead', store: 'objects', kinds: ['put'], isOrdered: true, open: loggerhead },
-  { name: 'Kafka', store: 'records', kinds: ['append'], isOrdered: true, open: kafka },
+  { name: 'Redis', store: 'keys', kinds, isOrdered: true, identity: 'certificate', open: resp },
+  { name: 'HTTP/1.1', store: 'keys', kinds, isOrdered: true, identity: 'password', open: http1 },
+  { name: 'HTTP/2', store: 'keys', kinds, isOrdered: false, identity: 'password', open: http2 },
+  { name: 'RunCommand', store: 'keys', kinds, isOrdered: false, identity: 'password', open: runCommand },
+  { name: 'StreamCommand', store: 'keys', kinds, isOrdered: true, identity: 'password', open: streamCommand },
+  {
+    name: 'Loggerhead',
+    store: 'objects',
+    kinds: ['put'],
+    isOrdered: true,
+    identity: 'certificate',
+    open: loggerhead,
+  },
+  {
+    name: 'Kafka',
+    store: 'records',
+    kinds: ['append'],
+    isOrdered: true,
+    identity: 'certificate',
+    open: kafka,
+  },
 ]
