@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Queue, Worker } from 'bullmq'
-import { Redis, type RedisOptions } from 'ioredis'
+import { Redis } from 'ioredis'
 import type { Client } from '../../src/client/entry.ts'
 import { eventually } from '../support/cluster-harness.ts'
 
 /** The variables that the page's program defines. */
 export interface Connections {
   readonly client: Client
-  readonly redisOptions: RedisOptions
+  readonly redisOptions: { readonly name: string; readonly db: number }
 }
 
 export interface Application {
