@@ -10,6 +10,7 @@ import { barrierLimits } from '../../src/cluster/node/backup/barrier-copies.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { backupSubcommand } from '../../src/tools/cli/backup/backup.ts'
+import { exportSubcommand } from '../../src/tools/cli/backup/export.ts'
 import { restoreSubcommand } from '../../src/tools/cli/backup/restore.ts'
 import { verifySubcommand } from '../../src/tools/cli/cluster/verify.ts'
 import { runCli } from '../../src/tools/cli/core/cli.ts'
@@ -19,6 +20,7 @@ import { manifestIn, replaceManifest } from './manifests.ts'
 
 const subcommands = [
   backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
+  exportSubcommand,
   restoreSubcommand,
   verifySubcommand,
 ]
@@ -75,18 +77,20 @@ describe('a backup of a cluster with transactions across shards', () => {
     }
   }
 
+  function checkTransfers(texts: readonly string[], min: number): void {
+    const lines: { key?: string; offset?: number; value: string }[] = texts.map(line => JSON.parse(line))
+    const count = Number(lines.find(({ key }) => key === 'count')?.value ?? 0)
+    assert.equal(sumOf(lines.filter(({ key }) => key?.startsWith('account:')).map(({ value }) => value)), 0)
+    assert.equal(lines.filter(({ offset }) => offset !== undefined).length, count)
+    assert.ok(count >= min, `${count} of ${min} acknowledged transfers`)
+  }
+
   /** Takes a backup and checks that it has whole transfers only. Returns whether it used a barrier. */
   async function backUp(name: string, ...flags: string[]): Promise<boolean> {
     const [directory, min] = [join(baseDir, name), acknowledged]
     await run(cluster, ['backup', directory, '--full-speed', ...flags])
     const manifest = await manifestIn(directory)
-    const lines: { key?: string; offset?: number; value: string }[] = (await linesIn(directory)).map(line =>
-      JSON.parse(line),
-    )
-    const count = Number(lines.find(({ key }) => key === 'count')?.value ?? 0)
-    assert.equal(sumOf(lines.filter(({ key }) => key?.startsWith('account:')).map(({ value }) => value)), 0)
-    assert.equal(lines.filter(({ offset }) => offset !== undefined).length, count)
-    assert.ok(count >= min, `${count} of ${min} acknowledged transfers`)
+    checkTransfers(await linesIn(directory), min)
     return manifest.held_ms !== null
   }
 
@@ -118,6 +122,12 @@ describe('a backup of a cluster with transactions across shards', () => {
       await Promise.all(['one', 'two', 'three'].map(name => backUp(`barrier-${name}`, '--barrier')))
       await run(cluster, ['verify'])
     })
+  })
+
+  it('gives an export only whole transactions under load', async () => {
+    const min = acknowledged
+    const output = await duringTransfers(() => run(cluster, ['export']))
+    checkTransfers(String(output).trimEnd().split('\n'), min)
   })
 
   it('restores only whole transactions into another shard count, from shards that were copied early', async () => {

@@ -18,7 +18,7 @@ const openState = async (directory: string) => new LmdbStateStore({ directory, i
 export const subcommands = [
   backupSubcommand(openState),
   restoreSubcommand,
-  exportSubcommand(openState),
+  exportSubcommand,
   statusSubcommand,
   importSubcommand,
   mirrorSubcommand,

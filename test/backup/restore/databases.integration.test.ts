@@ -24,7 +24,7 @@ const openState = async (directory: string) => new LmdbStateStore({ directory, i
 const subcommands = [
   backupSubcommand(openState),
   restoreSubcommand,
-  exportSubcommand(openState),
+  exportSubcommand,
   importSubcommand,
   verifySubcommand,
   ...databaseSubcommands,

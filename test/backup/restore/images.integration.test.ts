@@ -33,12 +33,7 @@ import { fakeShell } from '../../tools/cli/fake-cluster.ts'
 import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
-const subcommands = [
-  backupSubcommand(openState),
-  restoreSubcommand,
-  exportSubcommand(openState),
-  verifySubcommand,
-]
+const subcommands = [backupSubcommand(openState), restoreSubcommand, exportSubcommand, verifySubcommand]
 const shardCount = 4
 const briefMs = 1_500
 

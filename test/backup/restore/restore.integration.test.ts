@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { appendFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { appendFile, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -16,6 +16,7 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { backupSubcommand } from '../../../src/tools/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/tools/cli/backup/export.ts'
+import { ExportFile } from '../../../src/tools/cli/backup/export-file.ts'
 import { importSubcommand } from '../../../src/tools/cli/backup/import.ts'
 import { restoreSubcommand } from '../../../src/tools/cli/backup/restore.ts'
 import { restoreTargetOf } from '../../../src/tools/cli/backup/restore-target.ts'
@@ -30,7 +31,7 @@ const openState = async (directory: string) => new LmdbStateStore({ directory, i
 const subcommands = [
   backupSubcommand(openState),
   restoreSubcommand,
-  exportSubcommand(openState),
+  exportSubcommand,
   importSubcommand,
   statusSubcommand,
 ]
@@ -106,29 +107,32 @@ describe('a restore', () => {
     await target.geo.drop('own')
   })
 
-  it('has an `export` to a file that resumes after the last complete shard', async () => {
+  it('has an `export` to a file that resumes after the last complete shard, with the same state', async t => {
     const path = join(baseDir, 'export.jsonl')
-    const opened: number[] = []
-    const failing = async (directory: string) => {
-      const store = await openState(directory)
-      const open = store.open.bind(store)
-      store.open = replica => {
-        if (opened.push(replica - 1) === 3)
-          throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'for the test' })
-        return open(replica)
-      }
-      return store
-    }
-    const exported = () =>
-      runCli(['export', '--file', path], fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! }), [
-        exportSubcommand(failing),
-      ])
-    assert.notEqual(await exported(), 0)
+    const expected = await run(from, 'export')
+    const reached = t.mock.method(ExportFile.prototype, 'reached')
+    reached.mock.mockImplementationOnce(
+      () => Promise.reject(new RoundhouseError('NO_SPACE', { what: 'export', why: 'for the test' })),
+      2,
+    )
+    assert.notEqual((await attempt(from, 'export', '--file', path)).exit, 0)
     await assert.rejects(readFile(path), { code: 'ENOENT' })
     await appendFile(`${path}.part`, '{"key":"half a li')
-    assert.equal(await exported(), 0)
-    assert.deepEqual(opened, [0, 1, 2, 2, 3])
-    assert.equal(await readFile(path, 'utf8'), await run(from, 'export'))
+    // The finished shards cannot have this transaction, so the others must not have it either.
+    const later = Array.from({ length: 20 }, (_, i) => `later:${i}`)
+    await source.run('MSET', ...later.flatMap(key => [key, '1']))
+    const { exit, err } = await attempt(from, 'export', '--file', path)
+    await source.run('DEL', ...later)
+    assert.equal(exit, 0, err)
+    assert.deepEqual(
+      reached.mock.calls.map(({ arguments: [next] }) => next),
+      [1, 2, 3, 3, 4],
+    )
+    assert.equal(await readFile(path, 'utf8'), expected)
+    assert.deepEqual(
+      (await readdir(baseDir)).filter(name => name.startsWith('export.')),
+      ['export.jsonl'],
+    )
     assert.match((await attempt(from, 'export', '--file', path)).err, /it exists/)
   })
 

@@ -25,7 +25,7 @@ import { manifestIn } from '../manifests.ts'
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
   backupSubcommand(openState),
-  exportSubcommand(openState),
+  exportSubcommand,
   importSubcommand,
   restoreSubcommand,
   verifySubcommand,

@@ -3,20 +3,22 @@
  * the last complete shard ends. Running the same command again truncates the file there and continues with the next shard.
  */
 import { existsSync } from 'node:fs'
-import { type FileHandle, open, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { type FileHandle, mkdir, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { invalid } from '../../../base/errors.ts'
 
-export interface ExportProgress {
-  /** The next shard to export. */
+interface Note {
+  /** Identifies the backup and the selected data. */
+  readonly subject: string
+  /** The next shard to export, and the length of the lines before it. */
   readonly shard: number
-  /** The streams whose definition line has been written. */
-  readonly streams: readonly string[]
+  readonly bytes: number
 }
 
-interface Note extends ExportProgress {
-  /** Identifies the cluster and the selected data. */
-  readonly subject: string
-  readonly bytes: number
+/** Creates something beside a file that must not exist yet. Throws INVALID_ARGUMENT. */
+async function createBeside<Created>(path: string, create: () => Promise<Created>): Promise<Created> {
+  const reject = (reason: string) => invalid(`file ${path} (${reason})`, 'the path of a new file')
+  if (existsSync(path)) throw reject('it exists')
+  return await create().catch((error: Error) => Promise.reject(reject(error.message)))
 }
 
 export class ExportFile {
@@ -35,19 +37,29 @@ export class ExportFile {
    * created.
    */
   static async open(path: string, subject: string): Promise<ExportFile> {
-    const reject = (reason: string) => invalid(`file ${path} (${reason})`, 'the path of a new file')
-    if (existsSync(path)) throw reject('it exists')
-    const file = await open(`${path}.part`, 'a', 0o600).catch((error: Error) => {
-      throw reject(error.message)
-    })
-    const note = await readFile(`${path}.part.json`, 'utf8')
-      .then(text => JSON.parse(text) as Note | null)
-      .catch(() => null)
-    const isResumed = note?.subject === subject && note.bytes <= (await file.stat()).size
-    if (!isResumed) await rm(`${path}.part.json`, { force: true })
-    const started = isResumed ? note : { subject, bytes: 0, shard: 0, streams: [] }
+    const note = await ExportFile.progressOf(path, subject)
+    const file = await createBeside(path, () => open(`${path}.part`, 'a', 0o600))
+    if (note === null) await rm(`${path}.part.json`, { force: true })
+    const started = note ?? { subject, bytes: 0, shard: 0 }
     await file.truncate(started.bytes)
     return new ExportFile(path, file, started)
+  }
+
+  /** Returns null unless an export with this subject was interrupted. */
+  static async progressOf(path: string, subject: string): Promise<Note | null> {
+    try {
+      const note = JSON.parse(await readFile(`${path}.part.json`, 'utf8')) as Note
+      return note.subject === subject && note.bytes <= (await stat(`${path}.part`)).size ? note : null
+    } catch {
+      return null
+    }
+  }
+
+  /** Returns the directory for the backup from which a cluster is exported, and creates it. Throws INVALID_ARGUMENT. */
+  static async backupDirectory(path: string): Promise<string> {
+    const directory = `${path}.part.backup`
+    await createBeside(path, async () => existsSync(directory) || mkdir(directory, 0o700))
+    return directory
   }
 
   write(text: string): Promise<void> {
@@ -55,9 +67,9 @@ export class ExportFile {
   }
 
   /** The lines are synced before the note that refers to them. A torn note is unreadable, and the export then starts over. */
-  async reached(progress: ExportProgress): Promise<void> {
+  async reached(shard: number): Promise<void> {
     await this.file.datasync()
-    const note: Note = { ...this.started, ...progress, bytes: (await this.file.stat()).size }
+    const note: Note = { ...this.started, shard, bytes: (await this.file.stat()).size }
     await writeFile(`${this.path}.part.json`, JSON.stringify(note), { mode: 0o600 })
   }
 

@@ -3,13 +3,14 @@
 import { rm } from 'node:fs/promises'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { backUp } from '../../../backup/dump/backup.ts'
-import { type DumpChoice, dump } from '../../../backup/dump/dump.ts'
+import type { DumpChoice } from '../../../backup/dump/dump.ts'
 import { fullSpeed } from '../../../backup/dump/pace.ts'
-import { Puller } from '../../../backup/dump/pull.ts'
 import type { StreamLine } from '../../../backup/format/lines.ts'
 import {
   isPhysical,
   kafkaConfigsField,
+  type Manifest,
+  readManifest,
   requireKnownLevel,
   type StreamEntry,
 } from '../../../backup/format/manifest.ts'
@@ -18,11 +19,10 @@ import { BackupReader } from '../../../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { createTemporaryDirectory } from '../../../backup/temporary-directory.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
-import type { OpenCopies } from './backup.ts'
 import { sourceOf } from './backup-source.ts'
 import { ExportFile } from './export-file.ts'
 import { Matches, reportMatches } from './matches.ts'
@@ -31,7 +31,7 @@ import { keyFileOption } from './storage.ts'
 
 const blockChars = 256 * 1024
 
-export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
+export const exportSubcommand: Subcommand = {
   path: ['export'],
   whenOutputCloses: () => 'fail',
   maySucceedAfterSignal: () => true,
@@ -55,8 +55,7 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     },
     barrier: {
       kind: 'boolean',
-      describe:
-        'Read all shards as of one moment, so that no transaction is split; needs space for a backup in TMPDIR',
+      describe: 'Read all shards as of one moment, even if no transaction requires it',
     },
     ...atOptions,
     ...keyFileOption,
@@ -68,8 +67,8 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     ['export --from /mnt/backups/monday --prefix user:7', 'reads a backup; needs no cluster'],
   ],
   notes:
-    'Each shard is copied as of one committed entry, and needs temporary space in TMPDIR. With TLS, the export requires an\n' +
-    'admin certificate. docs/reference/backup-format.md describes the lines.',
+    'An export is as consistent as a backup, and needs space for one: beside --file, or else in TMPDIR. With TLS, it requires\n' +
+    'an admin certificate. docs/reference/backup-format.md describes the lines.',
   async run(input, shell) {
     const { from } = input.options
     const at = atOf(input)
@@ -77,95 +76,53 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       throw new UsageError(['--at requires --from with the directory of continuous backups'])
     if (from === undefined && input.options['backup-key-file'] !== undefined)
       throw new UsageError(['--backup-key-file requires --from; an export is never encrypted'])
-    if (from === undefined && input.options.barrier === true)
-      return await withNodes(input, shell, nodes => exportAtBarrier(nodes, input, shell))
-    if (from === undefined)
-      return await withNodes(input, shell, async nodes =>
-        exportFrom(await clusterSource(nodes, openState), input, shell),
-      )
-    return await withSource(String(from), at, input, shell, source =>
-      exportFrom(backupSource(source, shell.signal), input, shell),
-    )
+    if (from === undefined) return await withNodes(input, shell, nodes => exportCluster(nodes, input, shell))
+    return await withSource(String(from), at, input, shell, source => exportFrom(source, input, shell))
   },
-})
-
-interface ExportSource {
-  /** Identifies the data, so that an export resumes only from the same. */
-  readonly id: string
-  readonly shardCount: number
-  /** `select` receives the streams that the shard can have, and returns the names of those to export, by ID. */
-  withLines(
-    shard: number,
-    select: (streams: readonly StreamEntry[]) => Promise<ReadonlyMap<number, string>>,
-    choice: DumpChoice,
-    use: (lines: Iterable<string> | AsyncIterable<string>) => Promise<void>,
-  ): Promise<void>
-  close(): Promise<void>
 }
 
-async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<ExportSource> {
+/**
+ * Exports a backup, which splits no transaction. It is taken first, because lines that were printed cannot be taken back, and
+ * because the nodes could not keep a barrier for as long as the output may block. Beside a file, the backup outlasts an
+ * interruption, so that a resumed export continues with the same state.
+ */
+async function exportCluster(nodes: Nodes, input: Input, shell: Shell): Promise<number> {
+  const { featureLevel, clusterId } = await fetchStatus(nodes)
   // This process decodes the shards' rows, and would report a later release's keys as damaged.
-  const { featureLevel } = await fetchStatus(nodes)
   requireKnownLevel(nodes.address!, featureLevel)
-  const source = await sourceOf(nodes)
-  const work = await createTemporaryDirectory('export')
-  const puller = new Puller(await openState(work), work)
-  return {
-    id: source.clusterId,
-    shardCount: source.shardCount,
-    async withLines(shard, select, choice, use) {
-      const copy = await source.copy(shard, null)
-      const names = await select(await source.streams())
-      await puller.with(shard, copy, source.read, async rows => {
-        await source.drop(copy).catch(() => undefined)
-        await use(dump(rows, names, { keys: 0, places: 0, records: 0, groups: 0 }, choice))
-      })
-    },
-    close: () => {
-      source.close()
-      return puller.close()
-    },
-  }
-}
-
-/** It takes a backup first, because the nodes could not keep a barrier for as long as the output may block. */
-async function exportAtBarrier(nodes: Nodes, input: Input, shell: Shell): Promise<number> {
-  const { signal } = shell
-  const storage = directoryStorage(await createTemporaryDirectory('export'))
+  const hasBarrier = input.options.barrier === true
+  const file = input.options.file === undefined ? null : String(input.options.file)
+  const storage = directoryStorage(
+    file === null ? await createTemporaryDirectory('export') : await ExportFile.backupDirectory(file),
+  )
+  let manifest = file === null ? null : await readManifest(storage)
+  const isResumed =
+    manifest?.cluster_id === clusterId &&
+    !hasBarrier &&
+    (await ExportFile.progressOf(file!, subjectOf(manifest, input))) !== null
+  let mayResume = false
   try {
-    const source = await sourceOf(nodes)
-    const run = {
-      storage,
-      signal,
-      openState: null,
-      hasBarrier: true,
-      since: null,
-      pace: fullSpeed,
-      onProgress: () => {},
+    if (isResumed) shell.stderr.write(`resuming the export of the data as of ${manifest!.started}\n`)
+    else {
+      await storage.remove(await storage.names())
+      const source = await sourceOf(nodes)
+      const run = { storage, signal: shell.signal, hasBarrier, pace: fullSpeed, onProgress: () => {} }
+      manifest = await backUp(source, { ...run, openState: null, since: null }).finally(source.close)
     }
-    const manifest = await backUp(source, run).finally(source.close)
-    return await exportFrom(backupSource({ storage, manifest }, signal), input, shell)
+    return await exportFrom({ storage, manifest: manifest! }, input, shell).catch((error: unknown) => {
+      mayResume = file !== null && !hasCode(error, 'CORRUPT')
+      throw error
+    })
   } finally {
-    await rm(storage.path, { recursive: true, force: true })
+    if (!mayResume) await rm(storage.path, { recursive: true, force: true })
   }
 }
 
-function backupSource({ storage, manifest }: StreamsSource, signal: AbortSignal): ExportSource {
-  const { format, cluster_id, started, streams, shards } = manifest
-  if (!isPhysical(format))
-    throw new RoundhouseError('BACKUP', {
-      directory: storage.path,
-      why: 'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
-    })
-  const reader = new BackupReader(storage, signal)
-  return {
-    id: `${cluster_id} ${started}`,
-    shardCount: shards.length,
-    withLines: async (shard, select, choice, use) =>
-      reader.withLines(shards[shard]!, await select(streams), choice, use),
-    close: () => reader.close(),
-  }
-}
+const listOf = ({ options }: Input, name: string) => [options[name] ?? []].flat().map(String)
+
+/** Identifies the data and the selection, so that an export resumes only with the same. */
+const subjectOf = ({ cluster_id, started }: Manifest, input: Input) =>
+  JSON.stringify([cluster_id, started, ...['prefix', 'stream', 'database'].map(name => listOf(input, name))])
 
 /** In Latin-1. It is cut to a length that any store can seek to. */
 function commonStartOf(prefixes: readonly Buffer[]): string {
@@ -175,11 +132,17 @@ function commonStartOf(prefixes: readonly Buffer[]): string {
   return start
 }
 
-async function exportFrom(source: ExportSource, input: Input, shell: Shell): Promise<number> {
+async function exportFrom({ storage, manifest }: StreamsSource, input: Input, shell: Shell): Promise<number> {
+  if (!isPhysical(manifest.format))
+    throw new RoundhouseError('BACKUP', {
+      directory: storage.path,
+      why: 'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
+    })
+  const reader = new BackupReader(storage, shell.signal)
   let file: ExportFile | null = null
   let exitCode: number = exitCodes.done
   try {
-    const list = (name: string) => [input.options[name] ?? []].flat().map(String)
+    const list = (name: string) => listOf(input, name)
     const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
     const databases = list('database').map(each => parseDatabase(each, '--database'))
     const isAll = prefixes.length + names.length + databases.length === 0
@@ -199,29 +162,25 @@ async function exportFrom(source: ExportSource, input: Input, shell: Shell): Pro
         exitCode = exitCodes.failed
       },
     }
-    const subject = JSON.stringify([source.id, list('prefix'), names, ...databases])
-    if (input.options.file !== undefined) file = await ExportFile.open(String(input.options.file), subject)
+    if (input.options.file !== undefined)
+      file = await ExportFile.open(String(input.options.file), subjectOf(manifest, input))
     const output = file ?? shell.stdout
-    const reported = new Set(file?.started.streams)
-    for (const name of reported) matches.onStream(name)
-    if (file?.started.shard) matches.skipKeys()
-    const select = async (all: readonly StreamEntry[]) => {
-      for (const { name } of all) matches.onStream(name)
-      const streams = all.filter(({ name }) => isAll || names.includes(name))
-      const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
-      await write(output, fresh.map(streamLine), shell.signal)
-      return new Map(streams.map(({ id, name }) => [id, name]))
-    }
-    for (let shard = file?.started.shard ?? 0; shard < source.shardCount; shard++) {
+    const first = file?.started.shard ?? 0
+    for (const { name } of manifest.streams) matches.onStream(name)
+    const streams = manifest.streams.filter(({ name }) => isAll || names.includes(name))
+    if (first > 0) matches.skipKeys()
+    else await write(output, streams.map(streamLine), shell.signal)
+    const namesById = new Map(streams.map(({ id, name }) => [id, name]))
+    for (const shard of manifest.shards.slice(first)) {
       shell.signal.throwIfAborted()
-      await source.withLines(shard, select, choice, lines => write(output, lines, shell.signal))
-      await file?.reached({ shard: shard + 1, streams: [...reported] })
+      await reader.withLines(shard, namesById, choice, lines => write(output, lines, shell.signal))
+      await file?.reached(shard.shard + 1)
     }
     await file?.finish()
     return reportMatches(matches, shell.stderr, exitCode)
   } finally {
     await file?.close()
-    await source.close()
+    await reader.close()
   }
 }
 

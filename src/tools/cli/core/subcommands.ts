@@ -61,7 +61,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   ],
   verify: async () => [(await import('../cluster/verify.ts')).verifySubcommand],
   backup: async ({ openCopies }) => [(await import('../backup/backup.ts')).backupSubcommand(openCopies)],
-  export: async ({ openCopies }) => [(await import('../backup/export.ts')).exportSubcommand(openCopies)],
+  export: async () => [(await import('../backup/export.ts')).exportSubcommand],
   import: async () => [(await import('../backup/import.ts')).importSubcommand],
   restore: async () => [(await import('../backup/restore.ts')).restoreSubcommand],
   slowlog: async () => [(await import('../cluster/slowlog.ts')).slowlogSubcommand],

@@ -1,7 +1,6 @@
 /** A source and a destination for tests of `import roundhouse://`. */
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
 import { exportSubcommand } from '../../../../src/tools/cli/backup/export.ts'
 import { importSubcommand } from '../../../../src/tools/cli/backup/import.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
@@ -10,13 +9,11 @@ import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 
 export const deadlineMs = 120_000
 
-const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
-
 /** Runs a subcommand in this process. */
 export function start(t: TestContext, env: Record<string, string>, ...args: string[]) {
   const shell = fakeShell(env)
   let hasEnded = false
-  const ended = runCli(args, shell, [importSubcommand, exportSubcommand(openState)]).then(exit => {
+  const ended = runCli(args, shell, [importSubcommand, exportSubcommand]).then(exit => {
     hasEnded = true
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   })
