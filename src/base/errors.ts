@@ -442,6 +442,12 @@ const definitions = {
       `the release of node ${f.node} supports feature level ${f.supported}, but this cluster is at ${f.level}: ` +
       'upgrade it to the release that the other nodes run',
   ),
+  UNSUPPORTED_RELEASE: define<{ what: string }>(
+    'precondition',
+    f =>
+      `${f.what}, which the new release does not work with: upgrade node by node to 0.13.0 and finalize ` +
+      'that upgrade, or stop all nodes and start them with the new release',
+  ),
   BARRIER_IN_USE: define<{ node: string }>(
     'unavailable',
     f => `TRYAGAIN another backup is still reading the shards of its barrier on ${f.node}`,

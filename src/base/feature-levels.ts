@@ -13,6 +13,13 @@
  */
 export const supportedLevel = 14
 
+/**
+ * The level of the previous release, which is the oldest that may be a peer. Outside the state machine, the
+ * level is never lower, even before the metadata records that. So a node opens the data of any release, applies the old entries
+ * by the levels that they record, and writes at this level from its first entry, without waiting for the other members.
+ */
+export const levelMin = 13
+
 /** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
 export const featureLevels = {
   /** `largeLimits`, long element names and more than 20,001 arguments. */

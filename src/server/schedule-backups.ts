@@ -12,7 +12,6 @@ import { bucketAt } from '../backup/objects/location.ts'
 import { openStorage, type Storage } from '../backup/objects/storage.ts'
 import { slotsOfShard, tagOfSlot } from '../base/api/slot.ts'
 import { RoundhouseError } from '../base/errors.ts'
-import { featureLevels } from '../base/feature-levels.ts'
 import { fromUtf8 } from '../base/lib/bytes.ts'
 import { systemClock } from '../base/lib/clock.ts'
 import type { Logger } from '../base/lib/logger.ts'
@@ -132,10 +131,10 @@ function serviceOf(
   const { controller } = node
   const isOnDuty = () => hasDuty(settings.nodeId, node)
   const mayArchive = () => {
-    const { level, restore, archives = [] } = controller.metadata!
+    const { restore, archives = [] } = controller.metadata!
     // A new archive would only copy a full restore, which is followed by a backup in any case.
     const isPremature = restore?.holdsClients === true && !archives.some(({ id }) => id === archiveId)
-    return isOnDuty() && node.isHealthy() && level >= featureLevels.archives && !isPremature
+    return isOnDuty() && node.isHealthy() && !isPremature
   }
   const hasArchives = () => (controller.metadata?.archives ?? []).length > 0
   return new BackupService({
@@ -152,10 +151,7 @@ function serviceOf(
     restoresEnded: () => controller.metadata?.restoresEnded ?? 0,
     isEmpty: () => isEmpty(settings, node),
     report: job => node.metrics.report(job),
-    note: ({ retentionError, ...created }) => {
-      const isReported = retentionError !== undefined && node.status().level >= featureLevels.retentionErrors
-      return node.copies.note(isReported ? { ...created, retentionError } : created)
-    },
+    note: created => node.copies.note(created),
     source: () => backupSourceOf(settings, node),
     share: () => node.pace.shareOf(),
     continuous: settings.backupContinuous
@@ -165,11 +161,6 @@ function serviceOf(
           source: archiveSourceOf(node),
           isResponsible: mayArchive,
           storage: rounds,
-          // A node of release 0.7.0 cannot use a bucket or a key in any case.
-          mayMerge: () =>
-            controller.metadata!.level >= featureLevels.mergedArchives ||
-            storage.store.isRemote ||
-            storage.keys.current !== null,
         }
       : null,
   })
@@ -193,8 +184,7 @@ async function isEmpty(settings: Settings, node: Node): Promise<boolean> {
   const run = async (command: string) =>
     (await node.execute(plainCall(command, [], settings.messageTimeoutMs))).reply
   const [keys, objects] = [await run('DBSIZE'), await run('GEO.LIST')]
-  const others =
-    node.status().level < featureLevels.databases ? [] : [...sizesIn(await run('DATABASE.SIZES')).values()]
+  const others = [...sizesIn(await run('DATABASE.SIZES')).values()]
   const hasKeys = keys.kind !== 'count' || Number(keys.count) > 0 || others.some(count => count > 0)
   return !hasKeys && objects.kind === 'list' && objects.items.length === 0
 }

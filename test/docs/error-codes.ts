@@ -124,6 +124,7 @@ const descriptions: Record<ErrorCode, string> = {
   UNKNOWN_COMMAND: 'The command does not exist.',
   UNKNOWN_NODE: 'The cluster has no member with this ID.',
   UNREACHABLE: 'A node could not be reached.',
+  UNSUPPORTED_RELEASE: 'A node or cluster is older than the previous release. Upgrade it first.',
   UNSUPPORTED_ENTRY: 'This release cannot apply a log entry. Upgrade the node.',
   WRONG_ARITY: 'The command has the wrong number of arguments.',
   WRONG_CLUSTER: 'The node and its caller belong to different clusters.',

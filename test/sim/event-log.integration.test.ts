@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ClusterEventKind } from '../../src/base/api/event-log/cluster-event.ts'
+import { levelMin } from '../../src/base/feature-levels.ts'
 import { turnBudgetOf } from '../../src/base/lib/turn-budget.ts'
 import { backlogMax } from '../../src/cluster/node/event-log/event-log.ts'
 import { thisRelease } from '../../src/core/commands/machine/release.ts'
@@ -254,24 +255,18 @@ describe('the event log of a simulated cluster', () => {
     assert.deepEqual(await kinds(...wanted), wanted)
   })
 
-  it('keeps the events of an upgrade until the feature level allows them', async () => {
+  it('records an upgrade', async () => {
     const cluster = new SimCluster(5, { isWatched: true })
     const { world, machines } = cluster
-    assert.ok(await cluster.boot(3, machine => Object.assign(machine, { featureLevelMax: 5 })))
+    assert.ok(await cluster.boot(3, machine => Object.assign(machine, { featureLevelMax: levelMin })))
     for (const machine of machines) {
-      assert.deepEqual(await loggedEvents(machine), [])
       machine.crash()
       machine.featureLevelMax = thisRelease.level
       void machine.start({ seeds: machines.map(({ address }) => address) })
       await world.run(world.nowMs + 10_000)
     }
-    assert.equal((await loggedEvents(machines[0]!, { kinds: ['node_up'] })).length, 6)
-    assert.deepEqual(
-      await loggedEvents(machines[0]!, { kinds: ['election'], untilMs: world.wallMs - 12_000 }),
-      [],
-    )
     assert.deepEqual(lines(await loggedEvents(machines[0]!, { kinds: ['upgrade'] })), [
-      `the feature level rose from 5 to ${thisRelease.level}: every member supports and allows it`,
+      `the feature level rose from ${levelMin} to ${thisRelease.level}: every member supports and allows it`,
     ])
   })
 })

@@ -78,7 +78,6 @@ async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage:
     location: storage.path,
     storage,
     compresses: false,
-    mayMerge: () => true,
     onStored: () => {},
     source: archiveSourceOf(node!),
     clock,

@@ -24,9 +24,9 @@ class Scene {
     this.cluster = cluster
   }
 
-  static async start(settings: Partial<SimSettings> = {}, levelMax = Number.POSITIVE_INFINITY, nodes = 3) {
+  static async start(settings: Partial<SimSettings> = {}, nodes = 3) {
     const cluster = new SimCluster(1, { shardCount, ...settings })
-    assert.ok(await cluster.boot(nodes, machine => Object.assign(machine, { featureLevelMax: levelMax })))
+    assert.ok(await cluster.boot(nodes))
     const scene = new Scene(cluster)
     await scene.pass(3_000)
     return scene
@@ -273,7 +273,7 @@ describe('the slow log', () => {
 
   for (const fault of ['crashed', 'been partitioned', 'frozen'])
     it(`names the leader that has ${fault}, for every kind of call and at every node`, async () => {
-      const scene = await Scene.start({}, undefined, 4)
+      const scene = await Scene.start({}, 4)
       const { leader, followers } = scene
       assert.ok(followers.some(({ node }) => node!.host.group(0) === undefined))
       // The election after a crash is too quick for the slow log, unless its first attempt is lost.
@@ -308,13 +308,6 @@ describe('the slow log', () => {
     const called = scene.followers[0]!
     scene.cluster.network.isolate(called.address)
     assertCause(await scene.logged(called, set, scene.session()), 'leader', 'no_leader', called)
-  })
-
-  it('sends no report while a node of an earlier release may get it', async () => {
-    const scene = await Scene.start({}, 5)
-    const { leader, followers } = scene
-    scene.stallDisk(leader, 300)
-    assertCause(await scene.logged(followers[0]!, set), 'network', 'network', leader)
   })
 
   it('merges the logs of all nodes, and lists those that do not respond', async () => {

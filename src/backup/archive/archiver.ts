@@ -11,7 +11,6 @@ import type { Clock } from '../../base/lib/clock.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { decodeExcerpts, type LogPosition, type ReadExcerpt } from '../../cluster/shard/archive/excerpts.ts'
-import { archiveFormat } from './format.ts'
 import { ImageCopies } from './image-copies.ts'
 import { paceOf } from './pace.ts'
 import type { ArchiveSource, ArchiveWriterId } from './ports.ts'
@@ -28,8 +27,6 @@ export interface ArchiverOptions extends Pick<TailOptions, 'storage' | 'compress
   readonly log: Logger
   /** Whether this process should write the archive now. */
   readonly isResponsible: () => boolean
-  /** False while a node of release 0.7.0 may take over. It cannot read merged files. */
-  readonly mayMerge: () => boolean
   /** Called when `run` has become known. */
   readonly onRun: () => void
   /** Called when another writer has taken over, or another cluster responds. Unless it stops this one, the archive is taken back. */
@@ -199,16 +196,15 @@ export class Archiver {
   }
 
   private openTail({ id, writer, nonce }: NonNullable<Archiver['writer']>): Promise<Tail> {
-    const { storage, source, compresses, mayMerge, onStored } = this.options
+    const { storage, source, compresses, onStored } = this.options
     return Tail.open({
       storage,
       compresses,
       identity: { cluster_id: source.clusterId, archive_id: id, writer, nonce },
-      format: () => (mayMerge() ? archiveFormat : 1),
       onStored: (name, header, block) => {
         this.lastStored = { run: header.run, throughMs: block.throughMs }
         this.isContested = false
-        if (mayMerge()) onStored(name, header, block)
+        onStored(name, header, block)
       },
     })
   }

@@ -12,7 +12,7 @@ export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 
   readonly clusterId: string
   /** Null for scheduled backups alone. */
   readonly continuous:
-    | (Pick<ArchiverOptions, 'id' | 'location' | 'source' | 'isResponsible' | 'onTaken' | 'mayMerge'> & {
+    | (Pick<ArchiverOptions, 'id' | 'location' | 'source' | 'isResponsible' | 'onTaken'> & {
         /** The same place as `storage`, with a thread of its own, so that the rounds do not wait for a backup or a deletion. */
         readonly storage: Storage
       })
@@ -45,7 +45,6 @@ export class BackupService {
         onStored: (...stored) => this.upkeep!.merger.noteStored(...stored),
       })
       const onUncovered = () => this.schedule.checkCoverage()
-      const { mayMerge } = continuous
       this.upkeep = new Upkeep({
         storage,
         clusterId,
@@ -53,7 +52,6 @@ export class BackupService {
         clock,
         log,
         compresses: true,
-        mayMerge,
         onUncovered,
       })
     }

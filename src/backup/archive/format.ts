@@ -28,7 +28,7 @@ import type { Storage } from '../objects/storage.ts'
 import { corruptFile, type FileLength, readItems } from './items.ts'
 import { isOpen, type ListedFile } from './names.ts'
 
-/** Format 2 allows merged files. A node of release 0.7.0 can continue an archive of format 1. */
+/** Format 2 allows merged files. */
 export const archiveFormat = 2
 
 export interface Header {

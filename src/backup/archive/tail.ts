@@ -4,6 +4,7 @@ import type { LogPosition } from '../../cluster/shard/archive/excerpts.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import {
   advance,
+  archiveFormat,
   type Block,
   encodeBlock,
   encodeHeader,
@@ -23,7 +24,6 @@ export interface TailOptions {
   readonly compresses: boolean
   /** The fields that all files of this writer share. */
   readonly identity: Required<Pick<Header, 'cluster_id' | 'archive_id' | 'writer' | 'nonce'>>
-  readonly format: () => number
   readonly onStored: (name: string, header: Header, block: Block) => void
 }
 
@@ -104,10 +104,10 @@ export class Tail {
     block: Block,
     fork: Pick<Header, 'fork_ms'>,
   ): Promise<void> {
-    const { storage, compresses, identity, format, onStored } = this.options
+    const { storage, compresses, identity, onStored } = this.options
     const sequence = this.sequence + 1
     const header: Header = {
-      format: format(),
+      format: archiveFormat,
       ...identity,
       run,
       sequence,

@@ -17,7 +17,6 @@ export interface UpkeepOptions {
   readonly clock: Clock
   readonly log: Logger
   readonly compresses: boolean
-  readonly mayMerge: () => boolean
   /** Called when a new backup is needed. */
   readonly onUncovered: () => void
 }
@@ -118,8 +117,8 @@ export class Upkeep {
 
   /** The checks continue during a long merge. */
   private merge({ listing }: ArchiveState): void {
-    const { mayMerge, log } = this.options
-    if (this.isMerging || !mayMerge()) return
+    const { log } = this.options
+    if (this.isMerging) return
     this.isMerging = true
     void this.merger
       .merge(listing, () => !this.isStopped && this.run !== null)

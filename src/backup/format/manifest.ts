@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { type Compression, compressionField } from '../../base/api/streams/compression.ts'
 import { type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels, supportedLevel } from '../../base/feature-levels.ts'
+import { supportedLevel } from '../../base/feature-levels.ts'
 import type { Part } from '../../base/transfer/parts.ts'
 import type { StreamRecord } from '../../core/metadata/metadata.ts'
 import { compressionOf, type TopicConfigs } from '../../core/metadata/topic-configs.ts'
@@ -214,8 +214,8 @@ export async function writeManifest(storage: Storage, name: string, given: Manif
   await writeNewFile(storage, name, out => out.write(Buffer.from(`${text}\n`)))
 }
 
-function formatOf({ format, streams, shards, feature_level = 0 }: Manifest): number {
-  if (isPhysical(format)) return feature_level >= featureLevels.packedCollections ? packedFormat : format
+function formatOf({ format, streams, shards }: Manifest): number {
+  if (isPhysical(format)) return packedFormat
   if (streams.some(({ kafka_configs }) => kafka_configs !== undefined)) return 5
   if (streams.some(({ partitioner }) => partitioner !== undefined)) return 4
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)

@@ -10,7 +10,6 @@ import { gzipSync } from 'node:zlib'
 import type { Numbering, OnIgnoredField } from '../../base/api/json/fields.ts'
 import { compressionField } from '../../base/api/streams/compression.ts'
 import { hasCode, invalid } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import { compressionOf } from '../../core/metadata/topic-configs.ts'
 import { lineOf } from '../format/lines.ts'
 import { kafkaConfigsField, type Manifest, type StreamEntry } from '../format/manifest.ts'
@@ -26,8 +25,6 @@ const bufferedCharsMax = 1024 * 1024
 /** Returns why the streams cannot be replaced this way, or null. */
 export async function obstacleIn(target: RestoreTarget): Promise<string | null> {
   try {
-    if ((await target.featureLevel()) < featureLevels.stagedStreams)
-      return `the cluster is below feature level ${featureLevels.stagedStreams}`
     const note = parseNote(await target.readNote())
     return note === null || note.backup?.startsWith(`${origin} `) ? null : 'a restore is unfinished'
   } catch (error) {

@@ -11,8 +11,6 @@ export interface KeyTarget {
   load(keys: readonly (readonly [key: Buffer, value: Bytes])[]): Promise<readonly KeyOutcome[]>
   /** If absent, large keys are loaded in place, part by part. That is safe only while no client can read them. */
   readonly staging?: Staging
-  /** Called for each key that exists and is kept. */
-  readonly onKept?: (key: Buffer, type: KeyPart['type']) => void
 }
 
 /** Large keys are loaded under a temporary name in the same slot, and renamed once they are complete. */
@@ -102,7 +100,7 @@ export class KeyWriter {
     const range = Math.floor(slotOf(key) / this.slotsTogether)
     let batch = this.batches.get(range)
     if (batch === undefined) {
-      batch = { range, number, keys: [], types: [], bytes: 0, arena: new Arena() }
+      batch = { range, number, keys: [], bytes: 0, arena: new Arena() }
       this.batches.set(range, batch)
       this.calls.hold(number)
     }
@@ -111,7 +109,6 @@ export class KeyWriter {
       Buffer.from(key),
       encodeWhole({ type, how: this.existing, expiresAtMs, elements }, batch.arena),
     ])
-    batch.types.push(type)
     batch.bytes += keyBytes + bytes
     this.heldBytes += keyBytes + bytes
     if (batch.keys.length >= keysMax || batch.bytes >= callBytesMax) return this.sendBatch(batch)
@@ -124,20 +121,14 @@ export class KeyWriter {
     for (const batch of this.batches.values()) await this.sendBatch(batch)
   }
 
-  private async sendBatch({ range, keys, types, bytes, number }: Batch): Promise<void> {
+  private async sendBatch({ range, keys, bytes, number }: Batch): Promise<void> {
     this.batches.delete(range)
     this.heldBytes -= bytes
     const load = async () => {
-      for (const [i, outcome] of (await this.target.load(keys)).entries())
-        this.count(outcome, keys[i]![0], types[i]!)
+      for (const outcome of await this.target.load(keys)) this.counts[outcome]++
       if (this.names.size > 0) for (const [key] of keys) this.names.delete(key.toString('latin1'))
     }
     await this.calls.start(load, bytes, number)
-  }
-
-  private count(outcome: KeyOutcome, key: Buffer, type: KeyPart['type']): void {
-    this.counts[outcome]++
-    if (outcome === 'kept') this.target.onKept?.(key, type)
   }
 
   /** Discards the incomplete large key. Its number stays marked as unwritten. */
@@ -187,7 +178,7 @@ export class KeyWriter {
     if (!isLast) return
     if (staging !== undefined && long.outcome === 'keys')
       long.outcome = await staging.publish(long.name, key, expiresAtMs, existing)
-    this.count(long.outcome, key, part.type)
+    this.counts[long.outcome]++
     this.calls.release(long.number)
     this.long = null
   }
@@ -198,7 +189,6 @@ interface Batch {
   /** The number of its first key. */
   readonly number: number
   readonly keys: [key: Buffer, value: Bytes][]
-  readonly types: KeyPart['type'][]
   readonly arena: Arena
   bytes: number
 }

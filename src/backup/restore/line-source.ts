@@ -13,8 +13,8 @@ import { encodeRecord } from '../../core/keyspace/streams/record.ts'
 import type { FenceLine } from '../format/lines.ts'
 import { type ShardEntry, sizeOf } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
-import { restoreGroup } from './by-commands.ts'
 import { outcomesOf } from './key-writer.ts'
+import { restoreGroup } from './restore-group.ts'
 import type { Run } from './run.ts'
 import type { StreamsSource } from './streams/ports.ts'
 import { type OfflineShard, withTemporaryBackup } from './temporary-backup.ts'
@@ -101,7 +101,7 @@ function targetOf(
       const { compression: codec } = streams.get(stream)!
       const encoded = records.map(record => encodeRecord({ ...record, key: record.key ?? null }))
       const timesMs = records.map(record => record.timestampMs)
-      if (offsets !== null && areGapsAborted && level >= streamFill.since!) {
+      if (offsets !== null && areGapsAborted) {
         const copy = { from: offset, to: offsets.at(-1)! + 1, offsets, timesMs, records: encoded }
         const packRun = (some: readonly Bytes[]) =>
           codec === 'gzip' || codec === 'snappy'

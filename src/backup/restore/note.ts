@@ -8,15 +8,13 @@ export type Rule = 'reject' | 'keep' | 'overwrite'
 
 /**
  * The progress that the cluster stores during a restore. With it, an interrupted restore can resume from any machine, and
- * the data it wrote is not mistaken for users' data. Earlier releases read and write the first four fields too.
+ * the data it wrote is not mistaken for users' data.
  */
 export interface Note {
   readonly backup: string
   readonly choice: string
-  /** The shards of the backup that commands have restored, as a bitmap. */
-  shards: string
-  /** Commands have created the streams, so existing streams with these names belong to this restore. */
-  hasStreams: boolean
+  /** Stored by a release that restored with commands: it has created the streams, so those with these names belong to this restore. */
+  readonly hasStreams?: boolean
   /** Tells this restore from an earlier one of the same backup. */
   readonly nonce: string
   /** With `--extend-ttl`, the time from which every run counts the time that items had left. */
@@ -25,7 +23,7 @@ export interface Note {
   evictions?: Record<number, number>
   /** The databases that the finished shards lack, because they evict. */
   skippedDatabases?: readonly number[]
-  /** Present once images are used. */
+  /** Present once the first stage has started. */
   images?: ImageProgress
 }
 
@@ -57,8 +55,6 @@ export function newNote(
   return {
     backup: `${manifest.cluster_id} ${manifest.started}`,
     choice: digestOf([prefixes, streams, as, ...rest]),
-    shards: '',
-    hasStreams: false,
     nonce: randomBytes(8).toString('hex'),
     ...(extendedToMs === null ? {} : { extendedToMs }),
   }

@@ -2,7 +2,6 @@
 
 import { bytesOfJson } from '../../base/api/json/bytes.ts'
 import { hasCode, RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
   bytesOf,
@@ -11,12 +10,10 @@ import {
   type Manifest,
   type ShardEntry,
   type StreamEntry,
-  sizeOf,
 } from '../format/manifest.ts'
 import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import type { Storage } from '../objects/storage.ts'
 import { requireTemporarySpace } from '../temporary-directory.ts'
-import { type CommandTarget, restoreByCommands } from './by-commands.ts'
 import { databasesToSkip, EvictionGuard, type EvictionsOf } from './evictions.ts'
 import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
@@ -30,12 +27,16 @@ import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
 import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
+import type { WriteTarget } from './write-back.ts'
 
-export interface RestoreTarget extends CommandTarget {
+export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
+  /** The names and current IDs of all streams. */
+  streams(): Promise<ReadonlyMap<string, number>>
   readonly images: InstallTarget
   readonly staged: StreamsTarget
   readonly compress: Compress
   readonly evictionsOf: EvictionsOf
+  /** Throws UNSUPPORTED_RELEASE. */
   featureLevel(): Promise<number>
   auditStream(): Promise<string | undefined>
   /** The number of keys in all databases. */
@@ -74,8 +75,6 @@ export interface RestoreOptions extends Pick<Run, 'endsAtStable'>, Choice {
 export interface Restored extends Report {
   readonly keptKeys: KeptKeys
   readonly skippedDatabases: readonly number[]
-  readonly usesImages: boolean
-  readonly imagesLevel: number
 }
 
 /** The limit of a list in a request to the meta shard. */
@@ -95,34 +94,17 @@ export async function restore(
   options: RestoreOptions,
 ): Promise<Restored> {
   const { rule, isDryRun, extendsTtl } = options
+  const level = await target.featureLevel()
   const auditStream = await target.auditStream()
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   for (const name of options.streams)
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
-  const level = await target.featureLevel()
-  const mayEvict = level >= featureLevels.databaseLimits
   const choice = { ...options, auditStream }
-  const skippedDatabases = mayEvict ? await databasesToSkip(manifest, choice, target.evictionsOf) : []
+  const skippedDatabases = await databasesToSkip(manifest, choice, target.evictionsOf)
   const filter = new Filter({ ...choice, skippedDatabases })
-  const imagesLevel = imagesLevelOf(manifest)
-  const usesImages = level >= imagesLevel
-  // With commands, a repeated run could not tell its own unfinished streams from those that it must keep.
-  const keepsStreams = rule === 'keep' && (filter.isAll || options.streams.length > 0)
-  const newer = [
-    isDryRun && '--dry-run',
-    extendsTtl && '--extend-ttl',
-    options.intoDatabase !== undefined && '--into-database',
-    keepsStreams && '--keep-existing for more than keys',
-  ].find(Boolean)
-  if (!usesImages && newer !== undefined)
-    throw rejection(
-      `${newer} needs feature level ${imagesLevel}, and the cluster has ${level}; finish its upgrade`,
-    )
   const databases = [0, ...databasesOf(manifest.shards)]
     .filter(database => filter.hasKeysIn(database))
     .map(database => filter.databaseFor(database))
-  // This fails before anything is written if the cluster does not support databases yet.
-  for (const database of databases) if (database !== 0) await target.inDatabase?.(database)
 
   const fresh = newNote(
     manifest,
@@ -137,7 +119,7 @@ export async function restore(
     )
   const note = { ...fresh, ...(isResumed ? earlier : {}) }
   // What commands have written for an unfinished restore may be incomplete, and must not be kept.
-  const hasRemains = usesImages && note.hasStreams
+  const hasRemains = note.hasStreams === true
   const conflict =
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
   if (conflict !== null) throw rejection(`not restored because ${conflict}`)
@@ -151,13 +133,10 @@ export async function restore(
   note.skippedDatabases = skippedDatabases
   note.evictions ??= {}
   const evictions = new EvictionGuard(target.evictionsOf, note.evictions)
-  if (mayEvict) for (const database of databases) await evictions.admit(database)
+  for (const database of databases) await evictions.admit(database)
 
-  // Commands unpack one shard at a time, and JSON lines become a physical backup. The size of a selection is not known.
-  if (isPhysical(manifest.format) && !usesImages)
-    requireTemporarySpace(Math.max(0, ...manifest.shards.map(sizeOf)))
-  if (!isPhysical(manifest.format) && usesImages && filter.isAll)
-    requireTemporarySpace(bytesOf(manifest.shards))
+  // JSON lines become a physical backup. The size of a selection is not known.
+  if (!isPhysical(manifest.format) && filter.isAll) requireTemporarySpace(bytesOf(manifest.shards))
 
   let saving = Promise.resolve()
   let saves = 0
@@ -219,8 +198,7 @@ export async function restore(
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   if (!isDryRun) await target.run('KEY.RAISE', [String(revision)])
-  if (!usesImages) await restoreByCommands(run, target)
-  else if (isPhysical(manifest.format)) await restoreImages(run, target, { storage, manifest })
+  if (isPhysical(manifest.format)) await restoreImages(run, target, { storage, manifest })
   else
     await withLinesAsRows(run, { compress: target.compress, level }, (source, fences) =>
       restoreImages(run, target, source, fences),
@@ -233,13 +211,7 @@ export async function restore(
     throw error
   })
   if (!isDryRun) await endRestore(target, note.nonce)
-  return { ...report, keptKeys: run.keptKeys, skippedDatabases, usesImages, imagesLevel }
-}
-
-/** An image has the rows and records as the backup has them, so every member must be able to read those. */
-function imagesLevelOf({ shards, feature_level: level = 0 }: Manifest): number {
-  if (shards.some(each => each.has_aborted)) return featureLevels.kafkaTransactions
-  return level >= featureLevels.packedCollections ? featureLevels.packedCollections : featureLevels.openImages
+  return { ...report, keptKeys: run.keptKeys, skippedDatabases }
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>

@@ -3,10 +3,12 @@
  * replicas. They depend on each other in cycles, so a component reaches those created after it through callbacks, which
  * no constructor may call.
  */
+
 import { Intervals } from '../../base/lib/intervals.ts'
 import { thisRelease } from '../../core/commands/machine/release.ts'
 import { Detector, defaultSettings } from '../../core/gossip/detector.ts'
 import { metaCommands } from '../../core/metadata/commands.ts'
+import { levelIn } from '../../core/metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
 import { Host } from '../shard/loop/host.ts'
 import type { Replica } from '../shard/replica/replica.ts'
@@ -129,7 +131,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     log,
     store: options.eventBacklog,
     timeMs: () => clusterClock.timeMs,
-    level: () => later().controller.metadata?.level ?? 1,
+    level: () => levelIn(later().controller.metadata),
     rows: key => later().controller.row(key),
     hasLeader: () => {
       const leader = later().host.group(metaGroup)?.leaderNode ?? null
@@ -184,7 +186,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     random,
     peers,
     others: () => nodes.liveAddresses,
-    level: () => later().controller.metadata?.level ?? 1,
+    level: () => levelIn(later().controller.metadata),
   })
   return {
     nodeId,
@@ -241,7 +243,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
     ticker: parts.ticker,
     tableOf: group => (group === metaGroup ? metaCommands : commands),
     clusterMs: voters => clusterClock.nowMs(voters),
-    level: () => later().controller.metadata?.level ?? 1,
+    level: () => levelIn(later().controller.metadata),
     fetch: async (node, request) =>
       peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
     fetchBytesPerSecond: options.rebalanceBytesPerSecond,
@@ -381,7 +383,7 @@ function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeH
   const verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
   const sessionPressure = new SessionPressure({
     leaders: () => [...host.all()].filter(replica => replica.isLeader),
-    level: () => controller.metadata?.level ?? 1,
+    level: () => levelIn(controller.metadata),
     log,
   })
   const view = new ClusterView(host, controller, detector, clock, clusterClock, pace, reachability)

@@ -1,5 +1,7 @@
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
+
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
+import { levelIn } from '../../core/metadata/feature-level.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import type { Activity, ClusterParts } from './cluster-parts.ts'
@@ -64,7 +66,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     clock,
     delays: host.delays,
     thresholdMs: options.slowlogThresholdMs,
-    level: () => controller.metadata?.level ?? 1,
+    level: () => levelIn(controller.metadata),
     hasQuorum: shard => view.hasQuorum(shard),
     notePause: () => ticker.notePause(),
   })

@@ -1,6 +1,6 @@
 import type { PlacementLoads } from '../../base/api/loads.ts'
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
+import { featureLevels, levelMin } from '../../base/feature-levels.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import type { Command, CommandTable } from '../commands/command.ts'
 import { Withdrawal } from '../commands/machine/inner-calls.ts'
@@ -576,7 +576,8 @@ export class MetadataReader {
     const level = cluster.level ?? 1
     this.last = {
       ...cluster,
-      level,
+      level: Math.max(level, levelMin),
+      ...(level < levelMin && { recordedLevel: level }),
       nextStream: nextStreamOf(cluster),
       nodes,
       shards,

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
+import { featureLevels, levelMin } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { CommandTable } from '../commands/command.ts'
 import { levelOf } from '../commands/machine/release.ts'
@@ -11,6 +11,9 @@ import type { ClusterMetadata, NodeRecord } from './metadata.ts'
  * the level never falls and rises only when every member has registered support for it. A node without metadata throws
  * NOT_READY wherever these checks would throw LEVEL_TOO_LOW.
  */
+
+/** The cluster's feature level, as far as a node with this copy of the metadata knows. */
+export const levelIn = (metadata: Pick<ClusterMetadata, 'level'> | null) => metadata?.level ?? levelMin
 
 /** A node that registered before feature levels existed has level 1. */
 export const levelOfNode = ({ level }: Pick<NodeRecord, 'level'>) => level ?? 1
@@ -28,7 +31,7 @@ export function rejectAbove(
   table: CommandTable,
 ): void {
   const needed = levelOf(operations, table)
-  const level = metadata?.level ?? 1
+  const level = levelIn(metadata)
   if (needed <= level) return
   const newest = operations.find(each => levelOf([each], table) === needed)
   rejectLevel(metadata, newest?.command ?? `a transaction of ${operations.length} commands`, needed)
@@ -39,7 +42,7 @@ export function rejectEarlyDatabase(
   metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
   database: number,
 ): void {
-  if (database !== 0 && (metadata?.level ?? 1) < featureLevels.databases)
+  if (database !== 0 && levelIn(metadata) < featureLevels.databases)
     rejectLevel(metadata, `database ${database}`, featureLevels.databases)
 }
 
@@ -49,7 +52,7 @@ export function requireLevel(
   description: string,
   needed: number,
 ): void {
-  if ((metadata?.level ?? 1) < needed) rejectLevel(metadata, description, needed)
+  if (levelIn(metadata) < needed) rejectLevel(metadata, description, needed)
 }
 
 function rejectLevel(

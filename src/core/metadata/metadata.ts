@@ -133,8 +133,10 @@ export interface ClusterMetadata {
   readonly isPaused: boolean
   /** Present while moves must not yield to clients. */
   readonly isFullSpeed?: true
-  /** The cluster's feature level (feature-level.ts). It never falls. */
+  /** The cluster's feature level (feature-level.ts). It is at least `levelMin`, and never falls. */
   readonly level: number
+  /** Present while the meta shard still records a level below `levelMin`. */
+  readonly recordedLevel?: number
   readonly nextReplica: number
   readonly nextOperation: number
   readonly nodes: readonly NodeRecord[]

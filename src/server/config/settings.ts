@@ -11,7 +11,6 @@ import { isAbsolute, join } from 'node:path'
 import { readKeys } from '../../backup/objects/keys.ts'
 import { bucketAt } from '../../backup/objects/location.ts'
 import { isError, RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import { halfOf } from '../../base/net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from '../../base/net/tls/node-certificates.ts'
 import { readSettingsFile, type SettingsFile } from './file.ts'
@@ -174,15 +173,8 @@ export function checkFile(file: SettingsFile): {
   const problems: string[] = []
   const found = valuesIn(file, problems)
   const settings = settle(found, problems)
-  problems.push(...timingErrors(settings), ...awaitErrors(settings), ...halfTls(settings), ...notesOn(file))
+  problems.push(...timingErrors(settings), ...halfTls(settings), ...notesOn(file))
   return { problems, notes: configNotes(file), count: found.size, settings }
-}
-
-function awaitErrors({ awaitRestore, featureLevelMax }: Settings): string[] {
-  const level = featureLevels.awaitedRestores
-  return awaitRestore && featureLevelMax < level
-    ? [`await_restore needs feature level ${level}, but feature_level_max is ${featureLevelMax}`]
-    : []
 }
 
 /** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
@@ -242,7 +234,7 @@ function backupErrors({ backupDir, backupKeyFile }: Settings): string[] {
 
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
-  const wrong = [...timingErrors(settings), ...awaitErrors(settings)]
+  const wrong = timingErrors(settings)
   if (settings.backupContinuous && settings.backupDir === '')
     wrong.push(`${table.backupContinuous.key} needs ${table.backupDir.key}, the directory for the archive`)
   wrong.push(...backupErrors(settings))

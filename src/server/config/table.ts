@@ -1,4 +1,5 @@
 /** The table of settings, with their names, types, defaults and descriptions. Adding a setting takes one row. */
+import { levelMin } from '../../base/feature-levels.ts'
 import { locationOf } from './file.ts'
 import {
   address,
@@ -358,7 +359,7 @@ export const table = {
   ),
   featureLevelMax: setting(
     'feature_level_max',
-    integer(3, 255),
+    integer(levelMin, 255),
     255,
     'Holds the cluster at this feature level, so that an upgrade can be rolled back. Remove it from all nodes to finalize the upgrade.',
     { fallbackText: 'no limit' },

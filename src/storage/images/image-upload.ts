@@ -1,6 +1,5 @@
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { crc32Combined, rowChecksum } from '../../base/lib/crc.ts'
 import type { ImageStore, ImageUpload } from '../../cluster/shard/ports.ts'
@@ -42,7 +41,6 @@ export class CheckedUpload implements ImageUpload {
   private readonly keys = new Float64Array(databaseMax + 1).fill(-1)
   private readonly partitions = new Map<string, Bytes>()
   private hasOtherPatches = false
-  private hasPacked = false
   private readonly digest = { rows: 0, checksum: 0 }
   /** The revision of all generations in the rows, or NaN if they have several. */
   private birthRevision: number | null = null
@@ -73,7 +71,6 @@ export class CheckedUpload implements ImageUpload {
     const partitions = [...this.partitions]
     const described: Image = {
       ...(kind === undefined ? {} : { kind }),
-      ...(this.hasPacked ? { level: featureLevels.packedCollections } : {}),
       id: this.id,
       parts: [...this.parts.values()],
       revision,
@@ -127,10 +124,12 @@ export class CheckedUpload implements ImageUpload {
       if (code === headerCode && at - valueAt < headerBytesMin) throw corrupt('truncated header of a key')
       this.count(databaseAt(block, keyAt), code === headerCode ? 1 : 0)
       addToDigest(this.digest, checksum)
-      if (code === headerCode && isPackedAt(block, valueAt)) {
-        if (soundHeader(block.subarray(valueAt, at)) === null) throw corrupt('invalid packed collection')
-        this.hasPacked = true
-      }
+      if (
+        code === headerCode &&
+        isPackedAt(block, valueAt) &&
+        soundHeader(block.subarray(valueAt, at)) === null
+      )
+        throw corrupt('invalid packed collection')
       const isCollection = code === headerCode && hasRowsAt(block, valueAt)
       if (isCollection || isGenerationCode[code]) {
         const revision = readNumber(block, isCollection ? generationAt(block, valueAt) : codeAt + 1)

@@ -66,7 +66,6 @@ async function covered(isRemote = false) {
     clock,
     log: silentLogger,
     compresses: false,
-    mayMerge: () => true,
     onUncovered,
   })
   world.observer.noteStored = Merger.prototype.noteStored.bind(upkeep.merger)

@@ -51,7 +51,6 @@ export async function setUp({
       random,
       log: silentLogger,
       isResponsible: () => true,
-      mayMerge: () => true,
       onRun: () => {},
       onStored: (...stored) => observer.noteStored(...stored),
       onTaken: error => {

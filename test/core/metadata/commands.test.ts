@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { restoreHold } from '../../../src/core/metadata/backups.ts'
 import { MetadataReader } from '../../../src/core/metadata/commands.ts'
@@ -66,7 +66,8 @@ describe('META.FOUND', () => {
       settings: { ...settings, shardCount: 2 },
       epoch: 1,
       isPaused: false,
-      level: 1,
+      level: levelMin,
+      recordedLevel: 1,
       nextReplica: 4,
       nextOperation: 1,
       movesDone: 0,

@@ -1,13 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { metaCommands } from '../../../src/core/metadata/commands.ts'
-import {
-  commonLevel,
-  rejectAbove,
-  rejectEarlyDatabase,
-  requireLevel,
-} from '../../../src/core/metadata/feature-level.ts'
+import { levelMin } from '../../../src/base/feature-levels.ts'
+import { commonLevel, rejectAbove, requireLevel } from '../../../src/core/metadata/feature-level.ts'
 import { joinRequest, MetaShard } from '../../cluster/node/meta-shard.ts'
+import { nextCommand, nextRelease } from '../../sim/releases.ts'
 
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 /** Builds a cluster whose members support these levels. */
@@ -21,57 +17,66 @@ function clusterOf(...levels: readonly number[]): MetaShard {
 
 describe('the feature level', () => {
   it('starts at the level of the first node', () => {
-    assert.equal(clusterOf(3).metadata.level, 3)
-    assert.equal(new MetaShard().found().metadata.level, 1)
+    assert.equal(clusterOf(15).metadata.level, 15)
+  })
+
+  it('is at least `levelMin`, even while a member is registered with less', () => {
+    const meta = clusterOf(3, 3)
+    const levels = () => [meta.metadata.level, meta.metadata.recordedLevel]
+    meta.join('node1', { level: levelMin })
+    meta.run('META.LEVEL', {})
+    assert.deepEqual(levels(), [levelMin, 3])
+    meta.join('node2', { level: levelMin })
+    meta.run('META.LEVEL', {})
+    assert.deepEqual(levels(), [levelMin, undefined])
   })
 
   it('rises to the level that all members support, once all have registered it', () => {
-    const meta = clusterOf(1, 2, 3)
+    const meta = clusterOf(13, 14, 15)
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 1)
-    meta.join('node1', { level: 2 })
+    assert.equal(meta.metadata.level, 13)
+    meta.join('node1', { level: 14 })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 2)
+    assert.equal(meta.metadata.level, 14)
   })
 
   it('waits for a node that is leaving, but not for one that has left', () => {
-    const meta = clusterOf(1, 2)
-    meta.join('node1', { level: 2 })
-    meta.join('old', { level: 1 })
+    const meta = clusterOf(13, 14)
+    meta.join('node1', { level: 14 })
+    meta.join('old', { level: 13 })
     meta.run('META.STATE', { nodeId: 'old', state: 'leaving' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 1)
+    assert.equal(meta.metadata.level, 13)
     meta.run('META.STATE', { nodeId: 'old', state: 'left' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 2)
+    assert.equal(meta.metadata.level, 14)
   })
 
   it('never falls, so an older release can neither join nor return', () => {
-    const meta = clusterOf(2, 2)
+    const meta = clusterOf(14, 14)
     const { epoch } = meta.metadata
     for (const [nodeId, level] of [
-      ['node2', { level: 1 }],
+      ['node2', { level: 13 }],
       ['node2', {}],
-      ['node3', { level: 1 }],
+      ['node3', { level: 13 }],
     ] as const)
       assert.throws(() => meta.join(nodeId, level), rejection('RELEASE_TOO_OLD'))
     meta.run('META.LEVEL', {})
-    assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [2, epoch])
+    assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [14, epoch])
   })
 
   it('does not rise if a member lowers its supported level first', () => {
-    const meta = clusterOf(1, 2)
-    meta.join('node1', { level: 2 })
-    meta.join('node2', { level: 1 })
+    const meta = clusterOf(13, 14)
+    meta.join('node1', { level: 14 })
+    meta.join('node2', { level: 13 })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 1)
+    assert.equal(meta.metadata.level, 13)
   })
 
   it('is unknown to a node that has not joined, which is not ready instead of too old', () => {
     const checks = (metadata: Parameters<typeof requireLevel>[0]) => [
-      () => requireLevel(metadata, 'a large write', 2),
-      () => rejectEarlyDatabase(metadata, 1),
-      () => rejectAbove(metadata, Array(1_001).fill({ command: 'META.LEVEL' }), metaCommands),
+      () => requireLevel(metadata, 'a new feature', levelMin + 1),
+      () => rejectAbove(metadata, [{ command: nextCommand }], nextRelease.commands),
     ]
     for (const check of checks(null)) assert.throws(check, rejection('NOT_READY'))
     for (const check of checks(clusterOf(1).metadata)) assert.throws(check, rejection('LEVEL_TOO_LOW'))

@@ -155,7 +155,6 @@ export class SimArchive {
       random: random.fork(),
       log: cluster.logOf(machine.nodeId),
       compresses: false,
-      mayMerge: () => true,
       onStored: (...stored) => merger.noteStored(...stored),
       isResponsible: () =>
         isChosen() && node.isHealthy() && node.controller.metadata!.level >= featureLevels.archives,

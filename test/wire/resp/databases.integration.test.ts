@@ -323,26 +323,3 @@ describe('databases on two nodes', () => {
     assert.deepEqual(await second('DBSIZE'), [0])
   })
 })
-
-describe('a cluster below feature level 4', () => {
-  it('rejects databases in every protocol instead of using database 0', async () => {
-    const cluster = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '3' } })
-    const [address] = cluster.addresses as [string]
-    const connection = await RedisConnection.open(Number(address.split(':')[1]))
-    try {
-      assert.match(
-        String(await connection.call(['SELECT', '1'])),
-        /^-ERR DB index is out of range: .* feature level 4/,
-      )
-      const written = await fetch(`http://${address}/kv/a?database=1`, { method: 'PUT', body: '1' })
-      assert.match(await written.text(), /LEVEL_TOO_LOW/)
-      await assert.rejects(connect({ addresses: address, database: 1, timeout: 500 }), {
-        code: 'LEVEL_TOO_LOW',
-      })
-      assert.equal(await connection.call(['DBSIZE']), 0)
-    } finally {
-      connection.close()
-      await cluster.stop()
-    }
-  })
-})

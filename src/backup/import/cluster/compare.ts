@@ -14,12 +14,7 @@ import { deletionSettings } from './streams.ts'
 const howOf = (theirs: unknown, ours: unknown) =>
   ours === undefined ? 'missing' : theirs === undefined ? 'extra' : 'different'
 
-/** `hasFences` is false for a source that cannot list its fences. */
-export async function* differences(
-  sides: Sides,
-  filter: Filter,
-  hasFences: boolean,
-): AsyncGenerator<Difference> {
+export async function* differences(sides: Sides, filter: Filter): AsyncGenerator<Difference> {
   const { source, target } = sides
   const catalog = await catalogOf(target)
   const isCopied = ({ name }: Stream) => name !== catalog.auditStream && filter.stream(name) !== null
@@ -48,7 +43,7 @@ export async function* differences(
   if (!filter.isAll) return
   const byFence = (lines: readonly FenceLine[]) =>
     new Map(lines.map(each => [JSON.stringify([each.namespace, each.fence]), each]))
-  for (const [, one, other] of paired(byFence(hasFences ? await fencesOf(source) : []), byFence(fences)))
+  for (const [, one, other] of paired(byFence(await fencesOf(source)), byFence(fences)))
     if (!isDeepStrictEqual(one, other))
       yield { kind: 'fence', name: Buffer.from((one ?? other)!.fence), how: howOf(one, other) }
 }

@@ -21,7 +21,6 @@ import { RowCursor } from '../../format/row-cursor.ts'
 import { readRowBlocks } from '../../format/snapshot-file.ts'
 import { directoryStorage } from '../../objects/storage.ts'
 import type { Amounts } from '../../progress.ts'
-import { fencesIn } from '../../restore/fences.ts'
 import { type RestoreTarget, restore } from '../../restore/restore.ts'
 import { isReserved } from '../follow/ledger.ts'
 import { type Context, namesIn } from './context.ts'
@@ -65,12 +64,11 @@ export async function firstCopyOf({ ledger }: Context, now: Position): Promise<F
   return { directory, from, isDone: entries.some(entry => entry.equals(done)) }
 }
 
-/** Describes what it had to leave out. `onFences` is called before anything is written, if the source has fences. */
+/** Describes what it had to leave out. */
 export async function copyFirst(
   context: Context,
   { directory }: FirstCopy,
   ports: FirstCopyPorts,
-  onFences: () => void,
 ): Promise<string[]> {
   const { target, ledger, isCopied, signal } = context
   const restoring = await ports.restoreTarget()
@@ -79,7 +77,6 @@ export async function copyFirst(
   ports.log(`first copy: reading the source into ${directory}`)
   const manifest =
     (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, signal))
-  if ((await fencesIn({ storage: directoryStorage(directory), manifest }, signal)).length > 0) onFences()
   ports.log('first copy: writing the destination')
   const streams = manifest.streams.filter(({ name }) => isCopied(name))
   await ledger.add(

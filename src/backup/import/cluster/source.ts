@@ -6,10 +6,10 @@ import { setMaxListeners } from 'node:events'
 import { singleShardDatabases } from '../../../base/api/databases.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { AdminClient, type StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { checkedLevel } from '../../cluster-level.ts'
 import type { Filter } from '../../restore/filter.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
@@ -57,8 +57,6 @@ export class ClusterSource implements Source {
   private hasStarted = false
   /** The work in progress. A new subscription waits for it, so that no older state overwrites a newer one. */
   private working: Promise<unknown> = Promise.resolve()
-  /** Whether the source can report the expiry of geo objects, and list all fences. */
-  private hasGeoReads = false
 
   constructor(options: ClusterSourceOptions) {
     this.options = options
@@ -94,7 +92,7 @@ export class ClusterSource implements Source {
 
   async *otherDifferences(): AsyncGenerator<Difference> {
     await this.checkBoth()
-    yield* differences(this.options, this.options.filter, this.hasGeoReads)
+    yield* differences(this.options, this.options.filter)
   }
 
   async release(): Promise<void> {
@@ -105,9 +103,7 @@ export class ClusterSource implements Source {
     const present = {
       streams: new Set(streams.map(each => Buffer.from(streamEntry(each)).toString('latin1'))),
       groups: await groupsOf(source, streams),
-      fences: new Set(
-        (this.hasGeoReads ? await fencesOf(source) : []).map(each => fenceEntry(each).toString('latin1')),
-      ),
+      fences: new Set((await fencesOf(source)).map(each => fenceEntry(each).toString('latin1'))),
     }
     for (const [space, names] of Object.entries(present))
       for await (const page of ledger.pages(space))
@@ -175,7 +171,7 @@ export class ClusterSource implements Source {
     await geo?.deleteFences()
     await geo?.discover(from.cursor, isUnknown)
     if (restores) {
-      this.lost = await copyFirst(context, first, this.options, () => this.requireGeoReads())
+      this.lost = await copyFirst(context, first, this.options)
       for (const text of this.lost) this.options.log(`cannot copy ${text}`)
       // The copy may be of another history than the source now has.
       if (isUnknown) await geo?.discover(from.cursor, true)
@@ -200,7 +196,7 @@ export class ClusterSource implements Source {
     }
     const finish = async () => {
       // The fences are read first, so that their streams are among those that are copied.
-      const fences = this.hasGeoReads && filter.isAll ? await fencesOf(source) : []
+      const fences = filter.isAll ? await fencesOf(source) : []
       await streams.finish()
       await geo?.createFences(fences)
       if (filter.stream(auditStream ?? '') !== null) await this.noteAuditStream(auditStream)
@@ -233,47 +229,34 @@ export class ClusterSource implements Source {
   }
 
   private async checkBoth(): Promise<void> {
-    await statusOf(this.options.target, featureLevels.geoReads)
+    await statusOf(this.options.target)
     await this.checkSource()
   }
 
   private async checkSource(): Promise<StatusResponse> {
-    const { source, filter } = this.options
-    const status = await statusOf(source, featureLevels.streamAlteration)
-    const { clusterId, featureLevel } = status
-    if (clusterId !== this.clusterId)
+    const { source } = this.options
+    const status = await statusOf(source)
+    if (status.clusterId !== this.clusterId)
       throw new RoundhouseError('IMPORT', {
         source: this.name,
         why: `${source.address} now serves another cluster`,
       })
-    this.hasGeoReads = featureLevel >= featureLevels.geoReads
-    if (!this.hasGeoReads && filter.hasAllKeys && (await namespacesOf(source)).size > 0)
-      this.requireGeoReads()
     return status
-  }
-
-  private requireGeoReads(): void {
-    if (this.hasGeoReads) return
-    const why = `it has geo objects or fences, which can be imported only from feature level ${featureLevels.geoReads} on; upgrade it first, or use backup and restore`
-    throw new RoundhouseError('IMPORT', { source: `${this.options.source.address}`, why })
   }
 
   private async noteAuditStream(name: string | undefined): Promise<void> {
     const { streams, auditStream } = await catalogOf(this.options.source)
     if (!streams.some(each => each.name === name)) return
-    // An earlier release does not name its audit stream.
-    const isAudit = auditStream === name || !this.hasGeoReads
     const text = `the stream ${name}, because the destination's audit stream has that name`
-    if (isAudit) this.notes.add(text)
+    if (auditStream === name) this.notes.add(text)
     else this.conflicts.add(text)
   }
 }
 
-async function statusOf(cluster: Cluster, levelMin: number): Promise<StatusResponse> {
+async function statusOf(cluster: Cluster): Promise<StatusResponse> {
   const status = await cluster.call('read', AdminClient, admin => admin.status, {})
-  if (status.featureLevel >= levelMin) return status
-  const why = `this import needs feature level ${levelMin}, and the cluster has ${status.featureLevel}; upgrade it first, or use backup and restore`
-  throw new RoundhouseError('IMPORT', { source: `${cluster.address}`, why })
+  checkedLevel(cluster.address, status)
+  return status
 }
 
 async function reached(

@@ -72,8 +72,6 @@ export class PartitionMirror {
   /** The source as it was last described. */
   private source: Range | undefined
   private areGapsAborted = false
-  /** The stable offset up to which the copy's cluster could not append aborted records. */
-  private unfilledTo = 0
   /** The copy's gaps before this offset need no further check. */
   private checkedTo = 0
   private readonly options: PartitionOptions
@@ -262,7 +260,7 @@ export class PartitionMirror {
   private async copyAbortedTail({ end, stable }: Range): Promise<void> {
     const { target, stream: name, partition } = this.options
     const { next } = this.progress
-    if (next < end || next >= stable || stable === this.unfilledTo) return
+    if (next < end || next >= stable) return
     const request = {
       name,
       partition,
@@ -271,14 +269,8 @@ export class PartitionMirror {
       offsets: [],
       endOffset: BigInt(stable),
     }
-    try {
-      await target.call('write', StreamsClient, streams => streams.copy, request)
-      this.progress.next = stable
-    } catch (error) {
-      // Below feature level 11, a copy needs a record. The next one closes the gap.
-      if (!hasCode(error, 'INVALID_ARGUMENT', 'LEVEL_TOO_LOW')) throw error
-      this.unfilledTo = stable
-    }
+    await target.call('write', StreamsClient, streams => streams.copy, request)
+    this.progress.next = stable
   }
 
   /** A plain log does not report its end, which is the first offset that it lacks. `previous` sizes its read. */

@@ -1,7 +1,7 @@
 /** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { parsePartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import {
   type ChangeStreamRequest,
   type Stream,
@@ -45,16 +45,16 @@ export class StreamMirror {
       retentionBytes,
       compactAfterMs,
       ifMissing: true,
+      kafkaConfigs: stream.kafkaConfigs,
       ...partitionerField(stream.partitioner),
       ...compressionField(stream.compression),
     }
-    const create = (kafkaConfigs: Stream['kafkaConfigs']) =>
-      sides.target.call('write', StreamsClient, streams => streams.create, { ...request, kafkaConfigs })
-    const { stream: copy = stream } = await create(stream.kafkaConfigs).catch(error => {
-      // The records matter more than the configs, which a cluster below feature level 6 cannot store.
-      if (hasCode(error, 'LEVEL_TOO_LOW')) return create({})
-      throw error
-    })
+    const { stream: copy = stream } = await sides.target.call(
+      'write',
+      StreamsClient,
+      streams => streams.create,
+      request,
+    )
     const mirror = new StreamMirror(stream, copy, sides, options)
     const atTarget = parsePartitioner(copy.partitioner)
     const atSource = parsePartitioner(stream.partitioner)

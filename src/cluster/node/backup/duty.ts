@@ -1,8 +1,3 @@
-/**
- * Decides which node takes the scheduled backups. Their location and key belong to the cluster, so a node that lacks them takes
- * none. Every node computes this from the cluster metadata and from the settings that the members report by gossip.
- */
-import { featureLevels } from '../../../base/feature-levels.ts'
 import {
   type BackupSettings,
   keyIdsMax,
@@ -27,7 +22,7 @@ export interface BackupDuty {
 }
 
 export interface DutyFacts {
-  readonly metadata: Pick<ClusterMetadata, 'level' | 'backupTarget'>
+  readonly metadata: Pick<ClusterMetadata, 'backupTarget'>
   /** The members in the order in which they joined, each with its record if gossip has one. */
   readonly members: readonly (Pick<MemberRecord, 'nodeId' | 'state' | 'isStopping' | 'backups'> | undefined)[]
   readonly metaLeader: string | null
@@ -71,11 +66,9 @@ export function backupDutyOf({ metadata, members, metaLeader }: DutyFacts): Back
       : isUnanimous
         ? nextTarget(recorded, configured)
         : recorded
-  // An earlier release reports no settings, and takes the backups whenever it leads.
-  const isRecordable = metadata.level >= featureLevels.backupTargets
-  const differing = known.filter(({ backups }) => (isRecordable || backups) && !fitsTarget(backups, target))
+  const differing = known.filter(({ backups }) => !fitsTarget(backups, target))
   const running = known.filter(({ state, isStopping }) => state === 'alive' && !isStopping)
-  // Release 0.9 considers only the first key of each node. Preferring its choice keeps a mixed cluster from having two writers.
+  // A node whose own first key is the target's is preferred to one that can merely use that key.
   const standIn =
     running.find(({ backups }) => fitsTarget(backups, target)) ??
     running.find(({ backups }) => canWrite(backups, target))
@@ -94,7 +87,7 @@ export function backupDutyOf({ metadata, members, metaLeader }: DutyFacts): Back
     isStandIn,
     keyId: target.keyId,
     unrecorded:
-      isRecordable && hasChanged && known.length > members.length / 2
+      hasChanged && known.length > members.length / 2
         ? { ...target, revision: (recorded?.revision ?? 0) + 1 }
         : null,
     plan: configured.reduce((a, b) => (b.keep * b.intervalMs > a.keep * a.intervalMs ? b : a)),

@@ -1,9 +1,7 @@
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { isTransferId } from '../../../base/transfer/parts.ts'
 import { type Image, imageKinds, isImageKind } from '../../../core/keyspace/rows/image.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-uploads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
@@ -34,17 +32,15 @@ export class ImageInstalls implements ImageService {
   }
 
   async write(chunk: ImageChunk): Promise<void> {
-    requireLevel(this.options.metadata(), 'installing an image', featureLevels.images)
     if (chunk.position === 0) checkedId(chunk.id)
     await this.uploads.write(chunk)
   }
 
   async install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome> {
-    const { clock, host, nodeId, shardCount, metadata } = this.options
+    const { clock, host, nodeId, shardCount } = this.options
     const { id, shard } = request
     requireShard(shard, requireJoined(shardCount()))
-    requireLevel(metadata(), 'installing an image', featureLevels.images)
-    const kind = this.kindOf(request)
+    const kind = kindOf(request)
     if (request.bytes === 0) {
       const image = {
         ...kind,
@@ -62,7 +58,6 @@ export class ImageInstalls implements ImageService {
     // Checking the records of a large image takes longer than a request may.
     const image = await Promise.race([finishing, sleep(clock, waitMsMax)])
     while (image !== undefined) {
-      requireLevel(metadata(), 'installing an image with packed collections', image.level ?? 1)
       authorize?.(image)
       host.images.has(id)
       const { outcome } = await this.callLeader({ shard, image, source: nodeId })
@@ -79,14 +74,6 @@ export class ImageInstalls implements ImageService {
     return 'pending'
   }
 
-  /** A node of an earlier release would ignore the kind, and apply the entry as one of level 6. */
-  private kindOf({ kind }: InstallRequest): Pick<Image, 'kind'> {
-    if (kind === undefined) return {}
-    if (!isImageKind(kind)) throw invalid('kind of image', imageKinds.join(' or '))
-    requireLevel(this.options.metadata(), `installing an image of ${kind}`, featureLevels.imageKinds)
-    return { kind }
-  }
-
   private callLeader(request: ImageRequest): Promise<PeerResponse<'install-image'>> {
     const { nodeId, host, leaderOf, peers, addressOf } = this.options
     const { shard } = request
@@ -98,11 +85,10 @@ export class ImageInstalls implements ImageService {
 
   /** Takes the next step at the shard's leader. */
   async lead(request: ImageRequest): Promise<PeerResponse<'install-image'>> {
-    const { host, metadata } = this.options
+    const { host } = this.options
     const { shard, image } = request
     const replica = host.group(shard)
     if (replica === undefined) throw new RoundhouseError('NO_LEADER', { shard })
-    requireLevel(metadata(), 'installing an image', featureLevels.images)
     const known = this.outcomeAt(replica, image)
     if (known !== 'vacant' || image.parts.length === 0) return { outcome: known }
     // The replica may have proposed the entry for another request meanwhile.
@@ -156,4 +142,10 @@ export class ImageInstalls implements ImageService {
 function checkedId(id: string): string {
   if (isTransferId(id)) return id
   throw invalid('image ID', '32 hexadecimal digits')
+}
+
+function kindOf({ kind }: InstallRequest): Pick<Image, 'kind'> {
+  if (kind === undefined) return {}
+  if (!isImageKind(kind)) throw invalid('kind of image', imageKinds.join(' or '))
+  return { kind }
 }

@@ -1,5 +1,4 @@
 import { invalid, isError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { Leases } from '../../../base/transfer/leases.ts'
@@ -105,11 +104,8 @@ export class ShardCopies implements CopyService {
     const startedMs = clock.now()
     const marks = await (async () => {
       try {
-        // At a lower level there are no transactions, and a node may not know these steps.
-        if ((metadata()?.level ?? 0) >= featureLevels.transactions) {
-          await all('pause')
-          await all('drain')
-        }
+        await all('pause')
+        await all('drain')
         await all('hold')
         return await all('mark')
       } finally {

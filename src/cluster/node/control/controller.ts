@@ -1,5 +1,4 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import {
@@ -11,7 +10,7 @@ import {
   type UnfitResponse,
 } from '../../../core/metadata/commands.ts'
 import { clipped } from '../../../core/metadata/event-log/rows.ts'
-import { commonLevel, rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { commonLevel, levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
 import {
   type ClusterMetadata,
   groupNaming,
@@ -311,8 +310,7 @@ export class Controller {
       return
     }
     // A forced meta shard must skip forgotten IDs before it assigns any, and its operation may wait for the lost voters.
-    const reportsFirst = replica.group === metaGroup && metadata.level >= featureLevels.recoveredIds
-    if (reportsFirst && this.reportForced(record, replica)) return
+    if (replica.group === metaGroup && this.reportForced(record, replica)) return
     if (!this.dropLogBeforeForced(replica)) return
     const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const { isDown, isDiskUnusable, isFull, isStopping } = this.options
@@ -453,14 +451,15 @@ export class Controller {
   /** Raises the feature level once every member supports a higher one. */
   private async raiseLevel(metadata: ClusterMetadata): Promise<void> {
     const level = commonLevel(metadata.nodes)
-    if (level <= metadata.level) return
+    const from = metadata.recordedLevel ?? metadata.level
+    if (level <= from) return
     const { raisedTo } = await this.execute<{ raisedTo?: number }>('META.LEVEL', {})
     // The entry cannot record this itself, because it is written at the level before.
     if (raisedTo !== undefined) {
-      const message = `the feature level rose from ${metadata.level} to ${raisedTo}`
+      const message = `the feature level rose from ${from} to ${raisedTo}`
       this.options.onEvent({ kind: 'upgrade', message, cause: 'every member supports and allows it' })
     }
-    this.options.log.info('feature level raised', { from: metadata.level, to: level })
+    this.options.log.info('feature level raised', { from, to: level })
   }
 
   private isDrained(metadata: ClusterMetadata, nodeId: string): boolean {
@@ -657,13 +656,8 @@ export class Controller {
       if (known?.access === 'read') replica.enqueueRead({ command: known, args, deadline, settle })
       else {
         const operations = [{ command, args }]
-        // The sender has seen the level, so this leader's copy of the metadata is about to have it.
-        if (once !== undefined && (this.known?.level ?? 1) < featureLevels.metaSessions)
-          throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
         rejectAbove(this.known, operations, metaCommands)
-        // Before level 4, metadata entries did not record the level.
-        const level =
-          this.known !== null && this.known.level >= featureLevels.metadataLevels ? this.known.level : 1
+        const level = levelIn(this.known)
         const session =
           once === undefined
             ? null

@@ -2,7 +2,7 @@ import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { thisRelease } from '../../../core/commands/machine/release.ts'
 import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
-import { levelOfNode } from '../../../core/metadata/feature-level.ts'
+import { levelIn, levelOfNode } from '../../../core/metadata/feature-level.ts'
 import { differencesOf, metaGroup, type NodeRecord } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
@@ -297,7 +297,7 @@ export class Membership {
    * even under a metadata leader whose release does not know the setting. A hold cannot lower the cluster's level.
    */
   private get allowedLevel(): number {
-    const reached = Math.max(this.levelReached, this.controller.metadata?.level ?? 1)
+    const reached = Math.max(this.levelReached, levelIn(this.controller.metadata))
     return Math.min(this.level, Math.max(this.options.featureLevelMax ?? this.level, reached))
   }
 

@@ -1,13 +1,12 @@
 /** Hands calls and batches to the local replica of their shard. Nothing is retried here. */
 
 import { type ErrorKind, isError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { atomicReply } from '../../../core/commands/server/atomic.ts'
-import { rejectAbove, rejectEarlyDatabase } from '../../../core/metadata/feature-level.ts'
+import { levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
@@ -133,23 +132,19 @@ export class ReplicaCalls {
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {
-        rejectEarlyDatabase(this.options.metadata(), database)
         rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
       } catch (error) {
         done(notSent(error as Error))
         return
       }
-      const level = this.options.metadata()?.level ?? 1
       isStamped =
-        level >= featureLevels.restoreTimes &&
-        (command.destroys ??
-          (command.operations !== undefined && destroys(operations, this.options.commands)))
+        command.destroys ?? (command.operations !== undefined && destroys(operations, this.options.commands))
       const isIndependent = command.isIndependent === true
       this.proposals.count++
       replica.enqueueWrite({
         operations,
         session: readSession ?? call.session,
-        level,
+        level: levelIn(this.options.metadata()),
         writeMebibytes: this.options.writeMebibytes?.(),
         isIndependent,
         database,

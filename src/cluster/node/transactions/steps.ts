@@ -1,7 +1,6 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
@@ -32,6 +31,7 @@ import {
 } from '../../../core/commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../../core/commands/transactions/transfer.ts'
 import { decodeOutcome, type Outcome } from '../../../core/keyspace/transactions/rows.ts'
+import { levelIn } from '../../../core/metadata/feature-level.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import type { SizeCheckOptions } from '../eviction/size-check.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
@@ -108,7 +108,7 @@ export class Steps {
 
   /** The feature level of new pieces. */
   get level(): number {
-    return Math.max(featureLevels.transactions, this.options.metadata()?.level ?? 1)
+    return levelIn(this.options.metadata())
   }
 
   /** Without a scope, the step gets the time of a whole call. */

@@ -31,8 +31,6 @@ export interface Image {
   /** The IDs of the streams that have partitions in it, and the latest timestamp of their records. */
   readonly streams: readonly number[]
   readonly lastRecordMs: number
-  /** The feature level that its rows need, if they include a packed collection. */
-  readonly level?: number
   /** With the kind `keys`: that of the part `rows`. */
   readonly digest?: ImageDigest
   /** With the kind `partitions`: their rows, in latin1. The chain of each is the checksum of its record files. */

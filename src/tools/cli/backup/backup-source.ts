@@ -1,5 +1,6 @@
 /** A cluster as the source of a backup. */
 
+import { checkedLevel } from '../../../backup/cluster-level.ts'
 import type { BackupSource } from '../../../backup/dump/backup.ts'
 import { paced, type ReadCopy } from '../../../backup/dump/pull.ts'
 import { kafkaConfigsField, type StreamEntry } from '../../../backup/format/manifest.ts'
@@ -8,7 +9,6 @@ import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { isTransient } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { AdminService, ReadCopyRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import type { ListStreamsResponse } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { pause } from '../../../base/lib/clock.ts'
@@ -23,7 +23,9 @@ const chunkMsMax = 7_000
 
 /** The caller must close the source. */
 export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource & { close(): void }> {
-  const { clusterId, shards } = await fetchStatus(nodes.bound())
+  const status = await fetchStatus(nodes.bound())
+  checkedLevel(nodes.address, status)
+  const { clusterId, shards } = status
   const connections = new BulkConnections(nodes)
   const close = () => {
     nodes.signal.removeEventListener('abort', close)
@@ -57,11 +59,8 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
         }
       }),
     read: isFullSpeed ? read : paced(read),
-    databaseLimits: async () =>
-      (await fetchStatus(nodes)).featureLevel < featureLevels.databaseLimits
-        ? []
-        : (await nodes.admin('listDatabases', { limitsOnly: true })).databases,
-    featureLevel: async () => (await fetchStatus(nodes)).featureLevel,
+    databaseLimits: async () => (await nodes.admin('listDatabases', { limitsOnly: true })).databases,
+    featureLevel: () => clusterLevelOf(nodes),
     revisionOf: async shard => {
       // Any key of the shard works, because the response carries the shard's revision.
       const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`
@@ -71,6 +70,11 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
       await nodes.admin('dropCopy', { nodeId, copyId })
     },
   }
+}
+
+export async function clusterLevelOf(nodes: Nodes): Promise<number> {
+  const status = await fetchStatus(nodes)
+  return checkedLevel(nodes.address, status)
 }
 
 /** The protobuf tag of `ReadCopyResponse.bytes`. */

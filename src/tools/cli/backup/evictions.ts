@@ -1,20 +1,13 @@
 import { EvictionGuard, type EvictionsOf } from '../../../backup/restore/evictions.ts'
 import type { KeyTarget } from '../../../backup/restore/key-writer.ts'
 import type { WriteTarget } from '../../../backup/restore/write-back.ts'
-import { CallError } from '../../../client/core/call-error.ts'
 import type { Nodes } from '../core/connection.ts'
 
 export function evictionsIn(nodes: Nodes): EvictionsOf {
   return async database => {
     const client = await (await nodes.inDatabase(database)).connected()
-    try {
-      const count = await client.run('DATABASE.EVICTIONS')
-      return count === null ? null : Number(count)
-    } catch (error) {
-      // A cluster with a node of an earlier release has never evicted.
-      if (error instanceof CallError && ['UNKNOWN_COMMAND', 'LEVEL_TOO_LOW'].includes(error.code)) return 0
-      throw error
-    }
+    const count = await client.run('DATABASE.EVICTIONS')
+    return count === null ? null : Number(count)
   }
 }
 

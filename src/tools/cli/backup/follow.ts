@@ -10,7 +10,6 @@ import type { BackupSource } from '../../../backup/dump/backup.ts'
 import { readManifest } from '../../../backup/format/manifest.ts'
 import type { Storage } from '../../../backup/objects/storage.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { systemClock } from '../../../base/lib/clock.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
 import type { LogFields, Logger } from '../../../base/lib/logger.ts'
@@ -110,11 +109,6 @@ async function serviceOf(
   const { clusterId } = source
   const directory = storage.path
   const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
-  const level = await source.featureLevel()
-  if (level < featureLevels.archives)
-    throw reject(
-      `--follow needs feature level ${featureLevels.archives}, and the cluster has ${level}; finish its upgrade`,
-    )
   // The cluster learns of the archive only after these checks. It would retain entries for one that never starts.
   if ((await readManifest(storage)) !== null)
     throw reject('it contains a single backup; --follow needs a directory for many')
@@ -158,7 +152,6 @@ async function serviceOf(
       isResponsible: () => true,
       onTaken,
       storage,
-      mayMerge: () => true,
     },
   })
   return { service, id, hasBackup: () => hasBackup }

@@ -63,7 +63,7 @@ export async function importCluster(url: string, input: Input, shell: Shell): Pr
         filter,
         keysOf: until => keysOf(nodes, until),
         backupSource: () => sourceOf(nodes),
-        restoreTarget: async () => restoreTargetOf(target, await target.connected(), true),
+        restoreTarget: async () => restoreTargetOf(target, await target.connected()),
       })
     })
   } finally {

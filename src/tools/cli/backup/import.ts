@@ -3,9 +3,9 @@
 import { createReadStream } from 'node:fs'
 import { recognize } from '../../../backup/import/redis/rdb-file.ts'
 import { obstacleIn, ReplacedStreams } from '../../../backup/import/replaced-streams.ts'
-import { restoreGroup } from '../../../backup/restore/by-commands.ts'
 import { restoreFences } from '../../../backup/restore/fences.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
+import { restoreGroup } from '../../../backup/restore/restore-group.ts'
 import type { WriteTarget } from '../../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../../backup/restore/write-back.ts'
 import { ignoredFieldWarner } from '../../../base/api/json/fields.ts'
@@ -173,7 +173,8 @@ async function importLines(
   const target = guardedTarget(targetOf(nodes, client, true), evictions, database)
   const existing = await target.streams()
   const created = new Map<string, number>()
-  const restoring = restoreTargetOf(nodes, await nodes.connected(), true)
+  const restoring = restoreTargetOf(nodes, await nodes.connected())
+  await restoring.featureLevel()
   const { matches, ...choice } = choiceOf(input)
   if (fromLine > 1) matches.skipKeys()
   const filter = new Filter({ ...choice, auditStream: await restoring.auditStream() })
@@ -217,7 +218,6 @@ async function importLines(
           partitioner,
           kafkaConfigs: kafka_configs,
           compactAfterMs: compact_after_ms,
-          leastId: 1,
         }),
       )
     },

@@ -18,17 +18,7 @@ interface Outcome {
 const namesPerLineMax = 10
 
 export function reportJson({ report, isDryRun }: Outcome): object {
-  const {
-    loaded,
-    merged,
-    replacedStreams,
-    keptStreams,
-    keptKeys,
-    skippedDatabases,
-    usesImages,
-    imagesLevel: _,
-    ...counts
-  } = report
+  const { loaded, merged, replacedStreams, keptStreams, keptKeys, skippedDatabases, ...counts } = report
   return {
     ...counts,
     geo_objects: counts.places,
@@ -40,7 +30,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
     skipped_databases: skippedDatabases,
     shards_loaded: loaded,
     shards_merged: merged,
-    checked: usesImages && !isDryRun,
+    checked: !isDryRun,
     dry_run: isDryRun,
   }
 }
@@ -70,11 +60,7 @@ export function reportText(outcome: Outcome): string {
     ...report.skipped.map(({ what, why }) => `not as in the backup: ${what}: ${why}`),
   ]
   if (isDryRun) return lines.join('\n')
-  lines.push(
-    report.usesImages
-      ? 'checked: counts and checksums match the backup'
-      : `not checked: below feature level ${report.imagesLevel}, the data is written with commands`,
-  )
+  lines.push('checked: counts and checksums match the backup')
   return [...lines, ...retentionLines(outcome), ...limitLines(outcome)].join('\n')
 }
 

@@ -3,32 +3,29 @@ import type { RestoreTarget } from '../../../backup/restore/restore.ts'
 import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import type { Client } from '../../../client/client.ts'
-import { CallError } from '../../../client/core/call-error.ts'
 import { compressCopied } from '../../../cluster/node/streams/compress.ts'
 import type { Nodes } from '../core/connection.ts'
+import { clusterLevelOf } from './backup-source.ts'
 import { evictionsIn } from './evictions.ts'
 import { installTargetOf } from './install-target.ts'
 import { streamsTargetOf } from './streams-target.ts'
 import { targetOf } from './write-target.ts'
 
-/** `isServing` means that clients can read the keys while they are written. */
-export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, isServing: boolean): RestoreTarget {
+export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, _isServing = false): RestoreTarget {
   const clientOf = async (database: number) =>
     database === 0 ? client : (await nodes.inDatabase(database)).connected()
+  const { run, streams } = targetOf(nodes, client)
   return {
-    ...targetOf(nodes, client, isServing),
+    run,
+    streams,
     images: installTargetOf(nodes),
     staged: streamsTargetOf(nodes, client),
     evictionsOf: evictionsIn(nodes),
     compress: compressCopied,
-    featureLevel: async () => (await nodes.admin('status', {})).featureLevel,
+    featureLevel: () => clusterLevelOf(nodes),
     auditStream: async () => (await nodes.call('read', StreamsClient, each => each.list, {})).auditStream,
     keyCount: async () => {
-      const others = await client.run('DATABASE.SIZES').catch((error: unknown) => {
-        // A cluster with a node of an earlier release has only database 0.
-        if (error instanceof CallError && error.code === 'UNKNOWN_COMMAND') return []
-        throw error
-      })
+      const others = await client.run('DATABASE.SIZES')
       const counts = (others as [Buffer, Buffer][]).map(([, keys]) => Number(String(keys)))
       return counts.reduce((sum, keys) => sum + keys, Number(await client.run('DBSIZE')))
     },

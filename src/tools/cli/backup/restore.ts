@@ -173,7 +173,7 @@ async function restoreFrom(
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
     const filter = new Filter(choice)
     const { overwrite, 'keep-existing': keepsExisting, 'dry-run': dryRun } = input.options
-    const report = await restore(storage, whole, restoreTargetOf(nodes, client, !filter.isAll), {
+    const report = await restore(storage, whole, restoreTargetOf(nodes, client), {
       ...choice,
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
       isDryRun: dryRun === true,

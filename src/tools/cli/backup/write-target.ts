@@ -1,11 +1,9 @@
-/** The cluster as a target of `import`, and of a restore by commands. */
+/** The cluster as a target of `import`. */
 import { isDeepStrictEqual } from 'node:util'
-import type { CommandTarget } from '../../../backup/restore/by-commands.ts'
 import { outcomesOf, type Staging } from '../../../backup/restore/key-writer.ts'
-import type { TimedRecord } from '../../../backup/restore/write-back.ts'
+import type { TimedRecord, WriteTarget } from '../../../backup/restore/write-back.ts'
 import { headerInputs } from '../../../base/api/json/record.ts'
-import { compressionField } from '../../../base/api/streams/compression.ts'
-import { partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { type Partitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { ConsumeRequest, LogClient, Record } from '../../../base/gen/log/v1/log.ts'
 import { CreateStreamRequest, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
@@ -14,6 +12,23 @@ import type { Client } from '../../../client/client.ts'
 import type { AtomicCommand } from '../../../client/commands/atomic.ts'
 import { CallError } from '../../../client/core/call-error.ts'
 import type { Nodes } from '../core/connection.ts'
+
+interface CommandTarget extends WriteTarget {
+  /** The names and current IDs of all streams. */
+  streams(): Promise<ReadonlyMap<string, number>>
+  /**
+   * Creates a stream without retention, so that old records are not deleted before they can be read. Returns its
+   * ID. Throws STREAM_EXISTS if one with other settings exists.
+   */
+  createStream(stream: {
+    readonly name: string
+    readonly partitions: number
+    readonly compactAfterMs: number | null
+    readonly partitioner?: Partitioner | undefined
+    readonly kafkaConfigs?: Readonly<{ [name: string]: string }> | undefined
+  }): Promise<number>
+  deleteStream(name: string): Promise<void>
+}
 
 /** With `isStaged`, clients never see a part of a large key. */
 export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false): CommandTarget {
@@ -58,24 +73,15 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
       return new Map(streams.map(({ name, id }) => [name, Number(id)]))
     },
-    createStream: async ({
-      name,
-      partitions,
-      partitioner,
-      compression,
-      kafkaConfigs = {},
-      compactAfterMs,
-      leastId,
-    }) => {
+    createStream: async ({ name, partitions, partitioner, kafkaConfigs = {}, compactAfterMs }) => {
       const request = CreateStreamRequest.fromPartial({
         name,
         partitions,
-        leastId: BigInt(leastId),
+        leastId: 1n,
         ifMissing: true,
         kafkaConfigs,
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
-        ...compressionField(compression),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       // An earlier attempt may have created it, but so may a client.
@@ -87,9 +93,6 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         Object.entries(kafkaConfigs).every(([config, value]) => stream!.kafkaConfigs[config] === value)
       if (!isSame) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
       return Number(stream!.id)
-    },
-    restoreRetention: async ({ name, retention_ms: retentionMs, retention_bytes: retentionBytes }) => {
-      await client.streams.change(name, { retentionMs, retentionBytes })
     },
     deleteStream: name => client.streams.delete(name),
     rangeOf,

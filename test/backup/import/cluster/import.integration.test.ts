@@ -251,22 +251,6 @@ it('an import after a completed one deletes only what the source loses after its
   ])
 })
 
-it('an import copies the keys and streams of a cluster at feature level 6, and rejects its geo objects', async t => {
-  const from = await startCluster({ nodes: 1, shardCount: 2, settings: { feature_level_max: '6' } })
-  const to = await startCluster({ nodes: 1, shardCount: 2 })
-  const source = await connect(from.addresses)
-  t.after(() => source.close().then(() => Promise.all([from.stop(), to.stop()])))
-  const run = (...args: string[]) =>
-    start(t, { ROUNDHOUSE_NODE: to.addresses[0]! }, 'import', `roundhouse://${from.addresses[0]}`, ...args)
-      .ended
-  await source.set('key', '1')
-  await source.produce('default', 'record')
-  const copied = await run()
-  assert.deepEqual([copied.exit, (await run('--compare')).exit], [0, 0], copied.err)
-  await source.run('GEO.SAVE', 'fleet', 'van', 1, 1)
-  assert.match((await run('--overwrite')).err, /geo objects or fences.*upgrade it first/)
-})
-
 it('an import uses the certificates and the password of each side, and leaves their audit streams alone', async t => {
   const secured = async (password: string) => {
     const directory = new CertificateDirectory('node1', 'admin:root')

@@ -23,7 +23,7 @@ function dutyOf(
       ? undefined
       : { nodeId: `n${i + 1}`, state: 'alive' as const, ...(backups && { backups }) },
   )
-  const duty = backupDutyOf({ metadata: { level: 9, ...metadata }, members, metaLeader: 'n1' })
+  const duty = backupDutyOf({ metadata, members, metaLeader: 'n1' })
   return { ...duty, named: [...duty.mismatches.keys()] }
 }
 
@@ -70,7 +70,7 @@ describe('the duty to take backups', () => {
 
   it('names the dead node that delays a rotation', () => {
     const { nodeId, mismatches } = backupDutyOf({
-      metadata: { level: 9, backupTarget: recorded },
+      metadata: { backupTarget: recorded },
       members: [
         { nodeId: 'n1', state: 'dead', backups: same },
         { nodeId: 'n2', state: 'alive', backups: at('/b', 'new', 'old') },
@@ -106,9 +106,7 @@ describe('the duty to take backups', () => {
     assert.equal(dutyOf([same, undefined, undefined], {}).unrecorded, null)
   })
 
-  it('stays with a leader of an earlier release, and names no node of a cluster without backups', () => {
-    const { nodeId, named, unrecorded } = dutyOf([null, same, same], { level: 8 })
-    assert.deepEqual([nodeId, named, unrecorded], ['n1', [], null])
+  it('names no node of a cluster without backups', () => {
     assert.deepEqual(dutyOf([null, null]).named, [])
   })
 

@@ -8,9 +8,9 @@ import { shortRunLimits } from '../../../../src/core/commands/scripts/supervisio
 import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
 
 /** A simulated cluster that records its rounds. */
-async function start(nodes: number, shardCount: number, featureLevelMax = Number.POSITIVE_INFINITY) {
+async function start(nodes: number, shardCount: number) {
   const cluster = new SimCluster(1, { shardCount, replicationFactor: nodes, cleanupIntervalMs: 3_600_000 })
-  assert.ok(await cluster.boot(nodes, machine => Object.assign(machine, { featureLevelMax })))
+  assert.ok(await cluster.boot(nodes))
   const { world, network, machines } = cluster
   await world.run(world.nowMs + 3_000)
   const requests: RoundFrame[] = []
@@ -60,13 +60,6 @@ describe('a read round', () => {
       leader.node!.receiveRound(follower.nodeId, { kind: 'request', ...head, cells })
     await world.run(world.nowMs + 10)
     assert.deepEqual(responses, [{ kind: 'response', ...head, agreed: [0], confirmations: [] }])
-  })
-
-  it('is not sent below feature level 4, where a peer may not know it', async () => {
-    const { run, requests, leader, follower } = await start(3, 1, 3)
-    await run(leader, ['SET k v'])
-    for (const at of [leader, follower]) assert.deepEqual(await run(at, ['GET k']), ['v'])
-    assert.deepEqual(requests, [])
   })
 
   it('is replaced by heartbeats and forwarding if its frames are lost', async () => {

@@ -183,12 +183,4 @@ describe('the consumer protocol of Kafka', () => {
     assert.notEqual(await a.commit(0, 3), 'NONE')
     assert.deepEqual([await a.beat(), await a.offsets([0])], ['UNKNOWN_MEMBER_ID', 'saved/0=1'])
   })
-
-  it('is rejected below its feature level, with the cause', async t => {
-    const old = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '11' } })
-    t.after(() => old.stop())
-    const a = new RawConsumer(await RawKafkaClient.connect(old.addresses[0]!), 'g', 'orders')
-    assert.equal(await a.beat(), 'UNSUPPORTED_VERSION')
-    assert.match(a.message!, /needs feature level 12/)
-  })
 })

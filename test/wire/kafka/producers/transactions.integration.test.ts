@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
-import { deleteGroupsSchema, findCoordinatorSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { deleteGroupsSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
 import {
   describeProducersSchema,
   endTxnSchema,
@@ -233,18 +233,5 @@ describe('a Kafka transaction', () => {
     }
     assert.deepEqual(await idsIn(0), [ended.fields.producerId, open.fields.producerId].sort())
     assert.deepEqual(await idsIn(50_000), [open.fields.producerId])
-  })
-
-  it('is rejected below its feature level, with the cause', async t => {
-    const old = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '10' } })
-    t.after(() => old.stop())
-    const client = await RawKafkaClient.connect(old.addresses[0]!)
-    const { coordinators } = await client.call(findCoordinatorSchema, { keyType: 1, coordinatorKeys: ['t'] })
-    assert.match(
-      coordinators[0]!.errorMessage!,
-      /a Kafka transaction needs feature level 11, but this cluster is at 10/,
-    )
-    assert.equal(await new RawProducer(client, 't').init(), 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED')
-    assert.equal(errorName(await client.call(listTransactionsSchema, {})), 'NONE')
   })
 })

@@ -278,20 +278,6 @@ describe('a compressed batch', () => {
     )
   })
 
-  it('is stored as records below feature level 6, which an earlier release can read', async t => {
-    const held = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '5' } })
-    const [admin, client] = [
-      await connect({ addresses: held.addresses }),
-      await RawKafkaClient.connect(held.addresses[0]!),
-    ]
-    t.after(() => admin.close().then(() => held.stop()))
-    await assert.rejects(admin.streams.create('early', { compression: 'gzip' }), { code: 'LEVEL_TOO_LOW' })
-    await admin.streams.create('early')
-    await produce(client, 'early', batch)
-    assert.ok((await admin.streams.describe('early')).parts[0]!.bytes! > 10 * batch.length)
-    assert.equal((await fetchFrom(client, 'early', 0)).records.length, records.length)
-  })
-
   it('cannot be sent by a client as a command, which would skip its validation', async () => {
     const { bytes } = runToEnd(decodeBatch(batch, { keepsCompression: true })).records
     const send = (command: string) => own.run(command, 'forged/0', '999', '0', Buffer.from(bytes))
