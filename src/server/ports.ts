@@ -19,8 +19,11 @@ export interface RunningNode {
 export interface NodeExit {
   /** 0 if the node left the cluster, nonzero if it failed. */
   readonly code: number
-  /** True if the node had already left before this start. */
-  readonly hadLeft?: boolean
+  /**
+   * Present if the node had already left before this start. It makes the next start that of a new node, and returns where the old
+   * files will be. Throws DATA_DIR.
+   */
+  readonly setAside?: () => string
 }
 
 /** The replicas in a stopped node's data directory, whose groups may have lost their majority. */

@@ -20,7 +20,7 @@ import { setEngineMemory } from '../core/commands/scripts/engine.ts'
 import { threadCursors } from '../core/commands/shared/numeric-cursors.ts'
 import type { ClusterSettings } from '../core/metadata/metadata.ts'
 import { ClockFile } from '../storage/clock-file.ts'
-import { openDataDirectory } from '../storage/data-directory.ts'
+import { openDataDirectory, setAside } from '../storage/data-directory.ts'
 import { isNoSpace } from '../storage/no-space.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
 import { BacklogFile } from './backlog-file.ts'
@@ -144,7 +144,7 @@ async function bind(startup: Startup, close: () => Promise<void>): Promise<Runni
       clearInterval(alive)
     }
   }
-  return run(node, log, stop, rejectedByMajority, async () => {
+  return run(node, startup, stop, rejectedByMajority, async () => {
     log.info('ready', { address: settings.advertiseClientAddr })
     security.access.open(node.streams, () => node.clusterClock.timeMs)
     // Start scrubbing only now, so that it does not compete with startup.
@@ -228,7 +228,7 @@ function expectedOf({ given, ...settings }: Settings): Partial<ClusterSettings> 
 
 function run(
   node: Node,
-  log: Logger,
+  { log, directory }: Startup,
   end: () => Promise<void>,
   rejectedByMajority: Promise<void>,
   onReady: () => Promise<void>,
@@ -258,7 +258,10 @@ function run(
       if (isStopping) return
       // After a failed write, exit without writing anything more. The next start recovers.
       if (end.kind === 'failed') resolve({ code: 1 })
-      else await stop().finally(() => resolve({ code: 0, hadLeft: end.hadLeft }))
+      else
+        await stop().finally(() =>
+          resolve({ code: 0, ...(end.hadLeft && { setAside: () => setAside(directory.path) }) }),
+        )
     })
   })
   return { stop, finished }

@@ -10,7 +10,6 @@ import { isUnspecified, joinAddress } from '../../../server/config/forms.ts'
 import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
 import type { NodeExit, StartNode } from '../../../server/ports.ts'
-import { setAside } from '../../../storage/data-directory.ts'
 import { colorsFor } from '../core/colors.ts'
 import { exitCodes, type OptionSpec, type Subcommand } from '../core/shell.ts'
 import { standBy } from './stand-by.ts'
@@ -101,9 +100,9 @@ async function serve(
     const end = await runNode(settings, logger, startNode, signal, stopped)
     if (typeof end === 'number') return end
     if (end.code !== 0 || settings.afterLeave === 'exit') return end.code
-    if (end.hadLeft !== true) return await standBy(settings, logger, stopped)
+    if (end.setAside === undefined) return await standBy(settings, logger, stopped)
     // Restarting a node that has left makes it rejoin, with its old name and a new data directory.
-    const old = setAside(settings.dataDir)
+    const old = end.setAside()
     logger.warn('this node left the cluster earlier and is rejoining as a new node', { old_files: old })
   }
 }

@@ -9,7 +9,7 @@ import { type LogFields, type RootLogger, silentLogger } from '../../../../src/b
 import { systemRandom } from '../../../../src/base/lib/prng.ts'
 import type { Settings } from '../../../../src/server/config/table.ts'
 import type { RunningNode, StartNode } from '../../../../src/server/ports.ts'
-import { openDataDirectory } from '../../../../src/storage/data-directory.ts'
+import { openDataDirectory, setAside } from '../../../../src/storage/data-directory.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { serveSubcommand } from '../../../../src/tools/cli/server/serve.ts'
 import { freePort } from '../../../support/cluster-node.ts'
@@ -82,7 +82,7 @@ describe('serve', () => {
   })
 
   it('stays up with --after-leave stay when its node has left, alive and not ready', async () => {
-    const node = { stop: () => Promise.resolve(), finished: Promise.resolve({ code: 0, hadLeft: false }) }
+    const node = { stop: () => Promise.resolve(), finished: Promise.resolve({ code: 0 }) }
     const port = await freePort()
     const { shell, ended } = serve(
       () => Promise.resolve(node),
@@ -110,7 +110,7 @@ describe('serve', () => {
       directory.close()
       found.push(directory.isNew)
       writeFileSync(join(path, `${found.length}`), '')
-      const exit = found.length < 3 ? { code: 0, hadLeft: true } : { code: 1 }
+      const exit = found.length < 3 ? { code: 0, setAside: () => setAside(path) } : { code: 1 }
       return { stop: () => Promise.resolve(), finished: Promise.resolve(exit) }
     }
     assert.equal(await serve(startNode, '--after-leave', 'stay', '--data-dir', `${dataDir}/`).ended, 1)
