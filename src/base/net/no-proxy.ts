@@ -1,4 +1,7 @@
-/** The hosts that are reached without a proxy, whether they are buckets or nodes. */
+/**
+ * The hosts that are reached without a proxy, whether they are buckets or nodes. `proxy-from-env`, which `proxy-agent` uses too, ignores
+ * three common kinds of item, and would send those calls to the proxy: `10.0.0.0/8`, `::1`, and `example.com` for its subdomains.
+ */
 import { BlockList, isIP, isIPv6 } from 'node:net'
 import { splitAddress } from './address.ts'
 

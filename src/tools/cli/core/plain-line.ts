@@ -1,7 +1,7 @@
 /**
  * A fast path for typical command lines: a subcommand, its arguments, and known options spelled in full. It exists
- * because loading yargs takes longer than running a `get`. Any other line falls back to yargs. A test checks that the
- * two agree.
+ * because merely importing yargs adds 55 ms of CPU time to the 140 ms of `roundhouse version` (Node.js 20), and `yargs/helpers`
+ * adds 50 ms. Any other line goes to yargs. A test checks that the two agree.
  */
 import type { OptionSpec, Subcommand } from './shell.ts'
 import { isHelpFlag, takesCommands } from './usage.ts'
