@@ -1,10 +1,19 @@
 /** The SDK's client. Credentials, region and endpoint come from the standard `AWS_*` sources. */
 import { createHash } from 'node:crypto'
 import { S3 } from '@aws-sdk/client-s3'
+import { ConfiguredRetryStrategy } from '@smithy/core/retry'
 import { lookupHost } from '../../base/net/names.ts'
 import { httpsAgentOf } from './https-agent.ts'
 
+export interface ClientOptions {
+  /** The first pause before a retry. It doubles each time. */
+  readonly retryMs?: number
+  /** A request fails if its connection is silent for this long. */
+  readonly silenceMsMax?: number
+}
+
 const socketsMax = 64
+const attemptsMax = 8
 /** A bucket that denies one kind of request must not cause a call of the credentials' source for each. */
 const renewalPauseMs = 1_000
 
@@ -14,16 +23,16 @@ const providerOptions = { ignoreCache: true }
 const md5Of = (bytes: Uint8Array | string) => createHash('md5').update(bytes).digest('base64')
 
 export class BucketClient {
-  private readonly silenceMsMax: number
+  private readonly options: ClientOptions
   private client: Promise<S3> | null = null
   private renewal: { readonly startedMs: number; readonly ended: Promise<void> } | null = null
 
-  constructor(silenceMsMax = 15_000) {
-    this.silenceMsMax = silenceMsMax
+  constructor(options: ClientOptions) {
+    this.options = options
   }
 
   get(): Promise<S3> {
-    this.client ??= createClient(this.silenceMsMax).catch((error: unknown) => {
+    this.client ??= createClient(this.options).catch((error: unknown) => {
       this.client = null
       throw error
     })
@@ -43,7 +52,7 @@ export class BucketClient {
 
   /** The old client completes its requests, and its idle connections then time out. */
   private async replace(old: S3): Promise<void> {
-    const fresh = await createClient(this.silenceMsMax)
+    const fresh = await createClient(this.options)
     const [before, now] = await Promise.all([old.config.credentials(), fresh.config.credentials()])
     if (
       (['accessKeyId', 'secretAccessKey', 'sessionToken'] as const).some(part => before[part] !== now[part])
@@ -52,7 +61,7 @@ export class BucketClient {
   }
 }
 
-async function createClient(silenceMsMax: number): Promise<S3> {
+async function createClient({ retryMs = 100, silenceMsMax = 15_000 }: ClientOptions): Promise<S3> {
   // The warning is about future versions of the library, and would go to the standard error of every command.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true'
   const { config } = new S3({})
@@ -64,7 +73,10 @@ async function createClient(silenceMsMax: number): Promise<S3> {
     followRegionRedirects: true,
     // Few stores other than AWS have a host name for each bucket.
     forcePathStyle: (await config.serviceConfiguredEndpoint?.()) !== undefined,
-    maxAttempts: 1,
+    retryStrategy: new ConfiguredRetryStrategy(
+      attemptsMax,
+      retry => retryMs * 2 ** (retry - 2) * (1 + Math.random()),
+    ),
     // Many stores reject the newer checksums. Every store accepts Content-MD5, and one with Object Lock requires it.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',

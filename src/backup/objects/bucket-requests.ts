@@ -1,24 +1,22 @@
-/** Sends requests to S3, with a time limit and retries. */
+/** Sends requests to S3 with a time limit. The SDK retries them. This adds waiting for an outage, and repeating a damaged transfer. */
 
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { S3, S3ServiceException } from '@aws-sdk/client-s3'
-import { BucketClient } from './bucket-client.ts'
+import { isServerError, isThrottlingError, isTransientError } from '@smithy/core/retry'
+import type { SdkError } from '@smithy/types'
+import { BucketClient, type ClientOptions } from './bucket-client.ts'
 import { StorageError } from './ports.ts'
 
-export interface BucketOptions {
+export interface BucketOptions extends ClientOptions {
   /** Aborts the requests in flight, and their retries. */
   readonly signal?: AbortSignal | undefined
-  /** The first pause before a retry. It doubles each time. */
-  readonly retryMs?: number
-  /** A request fails if its connection is silent for this long. */
-  readonly silenceMsMax?: number
 }
 
 export type Request<Response> = (s3: S3, options: { abortSignal: AbortSignal }) => Promise<Response>
 
-const attemptsMax = 8
-const retryMsMax = 5_000
+const damagedAttemptsMax = 5
+const outagePauseMs = 1_000
 /** How long a patient request is repeated. Nodes keep the shards of a barrier for twice as long. */
 const patienceMs = 300_000
 /** Bounds a request that makes progress, however slowly. S3 can take minutes to complete a large upload. */
@@ -37,7 +35,7 @@ export class BucketRequests {
   constructor(path: string, options: BucketOptions) {
     this.path = path
     this.options = options
-    this.client = new BucketClient(options.silenceMsMax)
+    this.client = new BucketClient(options)
     // Each request in flight listens.
     if (options.signal !== undefined) setMaxListeners(0, options.signal)
   }
@@ -57,12 +55,12 @@ export class BucketRequests {
   async send<Response>(what: string, request: Request<Response>, needsCleanUp = false): Promise<Response> {
     const { signal, retryMs = 100 } = this.options
     let untilMs: number | undefined
-    for (let attempt = 1, isRenewed = false; ; attempt++) {
+    for (let damaged = 0, isRenewed = false; ; ) {
       signal?.throwIfAborted()
       const client = this.client.get()
       try {
         const response = await this.attempt(client, request, requestMsMax, signal, needsCleanUp)
-        if (attempt > attemptsMax) this.isWaiting = false
+        if (untilMs !== undefined) this.isWaiting = false
         return response
       } catch (error) {
         signal?.throwIfAborted()
@@ -70,21 +68,21 @@ export class BucketRequests {
           isRenewed = true
           continue
         }
-        const failure = this.failure(what, error as Error)
-        if (!isRetriable(error, this.onWait !== null)) throw failure
-        untilMs ??= performance.now() + patienceMs
-        if (attempt >= attemptsMax) {
-          if (this.onWait === null || performance.now() > untilMs) throw failure
-          if (!this.isWaiting) this.onWait(failure.message)
-          this.isWaiting = true
+        if (isDamaged(error) && ++damaged < damagedAttemptsMax) {
+          await pause(retryMs * 2 ** damaged, null, { signal }).catch(() => {})
+          continue
         }
+        const failure = this.failure(what, error as Error)
+        untilMs ??= performance.now() + patienceMs
+        if (this.onWait === null || !mayPass(error) || performance.now() > untilMs) throw failure
+        if (!this.isWaiting) this.onWait(failure.message)
+        this.isWaiting = true
       }
-      const longestMs = Math.min(retryMsMax, retryMs * 2 ** (attempt - 1))
-      await pause((longestMs * (1 + Math.random())) / 2, null, { signal }).catch(() => {})
+      await pause(outagePauseMs, null, { signal }).catch(() => {})
     }
   }
 
-  /** Makes one attempt, even after the signal, and ignores its failure. */
+  /** Sends a request, even after the signal, and ignores its failure. */
   async cleanUp(request: Request<unknown>): Promise<void> {
     await this.attempt(this.client.get(), request, cleanUpMsMax).catch(() => {})
   }
@@ -136,28 +134,17 @@ const rejectsCredentials = (error: unknown) =>
   [401, 403].includes(statusOf(error)) ||
   ['ExpiredToken', 'InvalidToken', 'TokenRefreshRequired'].includes((error as Error).name)
 
-/** These fail before a request is sent, and would fail again. */
-const lastingCodes =
-  /^(ERR_INVALID_URL|ERR_SETTING|ERR_PROXY_DENIED|ERR_TLS_|ERR_SSL_|EPROTO|.*CERT|UNABLE_TO_VERIFY)/
-
-/** The request was damaged or delayed on its way, or the client has corrected its clock, or renews its credentials. */
-const temporaryNames = [
-  'BadDigest',
-  'IncompleteBody',
-  'RequestTimeout',
-  'RequestTimeTooSkewed',
-  'ExpiredToken',
-]
-
-function isRetriable(error: unknown, isPatient: boolean): boolean {
-  const { name, code = '' } = error as NodeJS.ErrnoException
-  const status = statusOf(error)
-  // At first, these mean a wrong setting. Patient work starts after the store has responded, so there they mean an outage.
-  if (name === 'CredentialsProviderError' || code === 'ENOTFOUND') return isPatient
-  if (lastingCodes.test(code)) return false
-  // If the connection broke within an error response, its status alone does not tell whether the error lasts.
-  if (temporaryNames.includes(name) || code === 'ECONNRESET') return true
+/** The SDK retries none of these, nor sees the failure of a body that the caller reads or checks. */
+function isDamaged(error: unknown): boolean {
+  const { name, code, $metadata } = error as Partial<S3ServiceException> & { code?: string }
+  if ($metadata === undefined) return name !== 'CredentialsProviderError' && code !== 'ERR_SETTING'
   // A 409 means that another conditional write or a deletion of the same object was in progress.
-  if (status >= 300) return [408, 409, 429].includes(status) || (status >= 500 && status !== 501)
-  return true
+  return ['BadDigest', 'IncompleteBody'].includes(name!) || [200, 408, 409].includes(statusOf(error))
 }
+
+/** Patient work starts after the store has responded, so missing credentials also mean an outage there. */
+const mayPass = (error: unknown) =>
+  ['CredentialsProviderError', 'ExpiredToken', 'AbortError'].includes((error as Error).name) ||
+  isDamaged(error) ||
+  (statusOf(error) !== 501 &&
+    [isTransientError, isThrottlingError, isServerError].some(is => is(error as SdkError)))

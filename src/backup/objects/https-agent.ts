@@ -56,7 +56,8 @@ class TunnelAgent extends Agent {
       throw failure(code, `${name} failed: ${message}`)
     })
     if (status === 200) return socket
-    const code = status >= 500 ? 'ERR_PROXY' : 'ERR_PROXY_DENIED'
+    // The SDK retries a refused connection.
+    const code = status >= 500 ? 'ECONNREFUSED' : 'ERR_PROXY_DENIED'
     throw failure(code, `${name} returned ${status} for ${options.host}:${options.port}`)
   }
 }

@@ -29,17 +29,20 @@ it('repeats an upload that arrived incomplete, or whose error response did', asy
   assert.equal(responses.length, 0)
 })
 
-it('reports an unknown host or missing credentials at once, but waits for them in a running job', async () => {
-  for (const facts of [{ code: 'ENOTFOUND' }, { name: 'CredentialsProviderError' }]) {
+it('reports an unknown host or missing credentials, but waits for them in a running job', async () => {
+  for (const facts of [
+    { code: 'ENOTFOUND', $metadata: { attempts: 8 } },
+    { name: 'CredentialsProviderError' },
+  ]) {
     let attempts = 0
     const request = async () => {
-      if (++attempts < 4) throw Object.assign(new Error('injected'), facts)
+      if (++attempts < 3) throw Object.assign(new Error('injected'), facts)
     }
     await assert.rejects(open().send('read a', request), /injected/)
     assert.equal(attempts, 1)
     await open()
       .patient(() => {})
       .send('read a', request)
-    assert.equal(attempts, 4)
+    assert.equal(attempts, 3)
   }
 })
