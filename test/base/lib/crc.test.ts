@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { crc32 as zlib } from 'node:zlib'
 import fc from 'fast-check'
 import { toLatin1 } from '../../../src/base/lib/bytes.ts'
-import { crc32, crc32Combined, crc32Latin1, crc32OfView, crc32Short } from '../../../src/base/lib/crc.ts'
+import { crc32, crc32Combined, crc32OfView, crc32Short, rowChecksum } from '../../../src/base/lib/crc.ts'
 
 describe('CRC-32', () => {
   const bytes = fc.uint8Array({ maxLength: 300 })
@@ -33,10 +33,10 @@ describe('CRC-32', () => {
         assert.equal(crc32OfView(view, from, to, 0xfedc_ba98), zlib(bytes.subarray(from, to), 0xfedc_ba98))
   })
 
-  it('of a string treats each character as a byte', () =>
+  it('of a row treats each character of its key as a byte', () =>
     fc.assert(
-      fc.property(bytes, seeds, (all, seed) => {
-        assert.equal(crc32Latin1(toLatin1(all), seed), crc32(all, seed))
+      fc.property(bytes, bytes, (key, value) => {
+        assert.equal(rowChecksum(toLatin1(key), value), crc32(Buffer.concat([key, value]), key.length))
       }),
     ))
 

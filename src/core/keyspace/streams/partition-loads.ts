@@ -14,7 +14,7 @@
  */
 
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
-import { crc32, crc32Latin1 } from '../../../base/lib/crc.ts'
+import { crc32 } from '../../../base/lib/crc.ts'
 import type { Part } from '../../../base/transfer/parts.ts'
 import type { Keys } from '../keys.ts'
 import type { Image } from '../rows/image.ts'
@@ -59,7 +59,7 @@ export const abortedRangeOf = (item: Bytes): OffsetRange => ({
 export const withItem = (checksum: number, item: Bytes) => (checksum + crc32(item)) >>> 0
 
 export const withFile = (checksum: number, baseOffset: number, { bytes, crc }: Omit<Part, 'name'>) =>
-  (checksum + crc32Latin1(`${baseOffset} ${bytes} ${crc}`)) >>> 0
+  (checksum + crc32(Buffer.from(`${baseOffset} ${bytes} ${crc}`))) >>> 0
 
 export class PartitionLoads {
   private readonly keys: Keys
