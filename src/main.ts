@@ -1,4 +1,4 @@
-#!/usr/bin/env -S node --max-semi-space-size=64
+#!/usr/bin/env -S UV_THREADPOOL_SIZE=16 node --max-semi-space-size=64
 /**
  * The executable's entry point. It chooses the concrete adapters and connects the subcommands to the process: standard
  * streams, signals and exit status.
@@ -6,6 +6,9 @@
  * The first line raises V8's young generation from 16 to 64 MiB, so that the objects of calls in flight survive fewer
  * collections. At 16 MiB, collections took a quarter of a loaded leader's time. A size of 2 MiB fits the CPU cache but makes
  * writes 10 to 18% more expensive. V8 accepts this flag only at process start.
+ *
+ * It also sizes libuv's thread pool, which starts before any module runs. Half of the threads may wait for DNS, so with the default
+ * of four, the slow lookups of two stopped nodes' names would delay all others.
  *
  * A full collection runs when the heap has grown fourfold, the largest factor that V8 chooses by itself. V8 counts socket
  * buffers as growth even when they are dead, so by default a busy node collected a 26 MiB heap five times per second.
@@ -15,7 +18,7 @@ import * as module from 'node:module'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
-import { limitExit } from './base/system/exit-limit.ts'
+import { exitNow, limitExit } from './base/system/exit-limit.ts'
 import { runCli } from './tools/cli/core/cli.ts'
 import { launchers, whenNpxEnds } from './tools/cli/core/npx.ts'
 import { Interrupted, type Output, type Shell } from './tools/cli/core/shell.ts'
@@ -103,7 +106,7 @@ function endingSignals(): Pick<Shell, 'signal' | 'abandoned'> {
       // Under npm, one Ctrl-C arrives twice: the terminal signals the whole foreground group, and npm forwards its
       // copy.
       const isSecond = controller.signal.aborted && performance.now() - endingSinceMs > sameSignalMsMax
-      if (isSecond) process.exit(128 + number)
+      if (isSecond) exitNow(128 + number)
       if (!controller.signal.aborted) endingSinceMs = performance.now()
       if (number === sighup) abandon(number)
       else controller.abort(new Interrupted(number))
@@ -132,7 +135,7 @@ process.on('uncaughtException', error => {
   try {
     onFatal(error)
   } finally {
-    process.exit(1)
+    exitNow(1)
   }
 })
 
@@ -159,4 +162,4 @@ const args = process.argv.slice(2)
 const code = await runCli(args, shell, await subcommandsFor(args, parts))
 await Promise.all([drained(process.stdout), drained(process.stderr)])
 // Exit explicitly, so that an open socket cannot keep a finished command alive.
-process.exit(code)
+exitNow(code)

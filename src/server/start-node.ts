@@ -8,8 +8,6 @@ import type { Logger } from '../base/lib/logger.ts'
 import { systemRandom } from '../base/lib/prng.ts'
 import { turnBudgetOf } from '../base/lib/turn-budget.ts'
 import { programVersion } from '../base/lib/version.ts'
-import { LookupProcess } from '../base/net/lookup-process.ts'
-import { names } from '../base/net/names.ts'
 import { firstExpiryMs } from '../base/net/tls/node-certificates.ts'
 import { lowerHelperPriority } from '../base/system/priority.ts'
 import { busyLoadMin } from '../cluster/node/control/next-loads.ts'
@@ -50,8 +48,6 @@ let ownMemory: Memory | null = null
 export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
   if (ownMemory === null) {
     lowerHelperPriority()
-    const lookups = new LookupProcess(systemClock, log)
-    names.lookup = name => lookups.lookup(name)
     const limitBytes = memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())
     log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
     const plan = planMemory(limitBytes)

@@ -2,15 +2,18 @@
  * The one place where a node resolves host names. It uses the system's resolver, which honors the hosts file and search
  * domains, but whose lookups can take many seconds and cannot be canceled. Callers therefore share one lookup per name.
  */
-import type { LookupAddress } from 'node:dns'
+import { ADDRCONFIG, type LookupAddress } from 'node:dns'
 import { lookup } from 'node:dns/promises'
 import { isIP, type LookupFunction } from 'node:net'
 import { type Clock, systemClock } from '../lib/clock.ts'
 
 export type Lookup = (name: string) => Promise<readonly LookupAddress[]>
 
-/** Runs on the threads of libuv, which also serve the disk. At most two lookups run at a time. */
-export const lookupInProcess: Lookup = name => lookup(name, { all: true })
+/**
+ * Runs on the threads of libuv, which keeps half of them free for the disk. ADDRCONFIG omits the addresses that this machine cannot
+ * use. Node.js would otherwise abandon a usable address after 250 ms in order to try those.
+ */
+export const lookupInProcess: Lookup = name => lookup(name, { all: true, hints: ADDRCONFIG })
 
 /** A dial waits this long for a lookup before it uses the previous result. */
 const patienceMs = 50

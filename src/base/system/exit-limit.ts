@@ -16,3 +16,11 @@ export function limitExit(secondsMax = exitSecondsMax): void {
   system.signal(constants.signals.SIGALRM, system.dlsym(null, '_exit'))
   system.alarm(secondsMax)
 }
+
+/** Like `process.exit`, which would wait for the DNS lookups in progress, although a silent server makes them take many seconds. */
+export function exitNow(status: number): never {
+  // This listener runs after all others.
+  if (process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap'))
+    process.on('exit', () => libc()?.exit(status))
+  process.exit(status)
+}
