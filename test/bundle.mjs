@@ -53,6 +53,7 @@ const programs = [
   'test/storage/state/state-child.ts',
   'test/storage/state/upkeep/reclaim-child.ts',
   'test/base/system/hung-exit-child.ts',
+  'test/base/system/slow-lookup-child.ts',
 ]
 
 /**

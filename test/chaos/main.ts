@@ -104,7 +104,7 @@ function textOf(run: ChaosResult): string {
     row(`  ${kind}`, ok, rejected, unknown),
   )
   const faults = Object.entries(run.faults).map(([kind, count]) => `${kind} ${count}`)
-  const { lost, doubled, resurrected, strange: unknown } = run.verdicts
+  const { lost, doubled, resurrected, unwritten } = run.verdicts
   return [
     row('seed', run.seed),
     row('minutes', run.minutes),
@@ -127,7 +127,7 @@ function textOf(run: ChaosResult): string {
     row('lost', lost),
     row('doubled', doubled),
     row('resurrected', resurrected),
-    row('strange', unknown),
+    row('unwritten', unwritten),
     row('replicas equal', run.replicasEqual ? 'yes' : 'NO'),
     row('verdict', run.verdict, `of ${run.checkedOperations}`),
     ...(run.mistakes.length === 0

@@ -159,7 +159,7 @@ export interface VerifyResult {
   readonly operations: Readonly<Record<Kind, Readonly<Record<Outcome, number>>>>
   /** Number of calls that were retried, and failed attempts by error code. */
   readonly retried: number
-  readonly troubles: Readonly<Record<string, number>>
+  readonly failedAttempts: Readonly<Record<string, number>>
   /** The longest time without an acknowledged write, and the latency of the slowest successful call. */
   readonly longestGapMs: number
   readonly longestCallMs: number
@@ -169,9 +169,9 @@ export interface VerifyResult {
   readonly nodesRead: readonly string[]
   readonly checkedOperations: number
   readonly checkedKeys: number
-  /** `mistakes` are proven violations. `doubts` are the reasons why linearizability could not be proven. */
-  readonly mistakes: readonly string[]
-  readonly doubts: readonly string[]
+  /** `violations` are proven. `inconclusiveReasons` say why linearizability could not be proven. */
+  readonly violations: readonly string[]
+  readonly inconclusiveReasons: readonly string[]
   /** A minimal set of operations that cannot be ordered, as lines of text. Empty if there is none. */
   readonly window: readonly string[]
   /** Null if the history was not saved. */

@@ -124,8 +124,8 @@ interface VerifyJson {
   readonly window: readonly string[]
   readonly nodes_read: readonly string[]
   readonly checked_operations: number
-  readonly mistakes: readonly string[]
-  readonly doubts: readonly string[]
+  readonly violations: readonly string[]
+  readonly inconclusive_reasons: readonly string[]
   readonly history: string | null
 }
 
@@ -135,7 +135,7 @@ describe('bench --verify', () => {
       address = cluster.node(1).address
       const retained = join(directory, 'kept.jsonl')
       const [good, bad] = await Promise.all([verify(honest, '--history', retained), verify(liar)])
-      assert.deepEqual([good.found.mistakes, good.found.doubts, good.code], [[], [], 130])
+      assert.deepEqual([good.found.violations, good.found.inconclusive_reasons, good.code], [[], [], 130])
       assert.equal(good.found.verdict, 'linearizable')
       assert.deepEqual([...good.found.nodes_read].sort(), ['node1', 'node2', 'node3'])
       for (const kind of ['get', 'set', 'incr', 'put']) assert.ok(good.found.operations[kind]!.ok > 0)
@@ -277,7 +277,7 @@ function resultOf(verdict: VerifyResult['verdict']): VerifyResult {
     durationS: 1,
     endedBy: 'time',
     retried: 0,
-    troubles: {},
+    failedAttempts: {},
     longestGapMs: 1,
     operations: {
       get: { ok: 10, refused: 0, unknown: 2 },
@@ -291,13 +291,13 @@ function resultOf(verdict: VerifyResult['verdict']): VerifyResult {
       expire: none,
     },
     longestCallMs: 1,
-    found: { lost: 0, doubled: 0, resurrected: 0, strange: 0 },
+    found: { lost: 0, doubled: 0, resurrected: 0, unwritten: 0 },
     keysRead: 1,
     nodesRead: ['n1'],
     checkedOperations: 10,
     checkedKeys: 2,
-    mistakes: [],
-    doubts: [],
+    violations: [],
+    inconclusiveReasons: [],
     window: [],
     historyPath: null,
     keysLeft: 0,

@@ -42,7 +42,7 @@ export interface Verdicts {
   /** Deleted or expired keys that reappeared. */
   resurrected: number
   /** Values that no client wrote. */
-  strange: number
+  unwritten: number
 }
 
 const errorsMax = 25
@@ -55,7 +55,7 @@ export class Ledger {
   )
   /** Failed attempts, by error code. */
   readonly failures = new Map<string, number>()
-  readonly verdicts: Verdicts = { lost: 0, doubled: 0, resurrected: 0, strange: 0 }
+  readonly verdicts: Verdicts = { lost: 0, doubled: 0, resurrected: 0, unwritten: 0 }
   /** Descriptions of the first violations. */
   readonly violations: string[] = []
   /** Descriptions of the first valid requests that were rejected as invalid. */
@@ -127,7 +127,7 @@ export class Ledger {
     if (text !== null && text !== value) {
       this.recordViolation(
         `${key} is ${shorten(text)} (${by}): the only value written was ${shorten(value)}`,
-        'strange',
+        'unwritten',
       )
       return
     }
@@ -142,7 +142,7 @@ export class Ledger {
       return
     }
     if (written === 'refused')
-      this.recordViolation(`${key} exists although its write was rejected (${by})`, 'strange')
+      this.recordViolation(`${key} exists although its write was rejected (${by})`, 'unwritten')
     else if (removed === 'ok')
       this.recordViolation(`${key} was deleted but exists again (${by})`, 'resurrected')
     else if (expiry !== null && startedMs > expiry.latestMs + marginMs)
@@ -174,7 +174,7 @@ export class Ledger {
     for (const each of found) occurrences.set(each, (occurrences.get(each) ?? 0) + 1)
     for (const [each, count] of occurrences) {
       if (!sent.has(each))
-        this.recordViolation(`${key} holds ${shorten(each)}, which no client appended (${by})`, 'strange')
+        this.recordViolation(`${key} holds ${shorten(each)}, which no client appended (${by})`, 'unwritten')
       else if (count > 1) this.recordViolation(`${key} holds ${each} ${count} times (${by})`, 'doubled')
     }
     for (const each of elements)

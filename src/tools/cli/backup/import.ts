@@ -275,7 +275,7 @@ async function importLines(
   const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''
   const expiredText = expired > 0 ? `; ${expired} had expired` : ''
   const text = `imported: ${countText(keys, 'key')}, ${countText(geoObjects, 'geo object')}, ${countText(records, 'record')}${retainedText}${expiredText}`
-  printResult(input, shell, { ...counts, geo_objects: geoObjects }, text)
+  printResult(input, shell, { keys, geo_objects: geoObjects, records, expired, kept: retained }, text)
   if (filter.hasAllKeys && geoObjects + retained + expired > 0) matches.skipKeys()
   return reportMatches(matches, shell.stderr)
 }

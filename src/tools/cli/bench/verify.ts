@@ -128,7 +128,7 @@ export function verifyText(colors: Colors, plan: VerifyPlan, result: VerifyResul
   const rows = Object.entries(result.operations).map(([kind, { ok, refused: rejected, unknown }]) => [
     ...[kind, ok, rejected === 0 ? '-' : rejected, unknown === 0 ? '-' : unknown],
   ])
-  const failures = Object.entries(result.troubles).map(([code, count]) => `${code} ${count}`)
+  const failures = Object.entries(result.failedAttempts).map(([code, count]) => `${code} ${count}`)
   const again = `${result.retried} calls were sent more than once`
   const lines = [
     `${plan.clients} clients for ${result.durationS.toFixed(1)} s${endText(result)}, ${plan.keys} keys at a time, ${result.prefix}…`,
@@ -138,10 +138,10 @@ export function verifyText(colors: Colors, plan: VerifyPlan, result: VerifyResul
     failures.length === 0 ? again : `${again} (${failures.join(', ')})`,
     `the longest call took ${seconds(result.longestCallMs)}; the longest gap between acknowledged writes was ${seconds(result.longestGapMs)}`,
     `${result.keysRead} keys read again through ${nodesRead.join(', ')}: lost ${found.lost}, doubled ${found.doubled}, ` +
-      `resurrected ${found.resurrected}, strange ${found.strange}`,
+      `resurrected ${found.resurrected}, unwritten ${found.unwritten}`,
     ...(result.keysLeft === 0 ? [] : [colors.yellow(`${result.keysLeft} keys could not be deleted`)]),
-    ...section(colors.red('wrong'), result.mistakes),
-    ...section(colors.yellow('inconclusive'), result.doubts),
+    ...section(colors.red('wrong'), result.violations),
+    ...section(colors.yellow('inconclusive'), result.inconclusiveReasons),
     ...(result.window.length === 0 ? [] : ['', ...result.window]),
     '',
     `${verdictText(colors, result)}: ${result.checkedOperations} operations on ${result.checkedKeys} keys`,
@@ -176,9 +176,5 @@ export function verifyJson({ clients, keys, rate }: VerifyPlan, result: VerifyRe
     sentMoreThanOnce: retried,
     longestWithoutWriteMs: longestGapMs,
     history: historyPath,
-    failedAttempts: result.troubles,
-    violations: result.mistakes,
-    inconclusiveReasons: result.doubts,
-    unwritten: found.strange,
   })
 }
