@@ -36,6 +36,15 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
       continue
     }
     const { guessedColumn } = row as ObjectRow
+    // Sums that are valid degrees look like any other position. In a column of IDs, every value is possible.
+    if (!isJson && /^(grand |sub)?total:?$/i.test(object.id)) {
+      const doubt = `${row.where}: ${quoted(object.id)} may be a row of totals; if so, remove it`
+      if (guessedColumn !== null) {
+        errors.push(`${doubt}, or else pass --id ${quoted(guessedColumn)}`)
+        continue
+      }
+      warnings.push(doubt)
+    }
     const first = firstSeen.get(object.id)
     if (first !== undefined && guessedColumn !== null) {
       advice ??= adviceOf([...rows([])].filter(each => 'others' in each))
@@ -46,10 +55,6 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
     else replaced++
     objects.set(object.id, object)
   }
-  // Sums that are valid degrees look like any other position.
-  const [id = '', where] = [...firstSeen].at(-1) ?? []
-  if (!isJson && /\btotal\W*$/i.test(id))
-    warnings.push(`${where}: ${quoted(id)} was read as a geo object; if it is a row of totals, remove it`)
   return { objects, replaced, errors, warnings }
 }
 

@@ -51,12 +51,12 @@ describe('a CSV file of positions', () => {
     ])
   })
 
-  it('reports a row of totals like any other row without a position', () => {
+  it('reports a row of totals', () => {
     const rows = 'name,lat,lon\na,61,2\n'
     assert.deepEqual(read(`${rows}Total,,`), ['a 61 2', 'line 3: the latitude is missing'])
     assert.match(read(`${rows}Total,122,4`)[1]!, /^line 3: invalid latitude "122"/)
-    assert.deepEqual(read(`${rows}Total,48.85,2.35`), ['a 61 2', 'Total 48.85 2.35'])
-    assert.match(readGeoFile(`${rows}Total,61,2`).warnings.join(), /line 3: "Total" was read as a geo object/)
+    assert.match(read(`${rows}Total,61,2`)[1]!, /^line 3: "Total" may be a row of totals.*--id "name"/)
+    assert.deepEqual(read(`${rows}Total,48.85,2.35`, { id: 'name' }), ['a 61 2', 'Total 48.85 2.35'])
   })
 
   it('never saves a row whose cells have shifted', () => {
