@@ -20,7 +20,6 @@ import { ProducerCoordinator } from './producers/coordinator.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
 import { Channels } from './pubsub/channels.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
-import { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { WaitingPops } from './pubsub/waiting-pops.ts'
 import { LeaderContact } from './routing/leader-contact.ts'
 import { Router } from './routing/router.ts'
@@ -35,6 +34,7 @@ import { sampleCluster } from './top/cluster-sample.ts'
 import type { TopQuery } from './top/ports.ts'
 import { Sampler } from './top/sampler.ts'
 import { Tracking } from './tracking/tracking.ts'
+import { PromptExpiry } from './watch/prompt-expiry.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
@@ -115,7 +115,13 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     isDecided: session => metaRequests.isDecided(session),
     streamInAllShards: (name, maySpread) => streams.changes.inAllShards(name, maySpread),
   })
-  const watching = { ...context, contact: leaderContact, router, ringsBytesMax: memory?.changesBytes }
+  const watching = {
+    ...context,
+    contact: leaderContact,
+    router,
+    ringsBytesMax: memory?.changesBytes,
+    onExpiryListener: () => promptExpiry.start(),
+  }
   const watches = new Watches(watching)
   const movements = new Watches(watching, geoChanges)
   const geoWatches = new GeoWatches({ ...context, watches: movements, router: router })
@@ -152,19 +158,17 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     watches,
     channels,
     clock,
-    onStart: () => promptExpiry.start(),
   })
   const tracking = new Tracking({
     watches,
     clock,
     bytesMax: memory?.trackingBytes,
-    onStart: () => promptExpiry.start(),
   })
   const promptExpiry: PromptExpiry = new PromptExpiry({
     clock,
     peers,
     others,
-    hasListeners: () => keyNotifications.areWanted || tracking.isWanted,
+    hasListeners: () => watches.reportsExpiries || movements.reportsExpiries,
     sweep: () => host.sweep(),
   })
   const scanCursors = new ScanCursors({

@@ -226,6 +226,19 @@ describe('a watch in the client', () => {
     await cluster.stop()
   })
 
+  it('reports an expiry without waiting for the periodic sweep', { timeout: 30_000 }, async t => {
+    const idle = await startCluster({ nodes: 2, settings: { cleanup_interval: '1h' } })
+    const own = await connect({ addresses: idle.addresses, timeout: 20_000 })
+    t.after(async () => {
+      await own.destroy()
+      await idle.stop()
+    })
+    const watcher = own.watch({ prefix: 'lease:' })
+    await watcher.ready()
+    for (let i = 0; i < 8; i++) await own.set(`lease:${i}`, 'v', { px: 100 })
+    assert.equal((await take(watcher, 16)).filter(event => event.startsWith('expire')).length, 8)
+  })
+
   it('delivers the writes acknowledged after it was ready, and resumes from its cursor', async () => {
     await client.set('a', 'before')
     const watcher = client.watch({ key: 'a' })

@@ -22,8 +22,6 @@ export interface KeyNotificationsOptions {
   readonly watches: WatchService
   readonly clock: Clock
   readonly channels: Pick<Channels, 'hasKeyspaceSubscribers' | 'notify'>
-  /** Called when the first subscriber arrives. */
-  readonly onStart: () => void
 }
 
 const notificationPrefix = /^__key(space|event)@(0|[1-9]\d?)__:/
@@ -85,7 +83,6 @@ export class KeyNotifications implements KeyNotificationService {
   private start(): void {
     let isShuttingDown = false
     this.isRunning = true
-    this.options.onStart()
     void this.watch.run({
       isWanted: () => this.areWanted && !isShuttingDown,
       changed: changes => this.notify(changes),

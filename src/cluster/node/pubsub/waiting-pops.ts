@@ -175,7 +175,13 @@ class KeyQueue {
       let watch: OpenWatch | null = null
       try {
         if (budget.isSpent) await budget.pause(waking)
-        watch = await watches.open({ key: this.key, prefix: null, database: this.database, from: null })
+        watch = await watches.open({
+          key: this.key,
+          prefix: null,
+          database: this.database,
+          from: null,
+          ignoresExpiry: true,
+        })
         // The watch does not report elements that arrived before it opened.
         await this.serve()
         while (this.isNeeded()) {

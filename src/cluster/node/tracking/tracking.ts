@@ -23,8 +23,6 @@ export interface TrackingOptions {
   readonly clock: Clock
   /** Overrides `trackingLimits.bytesMax`. */
   readonly bytesMax?: number | undefined
-  /** Called when the first tracker opens. */
-  readonly onStart: () => void
 }
 
 export const trackingLimits = {
@@ -174,7 +172,6 @@ export class Tracking implements TrackingService {
     const started = deferred<void>()
     this.started = started
     let hasFailed = false
-    this.options.onStart()
     void this.watch.run({
       isWanted: () => this.isWanted,
       changed: changes => this.budget.run(invalidating, this.report(changes)),

@@ -20,6 +20,8 @@ export interface WatchOptions {
    * failing the call.
    */
   readonly isLenient?: true
+  /** The watch does not need expiries to be reported promptly (prompt-expiry.ts). */
+  readonly ignoresExpiry?: true
   /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
   readonly isPrompt?: boolean | undefined
   /**

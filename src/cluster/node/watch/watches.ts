@@ -46,6 +46,8 @@ export interface WatchesOptions extends StartPositionsOptions, LongPollsOptions 
   readonly host: Pick<Host, 'readable' | 'all' | 'touch'>
   /** Overrides `watchLimits.nodeBytesMax`. */
   readonly ringsBytesMax?: number | undefined
+  /** A watch has opened that makes `reportsExpiries` true. */
+  readonly onExpiryListener?: () => void
 }
 
 export const watchLimits = {
@@ -102,6 +104,7 @@ export class Watches implements WatchService, WatchOwner {
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
   private readonly prompt = new Set<Watch>()
+  private readonly expiryListeners = new Set<Watch>()
   private subscriptions = 0
   private opening = 0
   private historyFetches = 0
@@ -123,6 +126,10 @@ export class Watches implements WatchService, WatchOwner {
   /** The number of open watches, including those that serve other nodes. */
   get size(): number {
     return this.watches.size
+  }
+
+  get reportsExpiries(): boolean {
+    return this.expiryListeners.size > 0
   }
 
   // --- Opening ------------------------------------------------------------------------------------------------------
@@ -153,6 +160,10 @@ export class Watches implements WatchService, WatchOwner {
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       const watch = this.start(target, positions, options)
       if (options.isPrompt) this.prompt.add(watch)
+      if (options.ignoresExpiry !== true) {
+        this.expiryListeners.add(watch)
+        this.options.onExpiryListener?.()
+      }
       return watch
     } finally {
       this.opening--
@@ -192,6 +203,7 @@ export class Watches implements WatchService, WatchOwner {
   closed(watch: Watch): void {
     if (!this.watches.delete(watch)) return
     this.prompt.delete(watch)
+    this.expiryListeners.delete(watch)
     this.subscriptions -= watch.subscriptions.length
     for (const subscription of watch.subscriptions) {
       const shard = this.shards.get(subscription.shard)

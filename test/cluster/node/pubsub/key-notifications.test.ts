@@ -6,8 +6,8 @@ import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import type { Peers } from '../../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../../src/cluster/node/pubsub/channels.ts'
 import { KeyNotifications } from '../../../../src/cluster/node/pubsub/key-notifications.ts'
-import { PromptExpiry } from '../../../../src/cluster/node/pubsub/prompt-expiry.ts'
 import type { OpenWatch, WatchResult, WatchService } from '../../../../src/cluster/node/watch/ports.ts'
+import { PromptExpiry } from '../../../../src/cluster/node/watch/prompt-expiry.ts'
 import type { Change } from '../../../../src/core/keyspace/watch/changes.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -60,7 +60,6 @@ class Bench {
     watches: this.keys,
     clock: this.clock,
     channels: this.channels,
-    onStart: () => {},
   })
   readonly received: string[] = []
 

@@ -31,7 +31,7 @@ async function setUp(bytesMax?: number) {
       close: () => void shard.watches--,
     }
   }
-  const tracking = new Tracking({ watches: { open }, clock, bytesMax, onStart() {} })
+  const tracking = new Tracking({ watches: { open }, clock, bytesMax })
   const events: string[] = []
   const tracker = tracking.open({
     changed() {},
@@ -100,7 +100,7 @@ describe('the tracking of cached keys', () => {
       },
       close() {},
     })
-    const tracking = new Tracking({ watches: { open }, clock, onStart() {} })
+    const tracking = new Tracking({ watches: { open }, clock })
     const clients = Array.from({ length: 1_000 }, () => {
       const client = { changes: 0, losses: 0 }
       const tracker = tracking.open({

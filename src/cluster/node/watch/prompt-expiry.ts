@@ -4,7 +4,8 @@ import type { OtherNodes } from '../ports.ts'
 
 /**
  * An expiry is reported only when a sweep removes the key, and sweeps normally run once per `cleanup_interval`. While any node
- * has subscribers to key notifications, all nodes sweep frequently. That node renews a short lease on the other nodes.
+ * has a watch, all nodes sweep frequently: that node renews a short lease on the others. Key notifications and client tracking
+ * use watches too.
  */
 export interface PromptExpiryOptions extends OtherNodes {
   readonly clock: Clock
@@ -21,14 +22,14 @@ export class PromptExpiry {
   private readonly options: PromptExpiryOptions
   private isRunning = false
   private isStopped = false
-  /** Another node is assumed to have subscribers until this time. */
+  /** Another node is assumed to have watches until this time. */
   private untilMs = Number.NEGATIVE_INFINITY
 
   constructor(options: PromptExpiryOptions) {
     this.options = options
   }
 
-  /** Another node reports that it has subscribers to key notifications. */
+  /** Another node reports that it has watches. */
   noteRemoteListeners(): void {
     this.untilMs = this.options.clock.now() + leaseMs
     this.start()
