@@ -844,9 +844,9 @@ export const mutations: readonly Mutation[] = [
     name: 'expire-by-own-clock',
     reason: 'Each replica decides expiry by its own clock, so the replicas diverge.',
     file: 'src/cluster/shard/replica/replica.ts',
-    find: 'results = this.machine.applyEntry(entry.index, entry.data, entry.term, this.earlierBatches)',
+    find: 'results = this.machine.applyEntry(entry.index, entry.data, entry.term)',
     replace:
-      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyEntry(entry.index, entry.data, entry.term, this.earlierBatches) }',
+      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyEntry(entry.index, entry.data, entry.term) }',
   },
   {
     name: 'stamp-by-any-clock',

@@ -232,7 +232,7 @@ export class RollForward {
         if (first.mayDepend && !machine.isSplit && !this.causality.allows(log, entry)) return null
         if (entry.kind === 'normal')
           do {
-            machine.applyEntry(entry.index, entry.data, entry.term, 'split')
+            machine.applyEntry(entry.index, entry.data, entry.term)
             if (machine.awaitedLoad !== null) return machine.awaitedLoad
           } while (machine.isPaused)
         if (entry.kind === 'normal' && machine.isSplit) return 'memory'
@@ -256,7 +256,7 @@ export class RollForward {
     await this.checkpointing
     await shard.state.load(load, { index, term, configuration: emptyBytes })
     await images.remove(image.id)
-    shard.machine.awaitedLoad = null
+    shard.machine.noteLoaded()
   }
 
   /** One checkpoint runs beside the applying, which waits for it only at the limit. */

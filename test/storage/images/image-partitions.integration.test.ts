@@ -63,7 +63,7 @@ describe('an image of partitions', () => {
         const entry = encodeImageEntry({ timestampMs, image })
         machine.applyEntry(index, entry, 1)
         await state.load(machine.awaitedLoad!, meta(index))
-        machine.awaitedLoad = null
+        machine.noteLoaded()
         machine.apply(index, entry)
       },
       records: () =>

@@ -163,8 +163,6 @@ export class Applier {
       replica.noteBusy()
       return true
     }
-    // `run` releases it in every turn in which no checkpoint is awaited, so it sees when the level rises or the wait ends.
-    if (replica.awaitsLevel && this.memtables.exceeds(1)) return this.hold(replica)
     const isExempt =
       replica.rules.apply === 'finish' || this.options.freeSpace?.isOfUsers(replica.group) === false
     if (isExempt || !this.memtables.holdsUpApply) return this.apply(replica, untilMs, budget)

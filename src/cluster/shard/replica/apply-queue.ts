@@ -139,7 +139,7 @@ export class ApplyQueue {
         this.noteTime(entry)
         if (replica.isPartial) {
           if (machine.awaitedLoad !== null) return true
-          if (machine.isSplit || this.seenMs >= untilMs || ++increments === incrementsMax) return false
+          if (this.seenMs >= untilMs || ++increments === incrementsMax) return false
           continue
         }
         if (replica.halted === null && replica.appliedIndex < entry.index) {

@@ -48,7 +48,7 @@ export class ImageEntries {
   }
 
   loaded(): void {
-    this.machine.awaitedLoad = null
+    this.machine.noteLoaded()
     // A follower must not wait for further entries.
     this.replica.applyQueue.hurry()
   }

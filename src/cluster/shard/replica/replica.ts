@@ -1,5 +1,4 @@
 import { isError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
@@ -9,7 +8,6 @@ import {
   StateMachine,
   verifyEnvelope,
 } from '../../../core/commands/machine/machine.ts'
-import { type EarlierBatches, splitLimits } from '../../../core/commands/machine/split-batch.ts'
 import type { DatabaseSizes } from '../../../core/keyspace/eviction/size.ts'
 import { MovementRing } from '../../../core/keyspace/geo/movements.ts'
 import type { SessionUsage } from '../../../core/keyspace/sessions.ts'
@@ -127,8 +125,6 @@ export class Replica {
   private readonly options: ReplicaOptions<Replica>
   private readonly machine: StateMachine
   private readonly staleReads: StaleReads
-  /** The end of the log and the monotonic clock when this replica was opened. */
-  private readonly opened: { readonly index: number; readonly atMs: number }
   private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
@@ -195,7 +191,6 @@ export class Replica {
       storage,
     )
     const { lastIndex } = this.raft
-    this.opened = { index: lastIndex, atMs: clock.now() }
     this.staleReads = new StaleReads(this, {
       machine: this.machine,
       clock,
@@ -263,23 +258,6 @@ export class Replica {
   /** Whether the rows also have the first writes of the entry after `appliedIndex` (commands/machine/split-batch.ts). */
   get isSplit(): boolean {
     return this.machine.isSplit
-  }
-
-  /**
-   * A stale copy of the metadata has a lower level, so `split` is safe. At the first start after an upgrade, the level is usually
-   * about to rise, and the journal may hold the very batch that exhausted the memory. A pause is not worth it for later entries,
-   * because a cluster can stay at its level for days. It drops results, which is safe because no caller outlives a restart.
-   */
-  private get earlierBatches(): EarlierBatches {
-    if (this.level >= featureLevels.boundedWrites) return 'split'
-    const { index, atMs } = this.opened
-    const isEarly = this.appliedIndex < index && this.options.clock.now() < atMs + splitLimits.levelWaitMs
-    return isEarly ? 'pause' : 'whole'
-  }
-
-  /** Whether it is within a batch that a checkpoint could split, if only the cluster's level were higher. */
-  get awaitsLevel(): boolean {
-    return this.isPartial && this.isSplit && this.earlierBatches === 'pause'
   }
 
   /** Reads the local rows, however stale. For callers that must not wait for a leader. */
@@ -553,8 +531,7 @@ export class Replica {
     let results = noResults
     const { rowsWritten } = this.machine
     try {
-      if (entry.kind === 'normal')
-        results = this.machine.applyEntry(entry.index, entry.data, entry.term, this.earlierBatches)
+      if (entry.kind === 'normal') results = this.machine.applyEntry(entry.index, entry.data, entry.term)
       else this.applyChange(entry)
     } catch (error) {
       // A disk error stops the process, as a failed write does. The next start retries the read.

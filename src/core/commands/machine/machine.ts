@@ -47,7 +47,7 @@ import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
 import { type Applied, bytesOfReply, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
 import { draftSlices, isSlicedWrite } from './sliced-writes.ts'
-import { type EarlierBatches, readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
+import { readSplit, type Split, splitLimits, writeSplit } from './split-batch.ts'
 
 export type { Applied }
 
@@ -76,7 +76,26 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
 
 const partitionCode = prefixes.partition.charCodeAt(0)
 
-const noOperation = [null] as const
+/** Null stands for Raft's no-op. */
+type Envelopes = readonly (Envelope | null)[]
+
+const noOperation: Envelopes = [null]
+
+/** How far the entry after the last applied one has come. */
+type Progress =
+  | { readonly kind: 'none' }
+  /** The rows have the first writes of a batch (split-batch.ts). */
+  | { readonly kind: 'split'; readonly split: Split }
+  /** Work that precedes the writes and changes no row (count-ahead.ts, sliced-writes.ts). A draft returns the command to run. */
+  | { readonly kind: 'counting'; readonly work: Pausable<void>; readonly envelopes: Envelopes }
+  | { readonly kind: 'drafting'; readonly work: Pausable<Command>; readonly envelopes: Envelopes }
+  /** Effects or a large step of a transaction are partly in the rows. */
+  | { readonly kind: 'writing'; readonly work: Pausable<readonly Applied[]> }
+  /** The caller must load an image. Then `finish` completes the entry. */
+  | { readonly kind: 'loading'; readonly load: AwaitedLoad; readonly finish: () => void }
+  | { readonly kind: 'loaded'; readonly finish: () => void }
+
+const none: Progress = { kind: 'none' }
 
 /**
  * The replicated state machine of one shard (Raft §2). It is deterministic: its only clock is the entries' timestamps,
@@ -95,17 +114,7 @@ export class StateMachine {
   private readonly events = new KeyEvents()
   private readonly operations: OperationRunner
   private readonly effects: EffectsApplier
-  /** The rest of an entry that is applied in increments, and its changes so far. */
-  private paused: Pausable<readonly Applied[]> | null = null
-  /** The next entry waits for `countAhead`. */
-  private counting: Pausable<void> | null = null
-  private split: Split | null = null
-  /** The paused entry has changed nothing yet (sliced-writes.ts). */
-  private isDrafting = false
-  /** An earlier release could get the rows, so the split must stay in memory. */
-  private isSplitHidden = false
-  /** While an image entry is paused: what it needs from the image. The caller clears it once that is done. */
-  awaitedLoad: AwaitedLoad | null = null
+  private progress: Progress = none
   private readonly watched: WatchedChanges
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
@@ -161,11 +170,6 @@ export class StateMachine {
 
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
-    this.paused = null
-    this.isDrafting = false
-    this.counting = null
-    this.isSplitHidden = false
-    this.awaitedLoad = null
     this.watched.clear()
     this.rows.discard()
     this.rows.forgetGaps()
@@ -174,7 +178,8 @@ export class StateMachine {
     this.clockMs = bytes === undefined ? 0 : readNumber(bytes, 0)
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
-    this.split = readSplit(this.base)
+    const split = readSplit(this.base)
+    this.progress = split === null ? none : { kind: 'split', split }
     this.knownExpiry = undefined
     this.keyspace.flushes.reload()
     this.keyspace.geoObjects.reload()
@@ -221,7 +226,7 @@ export class StateMachine {
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
     let results = this.applyEntry(index, bytes, term)
-    while (this.isPaused || this.isSplit) results = this.applyEntry(index, bytes, term)
+    while (this.progress !== none) results = this.applyEntry(index, bytes, term)
     this.flush()
     return results.at(-1)!
   }
@@ -231,62 +236,110 @@ export class StateMachine {
    * `flush`. The rows must not be checkpointed until then. If `isPaused` is true afterward, it must be called again with
    * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
    */
-  applyEntry(
-    index: number,
-    bytes: Bytes,
-    term: number,
-    earlier: EarlierBatches = 'whole',
-  ): readonly Applied[] {
+  applyEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
-    if (this.paused !== null) return this.resume(this.paused)
-    this.isSplitHidden = false
-    // The batch was committed, so only a forced recovery can have put another entry in its place.
-    if (this.split !== null && (this.split.index !== index || this.split.term !== term)) this.endSplit()
-    if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
-    if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
-    const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
-    if (this.split === null) this.counting ??= countAhead(this.base, this.table, envelopes)
-    if (this.counting?.next().done === false) return []
-    this.counting = null
-    const only = envelopes.length === 1 ? envelopes[0] : null
-    if (only != null && isSlicedWrite(only, this.table))
-      return this.resume(this.applyInSlices(index, term, only))
-    this.effects.interrupt(only)
-    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
-    if (only != null && this.isLargeStep(only)) return this.resume(this.applyIncrementally(index, term, only))
-    const mode = (envelopes[0]?.level ?? 1) >= featureLevels.boundedWrites ? 'split' : earlier
-    // A roll-forward ends with an entry of its own, which may have the index and term of a batch that it has left out.
-    if (this.split !== null && envelopes.length <= this.split.writes) this.endSplit()
-    const rest = this.split === null ? envelopes : envelopes.slice(this.split.writes)
-    const results = this.applyWrites(index, term, rest, only === null && mode !== 'whole')
-    this.isSplitHidden = mode === 'pause' && this.isSplit
-    return results
+    const { progress } = this
+    switch (progress.kind) {
+      case 'none':
+        return this.startEntry(index, bytes, term)
+      case 'split': {
+        const { split } = progress
+        // The batch was committed, so only a forced recovery can have put another entry in its place. A roll-forward ends with a
+        // single write of its own, which may have the index and term of a batch that it has left out.
+        const envelopes = split.index === index && split.term === term ? envelopesOf(bytes) : []
+        if (envelopes.length > split.writes) return this.applyWrites(index, term, envelopes, split.writes)
+        this.endSplit()
+        return this.startEntry(index, bytes, term)
+      }
+      case 'counting':
+      case 'drafting': {
+        const { done, value } = progress.work.next()
+        if (done !== true) return []
+        this.progress = none
+        return this.applyWrites(index, term, progress.envelopes, 0, value ?? undefined)
+      }
+      case 'writing': {
+        const { done, value } = progress.work.next()
+        if (done !== true) return []
+        this.progress = none
+        return value
+      }
+      case 'loading':
+        throw new BrokenInvariant('an image entry continues before its load')
+      case 'loaded':
+        progress.finish()
+        this.progress = none
+        return []
+    }
   }
 
+  /** Most entries are applied at once. Any other gets its first increment. */
+  private startEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
+    if (isImageEntry(bytes)) {
+      this.progress = this.startImage(index, bytes, term)
+      return []
+    }
+    if (isEffectsEntry(bytes))
+      this.progress = { kind: 'writing', work: this.applyEffects(index, bytes, term) }
+    else {
+      const envelopes = envelopesOf(bytes)
+      this.progress = this.incrementsOf(index, term, envelopes)
+      if (this.progress === none) return this.applyWrites(index, term, envelopes, 0)
+    }
+    return this.applyEntry(index, bytes, term)
+  }
+
+  private incrementsOf(index: number, term: number, envelopes: Envelopes): Progress {
+    const counting = countAhead(this.base, this.table, envelopes)
+    if (counting !== null) return { kind: 'counting', work: counting, envelopes }
+    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
+    const only = envelopes.length === 1 ? envelopes[0] : null
+    if (only == null) return none
+    if (isSlicedWrite(only, this.table)) {
+      const command = this.operations.commandOf(only.operations[0]!.command)
+      const position = {
+        revision: index + this.raised,
+        nowMs: Math.max(this.clockMs, only.timestampMs),
+        term,
+      }
+      return {
+        kind: 'drafting',
+        work: draftSlices(this.rows, this.keyspace, command, only, position),
+        envelopes,
+      }
+    }
+    return this.isLargeStep(only) ? { kind: 'writing', work: this.applyLargeStep(index, term, only) } : none
+  }
+
+  /** Applies the writes from position `first` on, until the entry ends or must be split. `standIn` replaces the command of a single write. */
   private applyWrites(
     index: number,
     term: number,
-    envelopes: readonly (Envelope | null)[],
-    maySplit: boolean,
+    envelopes: Envelopes,
+    first: number,
+    standIn?: Command,
   ): Applied[] {
-    const results = new Array<Applied>(envelopes.length)
+    this.effects.interrupt(envelopes.length === 1 ? envelopes[0] : null)
+    const count = envelopes.length - first
+    const results = new Array<Applied>(count)
     this.rows.readBytes = 0
-    let bytesMax = maySplit ? this.usedBytes + splitLimits.incrementBytesMax : 0
-    for (let i = 0; i < envelopes.length; i++) {
-      const result = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
+    let bytesMax = count > 1 ? this.usedBytes + splitLimits.incrementBytesMax : 0
+    for (let i = 0; i < count; i++) {
+      const result = this.applyWrite(index, index + this.raised + i, term, envelopes[first + i]!, standIn)
       results[i] = result
-      if (!maySplit || i + 1 === envelopes.length) continue
+      if (i + 1 === count) break
       if (result.kind === 'replies') for (const reply of result.replies) bytesMax -= bytesOfReply(reply)
       if (this.usedBytes < bytesMax) continue
-      this.split = { index, term, writes: (this.split?.writes ?? 0) + i + 1 }
-      writeSplit(this.base, this.split)
+      const split = { index, term, writes: first + i + 1 }
+      this.progress = { kind: 'split', split }
+      writeSplit(this.base, split)
       // This gives the shard the revision of the last write, and the remaining writes those that they would have had.
       this.endEntry(index - 1, i + 1)
       return results.slice(0, i + 1)
     }
-    if (this.split !== null) this.endSplit()
-    this.endEntry(index, envelopes.length - 1)
+    if (first > 0) this.endSplit()
+    this.endEntry(index, count - 1)
     return results
   }
 
@@ -296,11 +349,11 @@ export class StateMachine {
 
   /** The rows have only the first writes of the next entry (split-batch.ts). */
   get isSplit(): boolean {
-    return this.split !== null
+    return this.progress.kind === 'split'
   }
 
   private endSplit(): void {
-    this.split = null
+    this.progress = none
     this.base.delete(systemRows.split)
   }
 
@@ -316,20 +369,22 @@ export class StateMachine {
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.isPaused && !this.isDrafting
+    return this.isPaused && this.progress.kind !== 'drafting'
   }
 
   /** The next entry has started, but has no result yet. */
   get isPaused(): boolean {
-    return this.paused !== null || this.counting !== null || this.isSplitHidden
+    return this.progress !== none && !this.isSplit
   }
 
-  private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {
-    this.paused = work
-    const next = work.next()
-    if (next.done !== true) return []
-    this.paused = null
-    return next.value
+  /** What a paused image entry needs from its image. The caller loads that, and then calls `noteLoaded`. */
+  get awaitedLoad(): AwaitedLoad | null {
+    return this.progress.kind === 'loading' ? this.progress.load : null
+  }
+
+  noteLoaded(): void {
+    assert(this.progress.kind === 'loading', 'a load that no entry awaits')
+    this.progress = { kind: 'loaded', finish: this.progress.finish }
   }
 
   private *applyEffects(index: number, data: Bytes, term: number): Pausable<readonly Applied[]> {
@@ -354,16 +409,16 @@ export class StateMachine {
   }
 
   /** The rows stay those of the previous entry until the load replaces them all, so a failed load can be repeated. */
-  private *applyImage(index: number, bytes: Bytes, term: number): Pausable<readonly Applied[]> {
+  private startImage(index: number, bytes: Bytes, term: number): Progress {
     const { timestampMs, image } = decodeImageEntry(bytes)
     this.effects.interrupt(null)
-    if (image.kind === 'partitions') return yield* this.addPartitions(index, term, timestampMs, image)
+    if (image.kind === 'partitions') return this.startPartitions(index, term, timestampMs, image)
     // Replicas write their sessions at different times, but must all decide on the same rows.
     this.flush()
     if (!this.accepts(image, timestampMs)) {
       this.applyWrite(index, index + this.raised, term, null)
       this.endEntry(index, 0)
-      return []
+      return none
     }
     // New collections and partitions are named after their revision, which must differ from all in the image.
     const revision = Math.max(index + this.raised, image.revision + 1)
@@ -372,20 +427,11 @@ export class StateMachine {
     countImage(rows, image, Math.max(this.clockMs, timestampMs))
     writeCount(rows, systemRows.raised, revision - index)
     rows.put(systemRows.clock, clockRow(Math.max(this.clockMs, timestampMs), index))
-    this.awaitedLoad = { image, revision, rows }
-    yield
-    assert(this.awaitedLoad === null, 'an image entry continues before its load')
-    this.reload()
-    return []
+    return { kind: 'loading', load: { image, revision, rows }, finish: () => this.reload() }
   }
 
   /** Nothing refers to the new logs until the rows are written, so a failed load can be repeated. */
-  private *addPartitions(
-    index: number,
-    term: number,
-    timestampMs: number,
-    image: Image,
-  ): Pausable<readonly Applied[]> {
+  private startPartitions(index: number, term: number, timestampMs: number, image: Image): Progress {
     const revision = index + this.raised
     const loads = new PartitionLoads(this.keyspace.keys)
     // A prepared append has promised the partition's first offset.
@@ -398,15 +444,14 @@ export class StateMachine {
         start: logStart(each),
         end: each.end,
       }))
-    this.awaitedLoad = { image, logs }
-    yield
-    assert(this.awaitedLoad === null, 'an image entry continues before its load')
-    const level = featureLevels.imageKinds
-    const nowMs = this.startWrite(revision, term, { timestampMs, session: null, operations: [], level })
-    for (const partition of added) loads.complete(partition)
-    this.commitWrite(revision, nowMs, false)
-    this.endEntry(index, 0)
-    return []
+    const finish = () => {
+      const level = featureLevels.imageKinds
+      const nowMs = this.startWrite(revision, term, { timestampMs, session: null, operations: [], level })
+      for (const partition of added) loads.complete(partition)
+      this.commitWrite(revision, nowMs, false)
+      this.endEntry(index, 0)
+    }
+    return { kind: 'loading', load: { image, logs }, finish }
   }
 
   /** Whether the write is applied in increments, provided that it has an entry of its own. */
@@ -418,23 +463,9 @@ export class StateMachine {
     return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
   }
 
-  private *applyInSlices(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
-    const revision = index + this.raised
-    const command = this.operations.commandOf(envelope.operations[0]!.command)
-    const position = { revision, nowMs: Math.max(this.clockMs, envelope.timestampMs), term }
-    this.isDrafting = true
-    const standIn = yield* draftSlices(this.rows, this.keyspace, command, envelope, position)
-    this.isDrafting = false
-    this.effects.interrupt(envelope)
-    const nowMs = this.startWrite(revision, term, envelope)
-    const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
-    this.commitWrite(revision, nowMs, false)
-    this.endEntry(index, 0)
-    return [applied]
-  }
-
   /** Does the same as `applyWrite`. */
-  private *applyIncrementally(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
+  private *applyLargeStep(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
+    this.effects.interrupt(envelope)
     const { session, level = 1 } = envelope
     const { command: name, args } = envelope.operations[0]!
     const revision = index + this.raised
@@ -476,13 +507,24 @@ export class StateMachine {
     return nowMs
   }
 
-  private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
+  private applyWrite(
+    index: number,
+    revision: number,
+    term: number,
+    envelope: Envelope | null,
+    standIn?: Command,
+  ): Applied {
     const nowMs = this.startWrite(revision, term, envelope)
     const isSweep = isSweepEnvelope(envelope)
     const applied: Applied =
       envelope === null
         ? { kind: 'replies', replies: [], revision, isDuplicate: false }
-        : this.applyEnvelope(revision, envelope, this.commandsOf(index, envelope), nowMs)
+        : this.applyEnvelope(
+            revision,
+            envelope,
+            standIn ? [standIn] : this.commandsOf(index, envelope),
+            nowMs,
+          )
     this.commitWrite(revision, nowMs, isSweep)
     return applied
   }
@@ -630,6 +672,8 @@ function clockRow(clockMs: number, index: number): Bytes {
   writeNumber(row, 8, index)
   return row
 }
+
+const envelopesOf = (bytes: Bytes): Envelopes => (bytes.length === 0 ? noOperation : decodeEntry(bytes))
 
 const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name
 

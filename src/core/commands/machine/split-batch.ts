@@ -7,10 +7,6 @@
  *  index(8) · term(8) · writes applied(8)
  * ```
  * The end of the entry deletes that row and leaves the same rows as without a split, so replicas need not split alike.
- *
- * Release 0.9.0 does not know the row, and would apply the first writes a second time. It can get a replica's rows as a snapshot or
- * by a rollback for as long as the cluster's level is below 10, so no checkpoint may have a split until then. A batch of level 10
- * proves that the level has risen. For an earlier one, the caller decides (`EarlierBatches`).
  */
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
@@ -18,15 +14,7 @@ import { readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts
 export const splitLimits = {
   /** A replica checks the node's memory after it has read, stored or returned about this much. */
   incrementBytesMax: 2 * 1024 * 1024,
-  /** After its start, a node whose memory is full waits this long for level 10 before it applies the rest of an earlier batch. */
-  levelWaitMs: 10_000,
 } as const
-
-/**
- * How a batch below level 10 is applied. `split` requires that no earlier release can get the rows. With `pause`, the entry counts
- * as partly applied at each split, which rules out a checkpoint. The choice may change from one split to the next.
- */
-export type EarlierBatches = 'whole' | 'pause' | 'split'
 
 export interface Split {
   readonly index: number

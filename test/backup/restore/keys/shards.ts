@@ -43,7 +43,7 @@ export function targetOver(shards: readonly Shard[]): KeyTarget {
     for (const block of [...readRows(disk, image, awaited.revision), ...readPatch(disk, image)])
       for (const { key, value } of unpackRows(block, Error)) rows.put(key, Uint8Array.from(value))
     for (const [key, value] of awaited.rows.range(...allRows)) rows.put(key, value)
-    machine.awaitedLoad = null
+    machine.noteLoaded()
     machine.applyEntry(entries.length, entry, 0)
     return 'installed'
   }

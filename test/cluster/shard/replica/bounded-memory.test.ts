@@ -43,19 +43,6 @@ describe('a batch that is split', () => {
     assert.deepEqual(split.dump(), whole.dump())
   })
 
-  it('has feature level 10, unless no earlier release can get the rows', t => {
-    t.after(withIncrement(0))
-    const outcomes = (['whole', 'pause', 'split'] as const).map(earlier => {
-      const { machine } = new Shard()
-      return [machine.applyEntry(7, batchOf(9), 1, earlier).length, machine.isPartial]
-    })
-    assert.deepEqual(outcomes, [
-      [4, false],
-      [1, true],
-      [1, false],
-    ])
-  })
-
   it('is forgotten if another entry takes its place', t => {
     t.after(withIncrement(0))
     for (const [entry, term, count] of [
@@ -162,7 +149,7 @@ describe('a batch of level 9 in the journal', () => {
   const [valueBytes, memtablesBytesMax, count] = [32 * kibibyte, 128 * kibibyte, 40]
 
   /** Restarts before any checkpoint has the batch. Returns the most memory, and whether a checkpoint was within the batch. */
-  async function replay(levelAfter: (ms: number) => number) {
+  async function replay() {
     const { host, replica } = await leader(each =>
       Object.assign(each, { level: 9, raft: { ...each.raft, limits: {} } }),
     )
@@ -185,32 +172,25 @@ describe('a batch of level 9 in the journal', () => {
     host.kill()
     host.memtablesBytesMax = memtablesBytesMax
     host.start()
-    const startMs = host.world.nowMs
     const { state } = replica()
     const { checkpoint } = state
-    const splitAtLevels = new Set<number>()
+    let wasSplit = false
     let bytes = 0
     state.checkpoint = meta => {
-      if (replica().isSplit) splitAtLevels.add(host.level)
+      wasSplit ||= replica().isSplit
       bytes = Math.max(bytes, replica().unwrittenBytes)
       return checkpoint.call(state, meta)
     }
     await host.run(60_000, () => {
-      host.level = levelAfter(host.world.nowMs - startMs)
       bytes = Math.max(bytes, replica().unwrittenBytes)
       return replica().appliedIndex >= appliedIndex
     })
     assert.deepEqual([host.get(1, 'log'), host.get(1, `k${count - 1}`)?.length], ['a', valueBytes])
-    return { isBounded: bytes < 2 * memtablesBytesMax, splitAtLevels: [...splitAtLevels] }
+    return { isBounded: bytes < 2 * memtablesBytesMax, wasSplit }
   }
 
-  it('waits for level 10, and is then split', async t => {
+  it('is split like any other', async t => {
     t.after(withIncrement(valueBytes))
-    assert.deepEqual(await replay(ms => (ms < 3_000 ? 9 : 10)), { isBounded: true, splitAtLevels: [10] })
-  })
-
-  it('is in no checkpoint in part while an earlier release could read that', async t => {
-    t.after(withIncrement(valueBytes))
-    assert.deepEqual(await replay(() => 9), { isBounded: false, splitAtLevels: [] })
+    assert.deepEqual(await replay(), { isBounded: true, wasSplit: true })
   })
 })
