@@ -1,42 +1,32 @@
-import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../../../base/api/slot.ts'
+import { shardOfSlot, slotCount, slotOf } from '../../../base/api/slot.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { Durations } from '../../../base/lib/durations.ts'
-import { extended } from '../../../base/lib/extended.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { appended } from '../../../base/lib/short-list.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Command, GatherPart, Plan, Reply } from '../../../core/commands/command.ts'
-import { planAcross } from '../../../core/commands/shared/across.ts'
 import { checkDatabase, usesDatabase } from '../../../core/commands/shared/databases.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
-import { argsOfPart } from '../../../core/commands/shared/scatter.ts'
-import { checkSlots, parseCall, parseSpanningCall } from '../../../core/commands/table.ts'
-import { unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
-import { keysByShard, Split } from '../../../core/commands/transactions/split.ts'
+import { parseCall, parseSpanningCall } from '../../../core/commands/table.ts'
 import { Keyspace } from '../../../core/keyspace/keyspace.ts'
-import { limits } from '../../../core/keyspace/limits.ts'
 import { MemoryRows } from '../../../core/keyspace/rows/memory-rows.ts'
-import { rejectEarlyDatabase, requireLevel } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallReceiver, type CallResult, changedCall, type Session } from '../ports.ts'
-import { requireJoined } from '../require.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
-import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
 import { isPatient } from './busy-shards.ts'
 import { failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
 import { type Cohort, HeldCalls } from './held-calls.ts'
 import type { Part } from './located-call.ts'
-import { hasManyArguments, needsPacking, needsPauses, runPacked } from './packed-writes.ts'
+import { hasManyArguments, runPacked } from './packed-writes.ts'
+import { mayPause, type Route, Routes, type ScatteredPart } from './route.ts'
 import { ShardCalls } from './shard-calls.ts'
 
 /**
- * Routes a call to its shards: key → slot → shard. A call with keys in several shards becomes a transaction, or else is
- * scattered and its replies are gathered. shard-calls.ts delivers each part to its leader.
+ * Admits a call and runs it along the route that route.ts decides. shard-calls.ts delivers each part to the leader of its shard.
  */
 export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
@@ -70,17 +60,13 @@ interface AdmittedCall {
 }
 
 /**
- * Whether this is a Redis command that `Node.execute` would pass to the shard of its first argument, whatever the other
+ * Whether this is a Redis command that the node's `execute` would pass to the shard of its first argument, whatever the other
  * arguments are. Scripts and the commands that only a node may send need the checks in front of the router.
  */
 export function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Command): boolean {
   if (redis === undefined || redis.group === 'scripting' || isRouted === true) return false
   return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
 }
-
-/** A call that pauses before it has its position among the calls of its client could be overtaken. */
-const mayPause = ({ args, order, isAlone }: Call) =>
-  needsPauses(args) && (order === undefined || isAlone === true)
 
 export class Router {
   private readonly options: RouterOptions
@@ -94,6 +80,7 @@ export class Router {
   readonly failuresByCommand = new Map<string, number>()
   /** Key accesses per slot since the counters were last reset. */
   readonly slotCalls = new Uint32Array(slotCount)
+  private readonly routes: Routes
   private inFlight = 0
   private inFlightBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
@@ -104,6 +91,7 @@ export class Router {
 
   constructor(options: RouterOptions) {
     this.options = options
+    this.routes = new Routes(options, this.slotCalls)
     this.held = new HeldCalls(options.clock)
     this.shards = new ShardCalls(options, this.counters)
     this.transactions = new Transactions(options, this.shards)
@@ -170,7 +158,7 @@ export class Router {
     }
   }
 
-  /** Whether the call goes to one shard as it is. Most do, and they need no promise on the way. */
+  /** Whether the call goes to one shard as it is. Most do, and they need neither a `Route` nor a promise. */
   private isDirect(command: Command, { shard, database, args }: Call): boolean {
     if (!isOnOneKey(command) || (database ?? 0) !== 0 || hasManyArguments(args)) return false
     return (shard ?? 0) < (this.options.shardCount() ?? 0)
@@ -227,9 +215,6 @@ export class Router {
       throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
     let bytes = 0
     for (const { length } of call.args) bytes += length
-    // A node of an earlier release would close the stream that forwards such a call.
-    if (call.args.length > limits.argumentsMax || bytes > limits.argumentBytesMax)
-      requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
@@ -280,136 +265,69 @@ export class Router {
 
   private run(parsed: ResolvedCall, call: Call): Promise<CallResult> | CallResult {
     const { command, args } = parsed
-    if (call.database !== undefined && call.database !== 0)
-      return this.runInDatabase(parsed, call, call.database)
+    const { database = 0 } = call
+    if (database !== 0) {
+      checkDatabase(database)
+      if (!usesDatabase(command))
+        return this.run(
+          parseCall(command.name, args, this.options.commands),
+          changedCall(call, { database: 0 }),
+        )
+    }
     if (restoreSteps.has(command.name)) this.restoreCalls++
-    if (command.keys === 'catalogue') return this.options.catalog(command, args, retriedSessionOf(call))
-    if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
-    const shardCount = requireJoined(this.options.shardCount())
-    if (call.shard !== null) {
-      if (call.shard >= shardCount)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `shard ${call.shard}`,
-          accepted: `0 to ${shardCount - 1}`,
-        })
-      return this.shards.run({ shard: call.shard, command, args }, call)
-    }
-    if (command.keys === 'every-shard') {
-      const shards = Array.from({ length: shardCount }, (_, shard) => shard)
-      return this.scatter(
-        command,
-        args,
-        call,
-        shards.map(shard => ({ shard, args, positions: [] })),
-      )
-    }
-    if (command.plan !== undefined)
-      return this.followInOrder(command, command.plan(args, shardCount, this.options.random), call)
-    const { slots } = parsed
-    if (slots.length > 1 || command.operations !== undefined) {
-      if (this.isTransactional(command, call)) return this.runTransaction(parsed, call, shardCount)
-      checkSlots(parsed)
-    }
-    for (const slot of slots) this.slotCalls[slot]!++
-    const first = shardOfSlot(slots[0]!, shardCount)
-    if (slots.every(slot => shardOfSlot(slot, shardCount) === first))
-      return this.runInShard(first, parsed, call)
-    if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
-    if (isScatteredWrite(command) && retriedSessionOf(call) !== null)
-      return this.transactions.execute(parsed, call)
-    const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
-      shard,
-      positions,
-      args: argsOfPart(command, args, positions),
-    }))
-    return this.scatter(command, args, call, parts)
+    return this.take(this.routes.of(parsed, call), parsed, call)
   }
 
-  /** Geo objects and restores are written shard by shard, and a stale read promises no single instant. */
-  private isTransactional(command: Command, call: Call): boolean {
-    if ((this.options.metadata()?.level ?? 1) < featureLevels.transactions) return false
-    if (command.access === 'read' && (call.read === 'stale' || call.shards !== undefined)) return false
-    return command.redis !== undefined || command.operations !== undefined
+  private take(route: Route, parsed: ResolvedCall, call: Call): Promise<CallResult> | CallResult {
+    const { command, args } = parsed
+    switch (route.kind) {
+      case 'stateless':
+        return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
+      case 'catalog':
+        return this.options.catalog(command, args, retriedSessionOf(call))
+      case 'shard':
+        return this.shards.run({ shard: route.shard, command, args }, call)
+      case 'packed':
+        return runPacked(this.shards, this.options.clock, route.shard, parsed, call)
+      case 'transaction':
+        return this.transactions.execute(parsed, call, route.split)
+      case 'scatter':
+        return this.scatter(route.parts, parsed, call)
+      case 'plan':
+        return this.follow(command, route.plan, call)
+      case 'orderedPlan':
+        return this.followInOrder(command, route.plan, call)
+      case 'pending':
+        return this.takeOnceDecided(route.deciding, parsed, call)
+    }
   }
 
-  private runTransaction(parsed: ResolvedCall, call: Call, shardCount: number): Promise<CallResult> {
-    if (!mayPause(call))
-      return this.runSplit(parsed, call, new Split(parsed.statements, shardCount), shardCount)
-    return this.runSplitWithPauses(parsed, call, shardCount)
-  }
-
-  private async runSplitWithPauses(
+  private async takeOnceDecided(
+    deciding: Pausable<Route>,
     parsed: ResolvedCall,
     call: Call,
-    shardCount: number,
   ): Promise<CallResult> {
-    const split = await turnBudgetOf(this.options.clock).run(
-      parsed.command.name,
-      Split.of(parsed.statements, shardCount),
-    )
+    const route = await turnBudgetOf(this.options.clock).run(parsed.command.name, deciding)
     await this.pause(call)
-    return await this.runSplit(parsed, call, split, shardCount)
-  }
-
-  private runSplit(parsed: ResolvedCall, call: Call, split: Split, shardCount: number): Promise<CallResult> {
-    for (const { slots } of split.statements) for (const slot of slots) this.slotCalls[slot]!++
-    if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
-    const [shard = shardOfSlot(parsed.slots[0]!, shardCount)] = split.pieces.keys()
-    return this.runInShard(shard, parsed, call)
-  }
-
-  private runInShard(shard: number, parsed: ResolvedCall, call: Call): Promise<CallResult> {
-    const { command, args } = parsed
-    if (!needsPacking(parsed, call)) return this.shards.run({ shard, command, args }, call)
-    requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
-    return runPacked(this.shards, this.options.clock, shard, parsed, call)
-  }
-
-  /** A database other than 0 has one shard, which runs the whole call. */
-  private runInDatabase(
-    parsed: ResolvedCall,
-    call: Call,
-    database: number,
-  ): Promise<CallResult> | CallResult {
-    const { command, args } = parsed
-    checkDatabase(database)
-    const shardCount = requireJoined(this.options.shardCount())
-    // A node of an earlier release would ignore the database of a forwarded call and use database 0.
-    rejectEarlyDatabase(this.options.metadata(), database)
-    if (!usesDatabase(command))
-      return this.run(
-        parseCall(command.name, args, this.options.commands),
-        changedCall(call, { database: 0 }),
-      )
-    const shard = shardOfDatabase(database, shardCount)
-    this.slotCalls[slotsOfShard(shard, shardCount).from]!++
-    if (command.plan === undefined || call.shard !== null) return this.runInShard(shard, parsed, call)
-    return this.follow(command, inShard(command.plan(args, 1, this.options.random), shard), call)
+    return await this.take(route, parsed, call)
   }
 
   private async scatter(
-    command: Command,
-    args: readonly Bytes[],
+    parts: readonly ScatteredPart[],
+    { command, args }: ResolvedCall,
     call: Call,
-    parts: readonly {
-      readonly shard: number
-      readonly args: readonly Bytes[]
-      readonly positions: readonly number[]
-    }[],
   ): Promise<CallResult> {
-    const results = await Promise.allSettled(
-      this.runParts(
-        parts.map(part => extended(part, { command })),
-        call,
-      ),
-    )
+    const results = await Promise.allSettled(this.startParts(parts, call))
     const gathered: GatherPart[] = []
     let lagMs = 0
     let revision = 0
     let stampMs = Number.POSITIVE_INFINITY
     for (const [i, result] of results.entries()) {
       // Some parts may have been applied, so the outcome of the whole call is unknown.
-      if (result.status === 'rejected') throw this.partly(command, result.reason as Error, results.length)
+      if (result.status === 'rejected')
+        throw command.access === 'read' || parts.length === 1
+          ? result.reason
+          : partlyFailed(command.name, parts.length, result.reason as Error)
       gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
       lagMs = Math.max(lagMs, result.value.lagMs)
       revision = Math.max(revision, result.value.revision)
@@ -419,11 +337,9 @@ export class Router {
     return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
   }
 
-  /** A read reaches some shards only in its later steps, so the calls behind it on its stream must wait in all of them. */
   private async followInOrder(command: Command, plan: Plan, call: Call): Promise<CallResult> {
     const { order, ...unordered } = changedCall(call, {})
-    if (order === undefined || call.isAlone === true || command.access !== 'read')
-      return await this.follow(command, plan, call)
+    assert(order !== undefined, 'an ordered plan without an order')
     const earlier = order.enterPublish()
     const reservation = order.enterAll()
     try {
@@ -461,7 +377,7 @@ export class Router {
         command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
         args,
       }))
-      const results = await Promise.all(this.runParts(parts, within)).catch(error => {
+      const results = await Promise.all(this.startParts(parts, within)).catch(error => {
         throw command.keys === 'shard-by-shard' && command.frees === true
           ? stoppedEarly(command.name, error)
           : error
@@ -471,41 +387,18 @@ export class Router {
         revision = Math.max(revision, result.revision)
         if (command.destroys) stampMs = Math.min(stampMs, result.stampMs ?? 0)
       }
-      // The session of a retried write may hold the reply of an attempt that ran as a transaction.
-      step = step.next(
-        results.map(({ reply }, i) =>
-          parts[i]!.command.access === 'write' ? unwrapCommitted(reply) : reply,
-        ),
-      )
+      step = step.next(results.map(({ reply }) => reply))
     }
     return command.destroys ? { reply: step, revision, lagMs, stampMs } : { reply: step, revision, lagMs }
   }
 
-  /** All parts start now, so that an ordered call keeps its position. */
-  private runParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
-    return parts.map(part => this.runPart(part, call))
-  }
-
-  /** A shard outside of `call.shards` counts as empty. */
-  private async runPart(part: Part, call: Call): Promise<CallResult> {
-    if (call.shards?.has(part.shard) !== false) return await this.shards.run(part, call)
-    assert(part.command.access === 'read', 'only a read can be limited to some shards')
-    return { reply: part.command.run(empty, part.args), revision: 0, lagMs: 0 }
-  }
-
-  private partly(command: Command, error: Error, parts: number): Error {
-    return command.access === 'read' || parts === 1 ? error : partlyFailed(command.name, parts, error)
-  }
-}
-
-/** Sends every step of a plan that was made for a single shard to `shard`. */
-function inShard({ request, next }: Plan, shard: number): Plan {
-  return {
-    request: request.map(part => ({ ...part, shard })),
-    next(replies) {
-      const step = next(replies)
-      return 'request' in step ? inShard(step, shard) : step
-    },
+  /** All parts start now, so that an ordered call keeps its position. A shard outside of `call.shards` counts as empty. */
+  private startParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
+    return parts.map(async part => {
+      if (call.shards?.has(part.shard) !== false) return await this.shards.run(part, call)
+      assert(part.command.access === 'read', 'only a read can be limited to some shards')
+      return { reply: part.command.run(empty, part.args), revision: 0, lagMs: 0 }
+    })
   }
 }
 

@@ -8,7 +8,6 @@ import {
   committedReply,
   encodeCommit,
   encodePrepare,
-  type Prepare,
   type Read,
   readResponse,
 } from '../../../core/commands/transactions/messages.ts'
@@ -65,12 +64,6 @@ export interface PrepareOptions {
   readonly mayWait: boolean
   readonly isDry: boolean
   readonly frees: boolean
-  readonly unless?: Prepare['unless']
-}
-
-/** A shard has applied its part of the call outside of a transaction (level-switch.ts). */
-export class AppliedInPart extends Error {
-  override readonly name = 'AppliedInPart'
 }
 
 /** With less time than this, another attempt is pointless. */
@@ -215,7 +208,7 @@ export class Attempt {
 
   private async prepareOne(
     { shard, piece, locks = noLocks }: ShardPiece,
-    { step, isDry, frees, unless }: PrepareOptions,
+    { step, isDry, frees }: PrepareOptions,
     mayWait: boolean,
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
@@ -231,7 +224,6 @@ export class Attempt {
       primaryShard,
       step,
       locks,
-      unless,
     })
     this.contacted.add(shard)
     const outcome = await this.steps.call(shard, prepare, args, transactionState)
@@ -239,7 +231,6 @@ export class Attempt {
     transactionState.revisions.set(shard, outcome.result.revision)
     const response = readResponse(outcome.result.reply, 1)
     if (response instanceof Error) return { status: 'rejected', error: new Rejected(response) }
-    if (response.numbers[0] === 0) return { status: 'rejected', error: new AppliedInPart() }
     this.prepared.set(shard, response.numbers[0]!)
     replies.set(shard, response.bytes)
     if (transactionState.renewedDeadline !== undefined) this.noteProgress()

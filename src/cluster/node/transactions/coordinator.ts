@@ -26,7 +26,7 @@ import { spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
-import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
+import { Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
 import { Contention, queueKeysOf } from './contention.ts'
 import { withDraws } from './draws.ts'
 import { RecentWrites } from './recent-writes.ts'
@@ -45,8 +45,6 @@ export interface SplitRun extends StepScope {
   readonly isRetried: boolean
   /** The session stores the replies in full. */
   readonly takes: boolean
-  /** An earlier attempt may have been sent shard by shard. The run then fails with AppliedInPart. */
-  readonly mayBeScattered?: boolean
 }
 
 export interface SplitResult {
@@ -63,8 +61,6 @@ export interface ProcedureRun extends StepScope {
   readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly primary: number } | null
-  /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
-  readonly mayBePlanned?: boolean
 }
 
 /** The locks that an interactive transaction takes before its trial, by shard. */
@@ -135,8 +131,6 @@ export class Coordinator {
         const retried = run.isRetried &&
           run.session !== null && { session: run.session, primary: attempt.primary }
         const stored = await this.reject(error.error, retried || null, state)
-        if (stored !== null && run.mayBeScattered === true && committedIn(stored.reply) === undefined)
-          throw new AppliedInPart()
         return stored && storedResultOf(run.split, stored)
       } finally {
         attempt.abandon()
@@ -153,7 +147,6 @@ export class Coordinator {
     const pieces = drawing === null ? planned : await drawing
     const others = pieces.slice(0, -1)
     const frees = this.frees(pieces)
-    const unless = run.mayBeScattered === true ? session! : undefined
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
     const isChecked =
       split.mayOverflow && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
@@ -162,7 +155,6 @@ export class Coordinator {
       mayWait: true,
       isDry: false,
       frees,
-      unless,
     })
     try {
       checkTotal(replies)
@@ -181,7 +173,6 @@ export class Coordinator {
     const result = await attempt.commit(request, shards, session)
     if (result === null) return null
     const committed = committedIn(result.reply)
-    if (committed === undefined && unless !== undefined) throw new AppliedInPart()
     if (committed?.id !== attempt.id) return storedResultOf(split, result)
     // A read whose reply was lost can simply be repeated.
     if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
@@ -292,7 +283,7 @@ export class Coordinator {
 
   /** An error is validated like a reply, because the trial may have read a state that never existed. */
   private async commitTrial(
-    { retried, mayBePlanned }: ProcedureRun,
+    { retried }: ProcedureRun,
     trial: TrialRun,
     result: Reply | RoundhouseError,
     state: TransactionState,
@@ -347,10 +338,6 @@ export class Coordinator {
     const stored = await attempt.commit(request, shards, retried?.session ?? null)
     if (stored === null) return null
     const committed = committedIn(stored.reply)
-    // A retry below the level of transactions also computes its reply again.
-    if (committed === undefined && mayBePlanned === true && !isDry) return { ...stored, reply: result }
-    if (committed === undefined && mayBePlanned === true)
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the first attempt was lost' })
     if (committed?.id !== attempt.id) return { ...stored, reply: unwrapCommitted(stored.reply) }
     if (isDry) throw result
     this.noteCommitted(attempt, pieces, stored.revision)
@@ -485,7 +472,7 @@ function* combine(split: Split, replies: ReadonlyMap<number, Bytes>): Pausable<R
 }
 
 /** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
-export function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
+function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
   const own = committedIn(reply)?.replies ?? emptyBytes
   const others = unwrapCommitted(reply)
   if (others.kind !== 'value' || own.length === 0) return { replies: null, revision }

@@ -1,5 +1,5 @@
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { LimitError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { mapWithPauses, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import { prices } from '../../../base/lib/prices.ts'
@@ -10,22 +10,21 @@ import { rejectionIn } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
+import { destinationOf } from '../../../core/commands/shared/scratch.ts'
 import { checkSize } from '../../../core/commands/table.ts'
 import { addLocksOfCall, checkCondition, isWriting } from '../../../core/commands/transactions/piece.ts'
-import { Split, type Statement } from '../../../core/commands/transactions/split.ts'
+import type { Split, Statement } from '../../../core/commands/transactions/split.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { noLocks } from '../../../core/keyspace/transactions/rows.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import { withSizeCheck } from '../eviction/size-check.ts'
-import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
+import type { Call, CallResult, Session } from '../ports.ts'
 import { isPatient } from '../routing/busy-shards.ts'
-import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
+import { type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
-import { AppliedInPart } from './attempt.ts'
 import { Coordinator, type ProcedureRun, type SplitResult } from './coordinator.ts'
 import { drawnCountOf } from './draws.ts'
-import { isScatteredWrite, plannedShardOf, scatterPrimaryFirst } from './level-switch.ts'
 import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
@@ -97,12 +96,8 @@ export class Transactions {
     this.scheduler.review()
   }
 
-  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction, or else as level-switch.ts describes. */
-  async execute(
-    parsed: ResolvedCall,
-    call: Call,
-    split = new Split(parsed.statements, this.options.shardCount()!),
-  ): Promise<CallResult> {
+  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction. */
+  async execute(parsed: ResolvedCall, call: Call, split: Split): Promise<CallResult> {
     // A leader checks the level of a step, but not that of the commands in its piece.
     rejectAbove(this.options.metadata(), operationsOf(split.statements), this.options.commands)
     checkPieces(split)
@@ -132,9 +127,7 @@ export class Transactions {
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
         for (const ticket of tickets) ticket.startAttempt()
-        return isStored && isScatteredWrite(parsed.command)
-          ? this.runOrScatter(parsed.command, split, call, deadline)
-          : this.runSplit(parsed.command, split, call, deadline, isRead)
+        return this.runSplit(parsed.command, split, call, deadline, isRead)
       }
       const outcome = await (isRead
         ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
@@ -151,7 +144,7 @@ export class Transactions {
   interact({ call, keys, primaryShard, procedure, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
     return this.enqueueProcedure(
-      { procedure, primary: primaryShard, keys, mayBePlanned: false },
+      { procedure, primary: primaryShard, keys },
       locks,
       call,
       this.deadlineOf(call),
@@ -176,27 +169,6 @@ export class Transactions {
     return () => (call.signal?.aborted === true ? 0 : clock.now() + timeoutMs)
   }
 
-  private async runOrScatter(
-    command: Command,
-    split: Split,
-    call: Call,
-    deadline: number,
-  ): Promise<CallOutcome<SplitResult>> {
-    const { clock, metadata } = this.options
-    if ((metadata()?.level ?? 1) >= featureLevels.transactions) {
-      const outcome = await this.runSplit(command, split, call, deadline, false)
-      if (outcome.status === 'applied' || !(outcome.error instanceof AppliedInPart)) return outcome
-    }
-    // The call already holds its position in its stream.
-    const { order: _, ...unordered } = changedCall(call, { forward: true })
-    const result = await scatterPrimaryFirst(split, shard => {
-      const { args } = split.pieces.get(shard)![0]!
-      const timeoutMs = Math.max(1, deadline - clock.now())
-      return this.shards.run({ shard, command, args }, { ...unordered, timeoutMs })
-    })
-    return applied(result)
-  }
-
   /** `isRead`: the call changes nothing, not even its session. */
   private async runSplit(
     command: Command,
@@ -208,16 +180,15 @@ export class Transactions {
     const { statements } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
-    const mayBeScattered = isRetried && isScatteredWrite(command)
-    // A COMMIT whose reply is not stored would look like a scattered part.
-    const takes = mayBeScattered || statements.some(statement => statement.command.takes === true)
+    // A node of 0.13.0 that gets the retry of an MSET or DEL would apply it again, shard by shard, if the reply were not stored.
+    const takes =
+      (isRetried && command.gather !== undefined) || statements.some(each => each.command.takes === true)
     const run = {
       split,
       isIndependent,
       session: isRead ? null : call.session,
       isRetried,
       takes,
-      mayBeScattered,
       deadline,
       renewedDeadline: this.renewalOf(call),
       trace: call.trace,
@@ -267,10 +238,13 @@ export class Transactions {
     )
     const isGuarded = statements.some(statement => statement.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
-    const planned = plannedShardOf(parsed, this.options.shardCount()!)
-    const run = { procedure, primary: planned ?? primaryShard, keys: [], mayBePlanned: planned !== null }
+    // Every release must choose the same primary shard, because its session recognizes a retry.
+    const isStore = command.across === 'stored' || command.across === 'updated'
+    const primary = isStore
+      ? shardOfSlot(slotOf(destinationOf(command, parsed.args)), this.options.shardCount()!)
+      : primaryShard
     return this.enqueueProcedure(
-      run,
+      { procedure, primary },
       runToEnd(locksOf(statements)),
       unsessioned,
       deadline,
@@ -287,7 +261,7 @@ export class Transactions {
     statements: readonly Statement[] | null,
   ): Promise<CallResult> {
     const { operations, bytes } = sizeOf(statements ?? [], call)
-    const { procedure, primary, keys = [], mayBePlanned = false } = run
+    const { procedure, primary, keys = [] } = run
     const session = retriedSessionOf(call)
     return new Promise((resolve, reject) =>
       this.scheduler.add({
@@ -295,7 +269,6 @@ export class Transactions {
         run: {
           procedure,
           keys,
-          mayBePlanned,
           retried: session && { session, primary },
           deadline,
           trace: call.trace,

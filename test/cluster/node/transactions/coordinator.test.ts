@@ -18,6 +18,7 @@ import { count } from '../../../../src/core/commands/shared/replies.ts'
 import { commands, parseSpanningCall } from '../../../../src/core/commands/table.ts'
 import { commit, prepare } from '../../../../src/core/commands/transactions/commands.ts'
 import { conflict } from '../../../../src/core/commands/transactions/participant.ts'
+import { Split } from '../../../../src/core/commands/transactions/split.ts'
 import { Shard, sessionId } from '../../../core/commands/shard.ts'
 
 /** One key in each of two shards. */
@@ -94,7 +95,12 @@ class TwoShards {
     }))
     const args = atomicArgs(operations[0]!.args[0]!, operations)
     const call: Call = { ...plainCall(name, args, 5_000), ...options }
-    return repliesOf((await this.transactions.execute(parseSpanningCall(call.command, args), call)).reply)
+    return repliesOf((await this.execute(call)).reply)
+  }
+
+  execute(call: Call): Promise<CallResult> {
+    const parsed = parseSpanningCall(call.command, call.args)
+    return this.transactions.execute(parsed, call, new Split(parsed.statements, 2))
   }
 
   private step({ shard, command, args }: Part, { session }: Call): CallResult {
@@ -197,7 +203,7 @@ describe('a transaction that only reads', () => {
     const cluster = new TwoShards()
     await cluster.exec(['GET', a], ['GET', b])
     const call = { ...plainCall('MGET', keys.map(fromLatin1), 5_000), session: cluster.nextSession() }
-    await cluster.transactions.execute(parseSpanningCall(call.command, call.args), call)
+    await cluster.execute(call)
     assert.deepEqual(
       cluster.shards.flatMap(({ entries }) => entries),
       [],
