@@ -170,10 +170,10 @@ describe('the Markdown section', () => {
   })
 
   it('describes the machine that it runs on', () => {
-    const now = factsNow(resolve(import.meta.dirname, '../../..'), ['quick'])
+    const now = factsNow(resolve(import.meta.dirname, '../../..'), ['idle'])
     assert.match(now.date, /^\d{1,2} [A-Z][a-z]+ \d{4}$/)
     assert.ok(now.cores > 0 && now.commit.length > 0)
-    assert.equal(now.command, 'npm run bench -- quick')
+    assert.equal(now.command, 'npm run bench -- idle')
   })
 
   it('separates the private memory of a process from file-backed pages', () => {
@@ -238,23 +238,17 @@ describe('npm run bench', () => {
   it('lists its suites and reports unknown arguments', () => {
     const help = bench('--help')
     assert.equal(help.status, 0)
-    for (const name of ['quick', 'etcd', 'growth', 'idle', 'move', 'large', 'all'])
+    for (const name of ['etcd', 'growth', 'idle', 'large', 'all'])
       assert.ok(help.stdout.includes(`  ${name} `))
-    const wrong = bench('speed', '--keys', 'many')
+    const wrong = bench('speed', '--nodes', 'many')
     assert.equal(wrong.status, 2)
-    assert.match(wrong.stderr, /--keys: "many" is not understood\nno suite is called speed/)
-  })
-
-  it('rejects a floor that does not exist before it starts anything', () => {
-    const none = bench('floor', '--floor', 'no-such-floor.mjs')
-    assert.equal(none.status, 2)
-    assert.match(none.stderr, /^--floor: .*no-such-floor\.mjs does not exist$/m)
+    assert.match(wrong.stderr, /--nodes: "many" is not understood\nno suite is called speed/)
   })
 
   it('rejects sizes that do not fit on disk before it starts anything', () => {
-    const none = bench('idle', 'restart', '--restart-streams', '1000000GiB')
+    const none = bench('idle', 'large', '--large-records', '1000000GiB')
     assert.equal(none.status, 2, none.stderr)
-    assert.match(none.stderr, /^restart: it may need [\d.]+ GiB of disk in .*$/m)
+    assert.match(none.stderr, /^large: it may need [\d.]+ GiB of disk in .*$/m)
     assert.ok(!none.stderr.includes('idle:'))
   })
 
@@ -263,19 +257,8 @@ describe('npm run bench', () => {
   }, () => {
     const out = mkdtempSync(join(tmpdir(), 'roundhouse-figures-'))
     try {
-      const small = [
-        '--duration',
-        '2s',
-        '--warm-up',
-        '500ms',
-        '--nodes',
-        '1',
-        '--simulated',
-        '10',
-        '--out',
-        out,
-      ]
-      const run = bench('nodes', 'simulated', ...small)
+      const small = ['--duration', '2s', '--warm-up', '500ms', '--nodes', '1', '--out', out]
+      const run = bench('nodes', ...small)
       assert.equal(run.status, 0, run.stderr)
       const { suites, facts } = JSON.parse(readFileSync(join(out, 'figures.json'), 'utf8'))
       assert.ok(facts.cores > 0)
@@ -284,13 +267,12 @@ describe('npm run bench', () => {
         assert.deepEqual(each.failures, [])
         assert.ok(each.operationsPerSecond > 0)
       }
-      assert.ok(suites[1].result.data[0].deadRounds >= 15)
       assert.equal(readFileSync(join(out, 'figures.md'), 'utf8'), run.stdout)
       assert.deepEqual(
         readdirSync(out).filter(name => name.endsWith('.svg')),
-        ['gossip.svg', 'lookup.svg', 'nodes-cpu.svg', 'nodes.svg', 'simulated.svg'],
+        ['nodes-cpu.svg', 'nodes.svg'],
       )
-      assert.match(run.stderr, /1\/2 nodes: set, unary, 64 in flight/)
+      assert.match(run.stderr, /1\/1 nodes: set, unary, 64 in flight/)
       assert.ok(existsSync(join(out, 'figures.md')))
     } finally {
       rmSync(out, { recursive: true, force: true })

@@ -1,4 +1,4 @@
-/** Compares unary calls and leader failover with etcd, in alternating runs. */
+/** Compares unary calls with etcd, in alternating runs. */
 import { runAgainst } from '../../../../src/tools/bench/against/against.ts'
 import type { AgainstPlan, AgainstRun, Ratio } from '../../../../src/tools/bench/against/ports.ts'
 import { spaceNeeded } from './disk-space.ts'
@@ -128,48 +128,6 @@ export const etcd: Suite = {
                 y: each.operationsRatio?.[side] ?? 0,
                 name: `${each.call} ${each.inFlight}`,
               })),
-            })),
-          },
-        },
-      ],
-      notes: result.notes,
-      data: result,
-    }
-  },
-}
-
-export const failover: Suite = {
-  name: 'failover',
-  summary: 'Time without writes after a leader is killed, compared with etcd',
-  spaceNeeded: () => 2 * spaceNeeded(3),
-  async run(context) {
-    const result = await run(context, planOf(context, { kills: context.options.kills }))
-    const { kills, one, all } = result.failover!
-    return {
-      tables: [
-        {
-          caption: `kill -9 of the leader, ${context.options.kills} times on each side, in turn; p50 of the times until a write that was begun after it was acknowledged`,
-          head: ['', 'our ms', 'etcd’s', 'ratio'],
-          rows: [
-            ['one key', ...ratioCells(one)],
-            ['all of up to four keys of different shards', ...ratioCells(all)],
-          ],
-        },
-      ],
-      charts: [
-        {
-          name: 'failover',
-          chart: {
-            title: 'Time without writes after kill -9 of a leader, sorted',
-            x: { label: 'kill', format: String },
-            y: { label: 'ms' },
-            series: (['roundhouse', 'etcd'] as const).map(side => ({
-              name: side === 'etcd' ? 'etcd' : 'Roundhouse, all keys tried',
-              points: kills
-                .filter(each => each.side === side)
-                .map(({ gapsMs }) => Math.max(...gapsMs))
-                .sort((a, b) => a - b)
-                .map((y, x) => ({ x: x + 1, y })),
             })),
           },
         },

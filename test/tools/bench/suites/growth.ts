@@ -1,9 +1,7 @@
-/** How cost scales with the number of nodes, shards and keys, and with the value size. */
+/** How cost scales with the number of nodes and shards, and with the value size. */
 import type { CaseResult } from '../../../../src/tools/bench/ports.ts'
-import { calm } from './calm.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { kneeText } from './markdown.ts'
-import { type Memory, memoryOf } from './memory.ts'
 import {
   caseCells,
   caseHead,
@@ -166,85 +164,3 @@ export const values: Suite = {
       )
     }),
 }
-
-export const keys: Suite = {
-  name: 'keys',
-  summary: 'Throughput and memory by number of keys',
-  spaceNeeded: ({ keys }) => spaceNeeded(3, Math.max(...keys), filling.keyBytes + filling.valueBytes),
-  run: context =>
-    withCluster(context, {}, async cluster => {
-      const grown: (Grown & { fillS: number; memory: Memory | null; memoryAfter: Memory | null })[] = []
-      const work = async (size: number) => {
-        const startedMs = performance.now()
-        // Load the keys once, then measure reads and writes.
-        await measure(context, cluster, { ...filling, keys: size, workloads: ['get'] })
-        const fillS = (performance.now() - startedMs - filling.durationMs) / 1_000
-        await calm(context, cluster)
-        const memory = await memoryOf(cluster)
-        const results = await measure(context, cluster, {
-          ...load,
-          keys: size,
-          valueBytes: 100,
-          hasKeys: true,
-          keepsKeys: true,
-        })
-        grown.push({ size, results, fillS, memory, memoryAfter: await memoryOf(cluster) })
-      }
-      const missing = await eachOf(context, context.options.keys, size => `${countOf(size)} keys`, work)
-      const about = {
-        name: 'keys',
-        title: 'Operations per second by keys',
-        label: 'keys',
-        format: countOf,
-        caption: '3 nodes, 64 shards, values of 100 B, unary, 64 in flight',
-      }
-      const created = resultOf(about, grown, missing)
-      return {
-        ...created,
-        tables: [
-          ...created.tables,
-          {
-            caption:
-              'Memory of a node, the largest of three, once it is calm after the keys were written: private (RssAnon), and pages of files, which the system takes back',
-            head: [
-              ...['keys', 'filled in s', 'private MiB', 'of files MiB'],
-              'private MiB after SET and GET',
-              'both, most ever',
-            ],
-            rows: grown.map(({ size, fillS, memory, memoryAfter }) => [
-              ...[about.format(size), fillS],
-              ...[memory?.privateMib ?? null, memory?.filesMib ?? null],
-              ...[memoryAfter?.privateMib ?? null, memoryAfter?.mostMib ?? null],
-            ]),
-          },
-        ],
-        charts: [
-          ...created.charts,
-          {
-            name: 'memory',
-            chart: {
-              title: 'Memory of a node by keys, without pages of files',
-              x: { label: 'keys', isLog: true },
-              y: { label: 'MiB' },
-              series: [
-                {
-                  name: 'private memory, the largest of three nodes',
-                  points: grown.map(({ size, memory }) => ({ x: size, y: memory?.privateMib ?? 0 })),
-                },
-              ],
-            },
-          },
-        ],
-      }
-    }),
-}
-
-/** A short case that makes the bench load all keys first. */
-export const filling = {
-  inFlight: [1],
-  warmUpMs: 0,
-  durationMs: 100,
-  keepsKeys: true,
-  keyBytes: 16,
-  valueBytes: 100,
-} as const

@@ -118,7 +118,7 @@ export async function findPython(): Promise<string> {
   throw new Error('confluent_kafka is not installed: run .ci/install')
 }
 
-export async function withGrpc(context: Context, cluster: OwnCluster, workload: Workload): Promise<Measured> {
+async function withGrpc(context: Context, cluster: OwnCluster, workload: Workload): Promise<Measured> {
   const isLatency = workload === 'end-to-end'
   const [result] = await measure(context, cluster, {
     ...shape,
@@ -142,7 +142,7 @@ export async function withGrpc(context: Context, cluster: OwnCluster, workload: 
   }
 }
 
-export async function withKafka(
+async function withKafka(
   { options, print, signal }: Context,
   cluster: OwnCluster,
   python: string,

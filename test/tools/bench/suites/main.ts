@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- [SUITE…]` runs named benchmark suites, each on its own cluster built from the current sources. It
+ * `npm run bench -- SUITE…` runs named benchmark suites, each on its own cluster built from the current sources. It
  * writes the results to figures.json, to figures.md and to plots. It exits
  * with status 0 if every measurement succeeded.
  */
@@ -13,100 +13,64 @@ import { endAll, removeDirectory } from '../../../../src/tools/bench/own-process
 import { programPath } from '../../../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../../../support/other-commit.ts'
 import { archive, archiveParts } from './archive.ts'
-import { areas } from './areas.ts'
-import { backup } from './backups.ts'
-import { bucket } from './bucket.ts'
 import { cache } from './cache.ts'
 import { cold, coldParts } from './cold.ts'
-import { collections } from './collections.ts'
 import { cpu, cpuParts } from './cpu.ts'
 import { delay } from './delay.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
-import { etcd, failover } from './etcd.ts'
-import { expiry } from './expiry.ts'
+import { etcd } from './etcd.ts'
 import { factsNow } from './facts.ts'
-import { floor } from './floor.ts'
 import { follow } from './follow.ts'
-import { keys, nodes, shards, values } from './growth.ts'
+import { nodes, shards, values } from './growth.ts'
 import { hotSpots, loadEstimate } from './hot-spots.ts'
-import { idle, move } from './idle-and-move.ts'
+import { idle } from './idle.ts'
 import { interruptions } from './interruptions.ts'
 import { kafka } from './kafka.ts'
-import { kafkaCost, kafkaParts } from './kafka-cost.ts'
 import { kafkaTransactions } from './kafka-transactions.ts'
 import { large, largeRows } from './large.ts'
 import { type Part, sectionOf } from './markdown.ts'
-import { memoryLimit } from './memory-limit.ts'
-import { nats } from './nats.ts'
 import { neighbors } from './neighbors.ts'
 import { pageFlags, sections, writeSections } from './page.ts'
 import { patterns } from './patterns.ts'
 import { svgOf } from './plot.ts'
 import { queueParts, queues } from './queues.ts'
-import { quick, streams } from './quick.ts'
 import { redis } from './redis.ts'
-import { restart } from './restart.ts'
-import { shrink } from './shrink.ts'
-import { simulated } from './simulated.ts'
 import { type Context, lineOf, type Suite, type SuiteOptions, type SuiteResult } from './suite.ts'
-import { top } from './top.ts'
-import { transactions } from './transactions.ts'
 
 const suites: readonly Suite[] = [
-  ...[
-    quick,
-    cpu,
-    top,
-    patterns,
-    delay,
-    collections,
-    streams,
-    kafka,
-    kafkaCost,
-    kafkaTransactions,
-    nats,
-    transactions,
-    queues,
-    etcd,
-    failover,
-    interruptions,
-    neighbors,
-    nodes,
-    shards,
-    values,
-    keys,
-    simulated,
-    idle,
-    restart,
-    expiry,
-    cache,
-    memoryLimit,
-    disk,
-    shrink,
-    move,
-    hotSpots,
-    loadEstimate,
-    redis,
-    floor,
-    areas,
-    backup,
-    follow,
-    archive,
-    bucket,
-    large,
-    cold,
-  ],
+  cpu,
+  patterns,
+  delay,
+  kafka,
+  kafkaTransactions,
+  queues,
+  etcd,
+  interruptions,
+  neighbors,
+  nodes,
+  shards,
+  values,
+  idle,
+  cache,
+  disk,
+  hotSpots,
+  loadEstimate,
+  redis,
+  follow,
+  archive,
+  large,
+  cold,
 ]
 const groups: Readonly<Record<string, readonly Suite[]>> = {
-  growth: [nodes, shards, values, keys, simulated],
+  growth: [nodes, shards, values],
   page: suites.filter(({ name }) => sections.some(({ suite }) => suite === name)),
   all: suites,
 }
 
-const usage = `usage: npm run bench -- [SUITE…] [options]
+const usage = `usage: npm run bench -- SUITE… [options]
 
-Suites (name one or more; the default is quick):
+Suites (name one or more):
 ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n')}
   growth       ${groups.growth!.map(each => each.name).join(', ')}
   all          all suites
@@ -114,28 +78,18 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
                README. "page SUITE…" measures only these again
 
   --duration 3s                 duration of each case, after --warm-up 1s
-  --in-flight 1,64,256          concurrent requests in the quick and etcd suites
-  --rounds 2                    runs per system in the etcd and neighbors suites; --kills 10 leaders per system,
-                                and runs per event in the interruptions suite
-  --floor PATH                  the minimal store for the floor suite (see floor.ts); --floor-rounds 3. The suite takes
-                                five minutes, or one with --floor-rounds 1 --duration 1s --warm-up 500ms --idle 2s
+  --in-flight 1,64,256          concurrent requests in the etcd suite
+  --rounds 2                    runs per system in the etcd and neighbors suites; --kills 10 runs per event in the
+                                interruptions suite
   --nodes 1,3,5                 cluster sizes; --shards 1,16,64,256,1024; --values 16,128,1KiB,16KiB,128KiB,1MiB
-  --keys 10000,100000,1000000   key counts; add 10000000 if time and disk space allow
-  --simulated 10,100,1000       node counts of simulated clusters
-  --things 1000000              geo objects in the areas suite; --area-shards 1,64
   --idle 10s                    how long to measure an idle cluster; --idle-shards 64,1024
-  --restart-keys 1000000        keys for restarts of three nodes and of one; --restart-streams 1GiB on one node; 0 skips
-  --expiry-keys 1000000         keys that expire at the same moment; --expiry-nodes 1,3
   --cache-keys 50000            keys that fit in the cache; --cache-databases 0,2
-  --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
   --disk 32MiB                  data for each data type and value size in the disk suite
-  --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
-  --move 100MiB                 data moved to a joining node, at --move-rate 500 writes per second; --move-quiet 10s before and after
   --large-keys 5000000,50000000 keys in the large suite; --large-records 5GiB; 0 skips either; --large-memory 512MiB or none
   --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
   --large-rows ${largeRows.join(',')}
-                                its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
-  --bucket-data 1GiB            data that the bucket suite backs up, and --bucket-idle 10m (zero skips a part); needs minio
+                                its measurements; peer adds Redis or cp, and latency writes at --move-rate 500 per second
+                                and measures for --move-quiet 10s before and after
   --archive-keys 5000000        keys that the archive suite rolls forward; --archive-shards 64, --archive-idle 30s,
                                 --archive-parts ${archiveParts.join(',')}. It also uses --rounds and --duration
   --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads,elections.
@@ -149,21 +103,18 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
                                 keys under load in the follow suite, with --follow-jobs 50000 for --follow-duration 30s;
                                 --follow-type-keys 100000 in the first copy of each type, or 0 to skip these; --follow-nodes 3;
                                 --follow-sources redis,roundhouse; --follow-load-from start, or copied to spare the first copy
-  --kafka-parts compressed,records,partitions
-                                parts of the kafka-cost suite
   --cpu-parts ${cpuParts.join(',')}
                                 parts of the cpu suite, which needs Linux; --cpu-rounds 6 runs of --cpu-duration 10s,
                                 each after --cpu-warm-up 15s
-  --baseline COMMIT             a commit, or the main.js of a build, that the cpu, collections and kafka-cost suites also measure
+  --baseline COMMIT             a commit, or the main.js of a build, that the cpu suite also measures
   --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, collections, queues, follow, large, redis, floor and neighbors suites need redis-server in PATH, and the last also
+The queues, follow, large, redis and neighbors suites need redis-server in PATH, and the last also
 needs redis-benchmark and kcat.
-The etcd, failover, interruptions and backup suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
+The etcd and interruptions suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
 (nghttp2-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.
-The nats suite needs nats-server 2.10 or later.
 Run benchmarks on an otherwise idle machine.
 `
 
@@ -182,24 +133,11 @@ const { values: flags, positionals } = parseArgs({
     nodes: { type: 'string', default: '1,3,5' },
     shards: { type: 'string', default: '1,16,64,256,1024' },
     values: { type: 'string', default: '16,128,1KiB,16KiB,128KiB,1MiB' },
-    keys: { type: 'string', default: '10000,100000,1000000' },
-    simulated: { type: 'string', default: '10,100,1000' },
-    things: { type: 'string', default: '1000000' },
-    'area-shards': { type: 'string', default: '1,64' },
     idle: { type: 'string', default: '10s' },
     'idle-shards': { type: 'string', default: '64,1024' },
-    floor: { type: 'string', default: '' },
-    'floor-rounds': { type: 'string', default: '3' },
     'cache-keys': { type: 'string', default: '50000' },
     'cache-databases': { type: 'string', default: '0,2' },
-    'expiry-keys': { type: 'string', default: '1000000' },
-    'expiry-nodes': { type: 'string', default: '1,3' },
-    'memory-limits': { type: 'string', default: '256MiB,none' },
-    'memory-keys': { type: 'string', default: '1000000' },
-    'memory-nodes': { type: 'string', default: '3' },
     disk: { type: 'string', default: '32MiB' },
-    shrink: { type: 'string', default: '1GiB' },
-    'shrink-values': { type: 'string', default: '1KiB,16KiB' },
     'queue-parts': { type: 'string', default: 'rate,rate-sharded,failover,failover-redis' },
     'queue-duration': { type: 'string', default: '4s' },
     'queue-jobs': { type: 'string', default: '10000' },
@@ -210,9 +148,6 @@ const { values: flags, positionals } = parseArgs({
     'follow-jobs': { type: 'string', default: '50000' },
     'follow-duration': { type: 'string', default: '30s' },
     'follow-type-keys': { type: 'string', default: '100000' },
-    'restart-keys': { type: 'string', default: '1000000' },
-    'restart-streams': { type: 'string', default: '1GiB' },
-    move: { type: 'string', default: '100MiB' },
     'move-rate': { type: 'string', default: '500' },
     'move-quiet': { type: 'string', default: '10s' },
     'large-keys': { type: 'string', default: '5000000,50000000' },
@@ -222,8 +157,6 @@ const { values: flags, positionals } = parseArgs({
     'large-memory': { type: 'string', default: '512MiB' },
     'archive-keys': { type: 'string', default: '5000000' },
     'archive-shards': { type: 'string', default: '64' },
-    'bucket-data': { type: 'string', default: '1GiB' },
-    'bucket-idle': { type: 'string', default: '10m' },
     'archive-idle': { type: 'string', default: '30s' },
     'archive-parts': { type: 'string', default: archiveParts.join(',') },
     'cold-keys': { type: 'string', default: '500000,5000000' },
@@ -232,7 +165,6 @@ const { values: flags, positionals } = parseArgs({
     'cold-image': { type: 'string', default: 'node:22-slim' },
     'cold-memory': { type: 'string', default: '256MiB' },
     'cold-iops': { type: 'string', default: '3000' },
-    'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
     'cpu-parts': { type: 'string', default: cpuParts.join(',') },
     'cpu-rounds': { type: 'string', default: '6' },
     'cpu-warm-up': { type: 'string', default: '15s' },
@@ -279,35 +211,18 @@ function optionsOf(): SuiteOptions {
     nodes: list('nodes'),
     shards: list('shards'),
     values: list('values', size),
-    keys: list('keys'),
-    simulated: list('simulated'),
     idleMs: one('idle', parseDuration),
     idleShards: list('idle-shards'),
-    things: one('things'),
-    areaShards: list('area-shards'),
-    floorPath: flags.floor === '' ? null : resolve(flags.floor),
     baselinePath: flags.baseline === '' ? null : baselineOf(flags.baseline),
     cpuParts: flags['cpu-parts'].split(','),
     cpuRounds: one('cpu-rounds'),
     cpuWarmUpMs: one('cpu-warm-up', parseDuration),
     cpuMs: one('cpu-duration', parseDuration),
-    kafkaParts: flags['kafka-parts'].split(','),
-    floorRounds: one('floor-rounds'),
     cacheKeys: one('cache-keys'),
     cacheDatabases: flags['cache-databases']
       .split(',')
       .map(each => read('cache-databases', each, integer, 0)),
-    expiryKeys: one('expiry-keys'),
-    expiryNodes: list('expiry-nodes'),
-    memoryLimits: flags['memory-limits'].split(','),
-    memoryKeys: one('memory-keys'),
-    memoryNodes: one('memory-nodes'),
     diskBytes: one('disk', size),
-    shrinkBytes: one('shrink', size),
-    shrinkValues: list('shrink-values', size),
-    restartKeys: one('restart-keys', integer, 0),
-    restartStreamBytes: one('restart-streams', size, 0),
-    moveBytes: one('move', size),
     moveRate: one('move-rate'),
     moveQuietMs: one('move-quiet', parseDuration),
     largeKeys: flags['large-from'] !== '' || flags['large-keys'] === '0' ? [] : list('large-keys'),
@@ -317,8 +232,6 @@ function optionsOf(): SuiteOptions {
     largeMemory: flags['large-memory'],
     archiveKeys: one('archive-keys'),
     archiveShards: one('archive-shards'),
-    bucketBytes: one('bucket-data', size, 0),
-    bucketIdleMs: one('bucket-idle', parseDuration, 0),
     archiveIdleMs: one('archive-idle', parseDuration),
     archiveParts: flags['archive-parts'].split(','),
     coldKeys: flags['cold-from'] === '' ? list('cold-keys') : [],
@@ -346,12 +259,8 @@ async function main(): Promise<number> {
     return 0
   }
   const options = optionsOf()
-  if (options.floorPath !== null && !existsSync(options.floorPath))
-    violations.push(`--floor: ${options.floorPath} does not exist`)
   for (const part of options.queueParts.filter(part => !queueParts.includes(part)))
     violations.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
-  for (const part of options.kafkaParts.filter(part => !kafkaParts.includes(part)))
-    violations.push(`--kafka-parts: expected ${kafkaParts.join(', ')}, got ${JSON.stringify(part)}`)
   if (options.baselinePath !== null && !existsSync(options.baselinePath))
     violations.push(
       `--baseline: ${options.baselinePath} does not exist, and ${flags.baseline} is not a commit`,
@@ -373,8 +282,8 @@ async function main(): Promise<number> {
   for (const path of options.coldFrom.filter(path => !existsSync(join(path, 'node.json'))))
     violations.push(`--cold-from: ${path} is not a data directory`)
   const givenLimitMs = flags.limit === '' ? null : one('limit', parseDuration)
-  const given = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
-  const named = given.length === 0 ? ['quick'] : given
+  const named = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
+  if (named.length === 0) violations.push('name a suite')
   const chosen = suites.filter(suite =>
     named.some(name => name === suite.name || groups[name]?.includes(suite) === true),
   )

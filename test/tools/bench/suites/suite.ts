@@ -22,45 +22,22 @@ export interface SuiteOptions {
   /** Number of rounds in the suites that compare with etcd. */
   readonly rounds: number
   readonly kills: number
-  /** The program of the floor suite (floor.ts), or null. */
-  readonly floorPath: string | null
-  readonly floorRounds: number
-  /** The `main.js` of another build, which some suites also measure, or null. */
+  /** The `main.js` of another build, which the cpu suite also measures, or null. */
   readonly baselinePath: string | null
   readonly cpuParts: readonly string[]
   readonly cpuRounds: number
   readonly cpuWarmUpMs: number
   readonly cpuMs: number
-  readonly kafkaParts: readonly string[]
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
   readonly shards: readonly number[]
   readonly values: readonly number[]
-  readonly keys: readonly number[]
-  /** Number of geo objects. */
-  readonly things: number
-  readonly areaShards: readonly number[]
-  /** Sizes of the simulated clusters. */
-  readonly simulated: readonly number[]
   readonly idleMs: number
   readonly idleShards: readonly number[]
-  readonly memoryLimits: readonly string[]
-  readonly memoryKeys: number
-  readonly memoryNodes: number
   readonly cacheKeys: number
   readonly cacheDatabases: readonly number[]
-  readonly expiryKeys: number
-  readonly expiryNodes: readonly number[]
   /** The approximate space that each case of the disk suite fills. */
   readonly diskBytes: number
-  /** Total size of the values that are loaded before 90% are deleted. */
-  readonly shrinkBytes: number
-  readonly shrinkValues: readonly number[]
-  readonly restartKeys: number
-  /** Total size of the record values on the single node. */
-  readonly restartStreamBytes: number
-  /** Amount of data that moves to the joining node. */
-  readonly moveBytes: number
   /** Measurement time before and after the move. */
   readonly moveQuietMs: number
   /** Writes per second while data moves. */
@@ -78,9 +55,6 @@ export interface SuiteOptions {
   readonly archiveShards: number
   readonly archiveIdleMs: number
   readonly archiveParts: readonly string[]
-  /** The size of the bucket suite's backup, and how long it counts idle requests. Zero skips that part. */
-  readonly bucketBytes: number
-  readonly bucketIdleMs: number
   /** Like `largeKeys` and `largeFrom`, for the cold suite. It measures reads on the last. */
   readonly coldKeys: readonly number[]
   readonly coldFrom: readonly string[]
@@ -259,7 +233,7 @@ export const failedOf = (result: CaseResult): number =>
 export const nodesCpuOf = (result: CaseResult): number =>
   result.nodes.reduce((sum, each) => sum + each.cpuUsPerOperation, 0)
 
-export const syncsOf = (result: CaseResult): number =>
+const syncsOf = (result: CaseResult): number =>
   result.nodes.reduce((sum, each) => sum + (each.fsyncsPerOperation ?? 0), 0)
 
 export const caseHead = [
