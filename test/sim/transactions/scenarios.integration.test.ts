@@ -85,48 +85,28 @@ describe('a pipeline whose first read waits for a lock', () => {
   })
 })
 
-describe('a write whose attempts fall on both sides of the switch to transactions', () => {
+describe('a write across shards that is sent again through another node', () => {
   it('is applied once, and every attempt gets its reply', async () => {
-    const { cluster, finished, call, first, mset, read } = await start(3)
-    // A leader that stays at level 3 would reject the steps of the other node's transactions.
-    const leads = (node: Node) => [0, 1].some(shard => node.host.group(shard)!.isLeader)
-    const behind = cluster.machines.map(({ node }) => node!).find(node => node !== first && !leads(node))!
-    const { options } = behind.router.transactions.steps
-    const { metadata } = options
+    const { cluster, finished, first, mset, read } = await start(3)
+    const other = cluster.machines.map(({ node }) => node!).find(node => node !== first)!
     const [a, b] = keys as [string, string]
     const id = sessionId(first.status().timeMs)
-    let sequence = 1
-    const send = async (node: Node, [command, ...args]: string[], shard: number | null = null) => {
-      const session = { id, sequence, ackedBelow: 1 }
-      const sent = { ...plainCall(command!, args.map(fromUtf8), 5_000), session, shard }
-      Object.assign(options, { metadata: node === behind ? () => ({ ...metadata(), level: 3 }) : metadata })
-      return textOf((await finished(node.execute(sent))).reply)
-    }
     const writes = [
       ['MSET', a, 'first', b, 'first'],
       ['DEL', a, b],
       ['BITOP', 'NOT', a, b],
     ]
-    for (const write of writes)
-      for (const [one, other] of [
-        [first, behind],
-        [behind, first],
-      ] as const) {
-        sequence++
-        const reply = await send(one, write)
-        await finished(mset('old'))
-        assert.equal(await send(other, write), reply)
-        assert.deepEqual(await read(first), ['old', 'old'], write[0])
-      }
-
-    // Only one part of the first attempt was applied. An earlier release does not send the primary shard's part first.
-    for (const shard of [0, 1]) {
-      sequence++
-      await send(behind, ['DEL', keys[shard]!], shard)
-      await finished(call(first, 'MSET', a, 'new', b, 'new'))
-      assert.equal(await send(first, ['DEL', a, b]), '2')
-      assert.deepEqual(await read(first), shard === 0 ? ['new', null] : [null, 'new'])
+    for (const [i, [command, ...args]] of writes.entries()) {
+      const session = { id, sequence: i + 1, ackedBelow: 1 }
+      const send = async (node: Node) =>
+        textOf(
+          (await finished(node.execute({ ...plainCall(command!, args.map(fromUtf8), 5_000), session })))
+            .reply,
+        )
+      const reply = await send(first)
       await finished(mset('old'))
+      assert.equal(await send(other), reply)
+      assert.deepEqual(await read(first), ['old', 'old'], command)
     }
   })
 })

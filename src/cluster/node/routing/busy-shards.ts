@@ -65,7 +65,7 @@ export class BusyShards {
       if (isBusy) this.note(shard)
       this.nextQueryMs.set(shard, clock.now() + queryIntervalMs)
     }
-    // A node that cannot be reached, or runs an earlier release, counts as not busy.
+    // A node that cannot be reached counts as not busy.
     callPeer(peers, address, 'busy', { shard }, Math.max(busyMs, timeoutMsMax)).then(received, () =>
       received(null),
     )

@@ -13,7 +13,6 @@
  * reply. That is stored too and stops every copy of the batch, so the read can then run like any other.
  */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { equalBytes, toUpperName } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable } from '../../../core/commands/command.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
@@ -31,11 +30,6 @@ export const callBatchLimits = {
   /** What a read adds to the log besides its reply. */
   readOverheadBytes: 64,
 } as const
-
-export interface BatchRules {
-  readonly level: number
-  readonly commands: CommandTable
-}
 
 export const isRead = ({ command }: LocatedCall) => command.access === 'read'
 const isScript = ({ command }: LocatedCall) => command.name === internalNames.run
@@ -79,19 +73,14 @@ export function isComputed(batch: readonly LocatedCall[]): boolean {
   )
 }
 
-export function mayBeBatched(located: LocatedCall, { level, commands }: BatchRules): boolean {
+export function mayBeBatched(located: LocatedCall, commands: CommandTable): boolean {
   const { command, args, call } = located
-  if (level < featureLevels.largeLimits || command.keys === 'catalogue') return false
-  if (level < featureLevels.mixedBatches)
-    return !isRead(located) && call.session !== null && !mayLoseReply(located)
+  if (command.keys === 'catalogue') return false
   if (isRead(located))
     return call.read === 'linearizable' && !located.isDeclined && isReadOfKeys(command, call.database)
   // Without a session, an idempotent write would be repeated after the writes behind it.
   if (call.session === null && command.isIdempotent === true) return false
-  return (
-    command.operations === undefined ||
-    mayShareBatch({ level, operations: command.operations(args) }, commands)
-  )
+  return command.operations === undefined || mayShareBatch({ operations: command.operations(args) }, commands)
 }
 
 /** In database 0, a read of all keys must wait for transactions that lock none of its arguments (transactions/all-keys.ts). */
@@ -101,20 +90,18 @@ function isReadOfKeys({ name, redis, mayBeAtomic, keys }: Command, database = 0)
   return redis !== undefined && mayBeAtomic !== false && (database !== 0 || !isOnAllKeys)
 }
 
-function mayFollow(write: LocatedCall, next: LocatedCall, { level, commands }: BatchRules): boolean {
-  if (isSameSession(write, next))
-    // The leader of an earlier release does not stop at a script that it lacks.
-    return level >= featureLevels.mixedBatches || !isScript(write) || isScript(next)
+function mayFollow(write: LocatedCall, next: LocatedCall, commands: CommandTable): boolean {
+  if (isSameSession(write, next)) return true
   // Only a session in the log shows that a retried script has run before the write behind it (`Write.successor`).
-  if (level < featureLevels.mixedBatches || write.call.session === null || next.call.session === null)
-    return false
+  if (write.call.session === null || next.call.session === null) return false
   const operations = write.command.operations?.(write.args) ?? [
     { command: write.command.name, args: write.args },
   ]
-  return mayShareBatch({ level, operations }, commands)
+  return mayShareBatch({ operations }, commands)
 }
 
-export interface BatchOptions extends BatchRules {
+export interface BatchOptions {
+  readonly commands: CommandTable
   /** The expected size of the reply of a read. */
   readonly readBytes: number
   readonly isOver: (located: LocatedCall) => boolean
@@ -126,7 +113,7 @@ export interface BatchOptions extends BatchRules {
  */
 export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOptions): LocatedCall[] {
   const batch = [first]
-  if (ticket.next === null || !mayBeBatched(first, options)) return batch
+  if (ticket.next === null || !mayBeBatched(first, options.commands)) return batch
   // A read that has not waited for a write stays out of the log. One that is not first could overtake earlier reads.
   if (isRead(first) && first.unknown === null && (ticket.previous === null || !ticket.isFirst)) return batch
   const readsMax = batchedReplyBytesMax / (options.readBytes + callBatchLimits.readOverheadBytes)
@@ -141,10 +128,10 @@ export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOption
   ) {
     const call = next.waiting as LocatedCall | null
     if (call === null || call.outcome !== null || options.isOver(call)) break
-    if (call.call.forward !== first.call.forward || !mayBeBatched(call, options)) break
+    if (call.call.forward !== first.call.forward || !mayBeBatched(call, options.commands)) break
     bytes += bytesOf(call)
     if (bytes > callBatchLimits.argumentBytesMax || batch.length - length > readsMax) break
-    if (!isRead(call) && lastWrite !== null && !mayFollow(lastWrite, call, options)) break
+    if (!isRead(call) && lastWrite !== null && !mayFollow(lastWrite, call, options.commands)) break
     batch.push(call)
     if (!isRead(call)) lastWrite = call
     if (!isRead(call) || call.unknown !== null) length = batch.length

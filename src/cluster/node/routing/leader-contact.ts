@@ -8,7 +8,7 @@
  *
  * Only the shards that were checked lately are observed. Time counts in ticks, so a pause of this process ends nothing.
  */
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
@@ -156,8 +156,7 @@ export class LeaderContact {
     const timeoutMs = ticks.confirmed * this.tickMs
     const current = await callPeer(peers, address, 'current-shards', { shards }, timeoutMs).then(
       response => response.shards,
-      // A node of an earlier release lacks this call, so any response from it counts for all the shards.
-      error => (hasCode(error, 'UNKNOWN_COMMAND') ? shards : []),
+      () => [],
     )
     for (const shard of current) {
       const observed = this.shards.get(shard)

@@ -1,10 +1,10 @@
 import { hasCode, isError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels, supportedLevel } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { levelOf } from '../../../core/commands/machine/release.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
+import { levelIn } from '../../../core/metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import { type Span, spanOf } from '../../shard/loop/delays.ts'
 import { slowDiskError } from '../../shard/loop/prefetcher.ts'
@@ -412,11 +412,10 @@ export class ShardCalls {
    * True if the leader's metadata lags behind the cluster's feature level. Nothing was proposed, and it will catch up
    * soon.
    */
-  private isBehind(error: Error, { command, args, call }: LocatedCall): boolean {
+  private isBehind(error: Error, { command, args }: LocatedCall): boolean {
     if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
     const operations = command.operations?.(args) ?? [{ command: command.name, args }]
-    const needed = levelOf(neededBy(command, operations), this.options.commands)
-    return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : featureLevels.databases)
+    return levelIn(this.options.metadata()) >= levelOf(neededBy(command, operations), this.options.commands)
   }
 
   leadsLocally(shard: number): boolean {
@@ -426,10 +425,6 @@ export class ShardCalls {
   /** True if the shard's quorum is unreachable from here. The client should try another node instead of waiting. */
   isPartitioned(shard: number): boolean {
     return !this.leadsLocally(shard) && !this.options.hasQuorum(shard)
-  }
-
-  private get level(): number {
-    return this.options.metadata()?.level ?? 1
   }
 
   private attempt(
@@ -500,7 +495,6 @@ export class ShardCalls {
     located.readSession = null
     if (ticket === null) return [located]
     const batch = batchOf(located, ticket, {
-      level: this.level,
       commands: this.options.commands,
       readBytes: located.call.order!.readBytes,
       isOver: each => this.isOver(each),
@@ -522,9 +516,7 @@ export class ShardCalls {
       return decodeOutcomes(outcome.result.reply, batch.length).map(each =>
         each instanceof Error ? failureOf(each) : applied(each),
       )
-    if (!hasCode(outcome.error, 'UNKNOWN_COMMAND') || isRead(batch[0]!)) return batch.map(() => outcome)
-    const first = await this.forwardAlone(leader, batch[0]!)
-    return batch.map((_, i) => (i === 0 ? first : postponed))
+    return batch.map(() => outcome)
   }
 
   /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
@@ -552,7 +544,6 @@ export class ShardCalls {
     known: string | null,
   ): boolean {
     const { host, clock, leaderTerm, leaderWaits } = this.options
-    if (this.level < featureLevels.leaderNews) return false
     if (!(host.group(shard)?.hasKnownLeader ?? leaderTerm(shard) > 0)) return false
     const nowMs = clock.now()
     search.sinceMs ??= nowMs
@@ -618,15 +609,12 @@ export class ShardCalls {
 
   private checkBatch(batch: readonly LocatedCall[]): void {
     const { commands, pauses } = this.options
-    const isValidAt = (level: number) => batch.every(each => mayBeBatched(each, { level, commands }))
     const sessionless = batch.filter(({ call }) => call.session === null)
-    const isValid = isValidAt(this.level)
-    if (sessionless.some(isRead) || !(isValid || isValidAt(supportedLevel)))
+    if (sessionless.some(isRead) || !batch.every(each => mayBeBatched(each, commands)))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'batch',
         accepted: 'key writes, and key reads with sessions',
       })
-    if (!isValid) throw new RoundhouseError('NOT_READY', { why: 'it has not yet learned the feature level' })
     // As for a single call (router.ts), the sender may have given these up.
     if (sessionless.length > 0 && pauses?.isWaking === true)
       throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })

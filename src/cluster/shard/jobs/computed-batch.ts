@@ -34,18 +34,15 @@ export function isUnbounded(operations: Write['operations'], table: CommandTable
 
 /** Whether the write may be one of several in a batch: it is a read, or has only scripts, guards and Redis commands on keys. */
 export function mayShareBatch(
-  { level = 1, operations, isRead }: Pick<Write, 'level' | 'operations' | 'isRead'>,
+  { operations, isRead }: Pick<Write, 'operations' | 'isRead'>,
   table: CommandTable,
 ): boolean {
   if (isRead === true) return true
-  return (
-    level >= featureLevels.effects &&
-    operations.every(operation => {
-      const command = table.get(operation.command)
-      const isOnKeys = command?.redis !== undefined && command.keys !== 'every-shard'
-      return isOnKeys || runsScript(operation) || command?.isGuard === true
-    })
-  )
+  return operations.every(operation => {
+    const command = table.get(operation.command)
+    const isOnKeys = command?.redis !== undefined && command.keys !== 'every-shard'
+    return isOnKeys || runsScript(operation) || command?.isGuard === true
+  })
 }
 
 export class ComputedBatch implements ComputedWrites {

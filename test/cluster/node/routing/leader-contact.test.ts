@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { LeaderContact } from '../../../../src/cluster/node/routing/leader-contact.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { ManualClock, settle } from '../../../support/manual-clock.ts'
@@ -15,7 +14,7 @@ class Bench {
     lagMs: 0,
     appliedIndex: 1,
   }
-  readonly others: Record<string, 'current' | 'stalled' | 'unreachable' | 'old'> = {
+  readonly others: Record<string, 'current' | 'stalled' | 'unreachable'> = {
     n2: 'unreachable',
     n3: 'unreachable',
   }
@@ -30,7 +29,6 @@ class Bench {
       request: async node => {
         this.queries++
         const state = this.others[node]
-        if (state === 'old') throw new RoundhouseError('UNKNOWN_COMMAND', { command: 'current-shards' })
         if (state === 'unreachable') throw new Error('cut off')
         return JSON.stringify({ shards: state === 'current' ? [shard] : [] })
       },
@@ -88,15 +86,14 @@ describe('the contact with a shard’s leader', () => {
     assert.equal(contact.isBypassed(shard), false)
   })
 
-  for (const state of ['current', 'old'] as const)
-    it(`lasts without a local replica for as long as another node is ${state}`, async () => {
-      const bench = new Bench()
-      bench.replica = undefined
-      bench.others.n2 = state
-      assert.equal(await bench.listen(10_000), null)
-      bench.others.n2 = 'stalled'
-      assert.notEqual(await bench.listen(5_000), null)
-    })
+  it('lasts without a local replica for as long as another node is current', async () => {
+    const bench = new Bench()
+    bench.replica = undefined
+    bench.others.n2 = 'current'
+    assert.equal(await bench.listen(10_000), null)
+    bench.others.n2 = 'stalled'
+    assert.notEqual(await bench.listen(5_000), null)
+  })
 
   it('is no longer observed once nothing listens', async () => {
     const bench = new Bench()

@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
-import { type ErrorCode, type FactsOf, hasCode, RoundhouseError } from '../../../../src/base/errors.ts'
+import {
+  type ErrorCode,
+  type FactsOf,
+  hasCode,
+  invalid,
+  RoundhouseError,
+} from '../../../../src/base/errors.ts'
+import { levelMin, supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../../src/base/lib/clock.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
@@ -34,6 +41,7 @@ import {
 import { commands } from '../../../../src/core/commands/table.ts'
 import { limits } from '../../../../src/core/keyspace/limits.ts'
 import type { NodeRecord } from '../../../../src/core/metadata/metadata.ts'
+import { setLimits } from '../../../support/limits/shrink.ts'
 import { idleSlowLog } from '../idle-slow-log.ts'
 
 const shardCount = 4
@@ -84,7 +92,7 @@ class LeapingClock implements Clock {
 type Response = (caller: Write | Read) => Settled | null
 
 /** A command that needs a higher feature level than the cluster has. */
-const younger = { ...commands.get('SET')!, name: 'SET2', since: 2 }
+const younger = { ...commands.get('SET')!, name: 'SET2', since: supportedLevel }
 
 /** A node whose replicas and peers respond as the test specifies. */
 class Bench {
@@ -92,14 +100,14 @@ class Bench {
   readonly leaderWaits = new LeaderWaits(this.clock)
   /** The calls that local replicas and peers received. */
   readonly here: { readonly shard: number; readonly caller: Write | Read }[] = []
-  readonly existing: { readonly address: string; readonly call: Call }[] = []
+  readonly remote: { readonly address: string; readonly call: Call }[] = []
   candidates: string[] = ['node2', 'node3']
   leaderTerm = 0
   hasQuorum = true
   gone: string[] = []
   shardCount: number | null = shardCount
   /** The cluster's feature level, and the nodes that support a higher one. */
-  level = 1
+  level: number = levelMin
   nodes: NodeRecord[] = []
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
   /** What the other nodes say about their shards. */
@@ -123,7 +131,7 @@ class Bench {
     const peers: Pick<Peers, 'execute' | 'request'> = {
       request: async () => JSON.stringify({ isBusy: await this.isBusy, oldestMs: this.oldestMs?.() }),
       execute: (address, call) => {
-        this.existing.push({ address, call })
+        this.remote.push({ address, call })
         return this.forwarded(address, call)
       },
     }
@@ -158,7 +166,7 @@ class Bench {
     }
   }
 
-  /** Makes this node the shard's leader. An `respond` that returns null leaves the caller waiting. */
+  /** Makes this node the shard's leader. A `respond` that returns null leaves the caller waiting. */
   lead(shard: number, respond: Response): this {
     return this.hold(shard, { isLeader: true }, respond)
   }
@@ -202,6 +210,9 @@ class Bench {
   }
 }
 
+const withoutBatches = () =>
+  setLimits(new Map([['cluster/node/routing/call-batch:callBatchLimits.callsMax', 1]]))
+
 /** Returns the responses in order, and then repeats the last one. */
 function inTurn<T>(...responses: readonly (() => T)[]): () => T {
   let at = 0
@@ -226,48 +237,48 @@ describe('a command of a newer release', () => {
   it('is not proposed below its feature level, and the error names the nodes that hold the level back', async () => {
     const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
     bench.nodes = [
-      registered('n1', 2),
-      registered('n2', 1),
+      registered('n1', supportedLevel),
+      registered('n2', levelMin),
       registered('n3', 0, 'left'),
-      registered('n4', 1, 'joining'),
+      registered('n4', levelMin, 'joining'),
     ]
     await assert.rejects(bench.run('SET2', ['k', 'v']), {
       code: 'LEVEL_TOO_LOW',
-      message:
-        'ERR SET2 needs feature level 2, but this cluster is at 1: upgrade n2 (1), n4 (1), or remove feature_level_max there',
+      message: `ERR SET2 needs feature level ${supportedLevel}, but this cluster is at ${levelMin}: upgrade n2 (${levelMin}), n4 (${levelMin}), or remove feature_level_max there`,
     })
     assert.deepEqual(bench.here, [])
   })
 
   it('is not proposed inside an atomic entry either', async () => {
     const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
-    bench.nodes = [registered('n1', 2)]
+    bench.nodes = [registered('n1', supportedLevel)]
     await assert.rejects(bench.run('ATOMIC', ['k', 'SET', '2', 'k', 'v', 'SET2', '2', 'k', 'w']), {
       code: 'LEVEL_TOO_LOW',
-      message: /SET2 needs feature level 2, but this cluster is at 1: all nodes support it/,
+      message: /SET2 needs feature level \d+, but this cluster is at \d+: all nodes support it/,
     })
     assert.deepEqual(bench.here, [])
   })
 
   it('is retried if the leader has not yet learned of the level that the cluster has reached', async () => {
     const bench = new Bench()
-    bench.level = 2
+    bench.level = supportedLevel
     bench.candidates = ['node2']
     let late = 2
     bench.forwarded = async () => {
-      if (late-- > 0) throw fail('LEVEL_TOO_LOW', { command: 'SET2', needed: 2, level: 1, behind: '' })
+      if (late-- > 0)
+        throw fail('LEVEL_TOO_LOW', { command: 'SET2', needed: supportedLevel, level: levelMin, behind: '' })
       return result('in the end')
     }
     assert.equal(text(await bench.run('SET2', ['k', 'v'])), 'in the end')
-    assert.equal(bench.existing.length, 3)
-    bench.level = 1
+    assert.equal(bench.remote.length, 3)
+    bench.level = levelMin
     late = 1
     await assert.rejects(bench.run('SET2', ['k', 'v']), { code: 'LEVEL_TOO_LOW' })
   })
 
   it('is proposed as soon as the cluster metadata has its level', async () => {
     const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
-    bench.level = 2
+    bench.level = supportedLevel
     assert.equal(text(await bench.run('SET2', ['k', 'v'])), 'ok')
   })
 })
@@ -283,7 +294,7 @@ describe('a call', () => {
   it('goes to the local replica if it leads the shard', async () => {
     const bench = new Bench().lead(2, () => responded('here', 9))
     assert.deepEqual(await bench.run('GET', [keyOn(2)]), result('here', 9))
-    assert.deepEqual(bench.existing, [])
+    assert.deepEqual(bench.remote, [])
   })
 
   it('is forwarded once to the likeliest leader', async () => {
@@ -291,7 +302,7 @@ describe('a call', () => {
     const key = keyOn(1)
     assert.equal(text(await bench.run('set', [key, 'v'])), 'there')
     assert.deepEqual(
-      bench.existing.map(({ address, call: { command, args, shard, hops, forward } }) => ({
+      bench.remote.map(({ address, call: { command, args, shard, hops, forward } }) => ({
         address,
         command,
         args: args.map(toUtf8),
@@ -362,6 +373,9 @@ describe('a submitted call', () => {
 })
 
 describe('a call for several shards', () => {
+  // A read that is limited to some shards is no transaction.
+  const scattered = { shards: new Set([0, 1, 2, 3]) }
+
   it('returns results in key order', async () => {
     const bench = new Bench()
     for (let shard = 0; shard < shardCount; shard++)
@@ -374,7 +388,7 @@ describe('a call for several shards', () => {
         }
       })
     const keys = [keyOn(3), keyOn(0), keyOn(3, 'x'), keyOn(1), keyOn(0)]
-    const { reply, revision } = await bench.run('MGET', keys)
+    const { reply, revision } = await bench.run('MGET', keys, scattered)
     assert.ok(reply.kind === 'list')
     assert.deepEqual(
       reply.items.map(({ value }) => toUtf8(value!)),
@@ -405,7 +419,7 @@ describe('a call for several shards', () => {
     const { reply, revision } = await bench.run('DBSIZE', [])
     assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 7])
     assert.deepEqual(
-      bench.existing.map(({ call }) => call.shard),
+      bench.remote.map(({ call }) => call.shard),
       [1, 2, 3],
     )
   })
@@ -413,13 +427,13 @@ describe('a call for several shards', () => {
   it('fails with the error of a failed part if it only reads', async () => {
     const bench = new Bench().lead(0, () => responded('v'))
     bench.lead(1, () => rejection(fail('OVERLOADED', { what: 'x', max: 1 })))
-    await assert.rejects(bench.run('MGET', [keyOn(0), keyOn(1)]), { code: 'OVERLOADED' })
+    await assert.rejects(bench.run('MGET', [keyOn(0), keyOn(1)], scattered), { code: 'OVERLOADED' })
   })
 
   it('has an unknown outcome if it writes and a part fails, because another part may have been applied', async () => {
     const bench = new Bench().lead(0, () => responded('OK'))
     bench.lead(1, () => rejection(fail('OVERLOADED', { what: 'x', max: 1 })))
-    await assert.rejects(bench.run('MSET', [keyOn(0), '1', keyOn(1), '2']), { code: 'OUTCOME_UNKNOWN' })
+    await assert.rejects(bench.run('KEY.RAISE', ['5']), { code: 'OUTCOME_UNKNOWN' })
   })
 })
 
@@ -430,7 +444,6 @@ describe('a deletion in steps', () => {
     const overloaded = rejection(fail('OVERLOADED', { what: 'x', max: 1 }))
     for (const failure of [overloaded, { ok: false, error: unknown(), isDefinite: false } as const]) {
       const bench = new Bench()
-      bench.level = 3
       for (const shard of [0, 1, 2]) bench.lead(shard, () => left(0))
       bench.lead(
         3,
@@ -448,8 +461,9 @@ describe('a deletion in steps', () => {
 
   it('keeps an error that a repetition would not resolve', async () => {
     const bench = new Bench()
-    for (let shard = 0; shard < shardCount; shard++) bench.lead(shard, () => left(0))
-    await assert.rejects(bench.run('FLUSHALL', []), { code: 'LEVEL_TOO_LOW' })
+    for (let shard = 0; shard < shardCount; shard++)
+      bench.lead(shard, () => rejection(invalid('FLUSHALL', 'x')))
+    await assert.rejects(bench.run('FLUSHALL', []), { code: 'INVALID_ARGUMENT' })
   })
 })
 
@@ -474,7 +488,7 @@ describe('a read across shards', () => {
     })
     assert.equal(cursorOf(await bench.run('SCAN', ['1.YQ'])), '1.Yg')
     assert.deepEqual(
-      bench.existing.map(({ call }) => [call.command, call.shard, toUtf8(call.args[0]!)]),
+      bench.remote.map(({ call }) => [call.command, call.shard, toUtf8(call.args[0]!)]),
       [['SCAN', 1, '1.YQ']],
     )
   })
@@ -529,7 +543,7 @@ describe('a read across shards', () => {
     const abandoned = bench.run('KEYS', ['*'], { timeoutMs: 5_000, signal: caller.signal })
     caller.abort()
     await assert.rejects(abandoned, { code: 'NOT_READY' })
-    assert.equal(bench.existing.length, shardCount * pagesPerShard + 1)
+    assert.equal(bench.remote.length, shardCount * pagesPerShard + 1)
   })
 
   it('counts the keys of all shards for a random key, and draws only from one that has some', async () => {
@@ -545,14 +559,11 @@ describe('a read across shards', () => {
 })
 
 describe('a call with two keys in one entry', () => {
-  it('goes to the shard of their slot, and is rejected if their slots differ', async () => {
+  it('goes to the shard of their slot', async () => {
     const bench = new Bench().lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => responded('OK'))
     assert.equal(text(await bench.run('RENAME', ['{t}a', '{t}b'])), 'OK')
     assert.equal(text(await bench.run('COPY', ['{t}a', '{t}b', 'REPLACE'])), 'OK')
-    // Two slots of one shard: whether a call is rejected must not depend on the number of shards.
-    const [a, b] = [keyOn(1), keyOn(1, 'x')]
-    await assert.rejects(bench.run('RENAME', [a, b]), { code: 'CROSS_SHARD' })
-    assert.deepEqual([bench.here.length, bench.existing.length], [2, 0])
+    assert.deepEqual([bench.here.length, bench.remote.length], [2, 0])
   })
 })
 
@@ -576,7 +587,7 @@ describe('a rejection', () => {
     }
     assert.equal(text(await bench.run('SET', [keyOn(0), 'v'])), 'found')
     assert.deepEqual(
-      bench.existing.map(({ address }) => address),
+      bench.remote.map(({ address }) => address),
       ['node2:peers', 'node3:peers'],
     )
   })
@@ -630,10 +641,7 @@ describe('a rejection', () => {
     bench.hasQuorum = false
     const error = await bench.run('GET', [keyOn(1)]).catch((each: RoundhouseError) => each)
     assert.match((error as Error).message, /^CLUSTERDOWN shard 1 has no leader that this node can reach/)
-    assert.deepEqual(
-      [(error as RoundhouseError).code, bench.existing, bench.clock.now()],
-      ['NO_LEADER', [], 0],
-    )
+    assert.deepEqual([(error as RoundhouseError).code, bench.remote, bench.clock.now()], ['NO_LEADER', [], 0])
   })
 
   it('names the leader if the call must not be forwarded', async () => {
@@ -647,13 +655,13 @@ describe('a rejection', () => {
       code: 'NOT_LEADER',
       facts: { shard: 1, leader: null, address: null },
     })
-    assert.deepEqual(bench.existing, [])
+    assert.deepEqual(bench.remote, [])
   })
 
   it('ends a call that was forwarded to a node that is not the leader', async () => {
     const bench = new Bench()
     await assert.rejects(bench.run('GET', [keyOn(1)], { hops: 1, forward: false }), { code: 'HOP_LIMIT' })
-    assert.deepEqual(bench.existing, [])
+    assert.deepEqual(bench.remote, [])
   })
 
   it('from an unreachable peer reports that the shard has no leader, if no other node leads', async () => {
@@ -694,7 +702,7 @@ describe('an unknown outcome', () => {
     const bench = new Bench()
     bench.forwarded = () => Promise.reject(fail('DEADLINE', { afterMs: 1, what: 'x' }))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), { code: 'DEADLINE' })
-    assert.equal(bench.existing.length, 1)
+    assert.equal(bench.remote.length, 1)
   })
 
   it('is awaited beyond the timeout only while the leader reports that the shard is busy', async () => {
@@ -711,7 +719,7 @@ describe('an unknown outcome', () => {
     slowReport.resolve(false)
     await bench.pass(8_000)
     assert.deepEqual(errors, ['DEADLINE'])
-    assert.equal(bench.existing.length, 1)
+    assert.equal(bench.remote.length, 1)
   })
 
   it('is awaited from a busy leader only while that holds a call of this age', async () => {
@@ -769,7 +777,8 @@ describe('an unknown outcome', () => {
     assert.deepEqual(errors, ['DEADLINE'])
   })
 
-  it('does not use up the timeout of the calls that wait behind it', async () => {
+  it('does not use up the timeout of the calls that wait behind it', async t => {
+    t.after(withoutBatches())
     const bench = new Bench()
     bench.forwarded = () => new Promise(resolve => bench.clock.after(400, () => resolve(result('there'))))
     const order = new CallOrder()
@@ -780,13 +789,14 @@ describe('an unknown outcome', () => {
     assert.equal(bench.clock.now(), 12_000)
   })
 
-  it('does not shorten the timeout that the next call is forwarded with', async () => {
+  it('does not shorten the timeout that the next call is forwarded with', async t => {
+    t.after(withoutBatches())
     const bench = new Bench()
     bench.forwarded = () => new Promise(resolve => bench.clock.after(4_999, () => resolve(result('there'))))
     const order = new CallOrder()
     await Promise.all([1, 2].map(() => bench.run('SET', [keyOn(1), 'v'], { order, timeoutMs: 5_000 })))
     assert.deepEqual(
-      bench.existing.map(({ call }) => call.timeoutMs),
+      bench.remote.map(({ call }) => call.timeoutMs),
       [5_000, 5_000],
     )
   })
@@ -808,12 +818,12 @@ describe('an unknown outcome', () => {
     bench.router.shards.forwarded.review()
     await new Promise<void>(resolve => void bench.clock.after(400, resolve))
     bench.router.shards.forwarded.review()
-    assert.equal(bench.existing.length, 3)
+    assert.equal(bench.remote.length, 3)
     bench.candidates = ['node3', 'node2']
     bench.router.shards.forwarded.review()
     await Promise.all(calls.slice(0, 2))
     assert.deepEqual(
-      bench.existing
+      bench.remote
         .slice(3)
         .map(({ address, call: { command } }) => [address, command])
         .sort(),
@@ -848,17 +858,17 @@ describe('an unknown outcome', () => {
     }
     const call = bench.run('GET', [keyOn(1)])
     const pass = (ms: number) => new Promise<void>(resolve => void bench.clock.after(ms, resolve))
-    for (let i = 0; i < 10 && bench.existing.length < 2; i++) await pass(10)
+    for (let i = 0; i < 10 && bench.remote.length < 2; i++) await pass(10)
     await pass(400)
     bench.router.shards.forwarded.review()
     assert.deepEqual(
-      bench.existing.map(({ address }) => address),
+      bench.remote.map(({ address }) => address),
       ['node2:peers', 'node3:peers'],
     )
     bench.leaderTerm = 2
     bench.router.shards.forwarded.review()
     assert.equal(text(await call), 'there')
-    assert.equal(bench.existing.length, 3)
+    assert.equal(bench.remote.length, 3)
   })
 
   it('stays unknown if later attempts are rejected before they start', async () => {
@@ -895,7 +905,7 @@ describe('a stale read', () => {
       ...result('old', 4),
       lagMs: 70,
     })
-    assert.deepEqual([bench.here, bench.existing], [[], []])
+    assert.deepEqual([bench.here, bench.remote], [[], []])
   })
 
   it('that waits for the disk is overtaken by the reads of other connections, but not of its own', async () => {
@@ -1012,7 +1022,8 @@ describe('a node under load', () => {
 })
 
 describe('the calls of one stream', () => {
-  it('run sequentially on a shard with a remote leader', async () => {
+  it('run sequentially on a shard with a remote leader', async t => {
+    t.after(withoutBatches())
     const bench = new Bench()
     const order = new CallOrder()
     const first = deferred<CallResult>()
@@ -1023,7 +1034,7 @@ describe('the calls of one stream', () => {
     const key = keyOn(1)
     const calls = [bench.run('SET', [key, '1'], { order }), bench.run('SET', [key, '2'], { order })]
     await new Promise<void>(resolve => setImmediate(resolve))
-    assert.equal(bench.existing.length, 1)
+    assert.equal(bench.remote.length, 1)
     first.resolve(result('first'))
     assert.deepEqual((await Promise.all(calls)).map(text), ['first', 'second'])
   })
@@ -1050,7 +1061,7 @@ describe('the calls of one stream', () => {
       ['done', 'NOT_READY', 'NOT_READY', 'done'],
     )
     assert.deepEqual(
-      bench.existing.map(({ call }) => toUtf8(call.args[1]!)),
+      bench.remote.map(({ call }) => toUtf8(call.args[1]!)),
       ['1', '4'],
     )
   })
@@ -1063,7 +1074,7 @@ describe('the calls of one stream', () => {
       return Promise.reject(notLeader())
     }
     await assert.rejects(bench.run('SET', [keyOn(1), 'v'], { signal: abort.signal }))
-    assert.equal(bench.existing.length, 1)
+    assert.equal(bench.remote.length, 1)
   })
 
   it('are pipelined if this node leads, but a read waits for the writes before it', async () => {
@@ -1107,7 +1118,6 @@ describe('a write with very many arguments', () => {
 
   it('travels packed, and keeps its position in its stream', async () => {
     const bench = new Bench().lead(0, () => responded('OK'))
-    bench.level = 5
     const [key, order] = [keyOn(0), new CallOrder()]
     await Promise.all([bench.run('SADD', [key, ...members], { order }), bench.run('DEL', [key], { order })])
     const sent = bench.here.map(({ caller }) => (caller as Write).operations[0]!)
@@ -1122,7 +1132,6 @@ describe('a write with very many arguments', () => {
 
   it('is dropped like the calls before it if its caller has gone', async () => {
     const bench = new Bench().lead(0, () => responded('OK'))
-    bench.level = 5
     const caller = new AbortController()
     const write = bench.run('SADD', [keyOn(0), ...members], { order: new CallOrder(), signal: caller.signal })
     caller.abort()
@@ -1130,18 +1139,8 @@ describe('a write with very many arguments', () => {
     assert.equal(bench.here.length, 0)
   })
 
-  it('is not sent unpacked by a node that does not know of feature level 5 yet', async () => {
-    const bench = new Bench()
-    bench.level = 4
-    const key = fromUtf8('k')
-    const operations = new Array(limits.operationsMax + 1).fill({ command: 'INCR', args: [key] })
-    await assert.rejects(bench.run('KEY.EXEC', atomicArgs(key, operations)), { code: 'LEVEL_TOO_LOW' })
-    assert.equal(bench.existing.length, 0)
-  })
-
   it('has one reply for each command of a transaction, even if a session has stored none', async () => {
     const bench = new Bench()
-    bench.level = 5
     bench.forwarded = async () => ({ reply: { kind: 'success', success: true }, revision: 1, lagMs: 0 })
     const key = fromUtf8('k')
     const operations = [
@@ -1157,11 +1156,11 @@ describe('writes of one stream and session to a shard with a remote leader', () 
   /** Two nodes. The second one leads and records the values of the writes that it accepts. */
   function pair(respond: (value: string) => Settled = responded) {
     const [bench, leader, order] = [new Bench(), new Bench(), new CallOrder()]
-    bench.level = leader.level = 3
     const accepted: string[] = []
     leader.lead(1, caller => {
       if (!('operations' in caller)) return responded(accepted.join(''))
       if (withdraw(caller)) return null
+      if (caller.isRead === true) return responded(accepted.join(''))
       const value = toUtf8(caller.operations[0]!.args[1]!)
       const settled = respond(value)
       if (settled.ok) accepted.push(value)
@@ -1183,13 +1182,13 @@ describe('writes of one stream and session to a shard with a remote leader', () 
           ).then(text, (error: RoundhouseError) => error.code),
         ),
       )
-    return { bench, accepted, deliver, send, sent: () => bench.existing.map(({ call }) => call.command) }
+    return { bench, accepted, deliver, send, sent: () => bench.remote.map(({ call }) => call.command) }
   }
 
-  it('are batched up to the next read, and each gets its own reply', async () => {
+  it('are batched with the reads between them, and each gets its own reply', async () => {
     const { send, sent } = pair()
     assert.deepEqual(await send('abc?de'), ['a', 'b', 'c', 'abc', 'd', 'e'])
-    assert.deepEqual(sent(), [batchCommand, 'GET', batchCommand])
+    assert.deepEqual(sent(), [batchCommand])
   })
 
   it('are sent in batches of limited size', async () => {
@@ -1235,9 +1234,9 @@ describe('writes of one stream and session to a shard with a remote leader', () 
     assert.deepEqual(await sendToDeposed(nodes, 'abc'), Array(3).fill('OUTCOME_UNKNOWN'))
   })
 
-  it('do not time out while their retries proceed one by one', async () => {
+  it('do not time out while their retries proceed one by one', async t => {
+    t.after(withoutBatches())
     const nodes = pair()
-    nodes.bench.level = 1
     nodes.bench.forwarded = (_, call) => sleep(nodes.bench.clock, 100).then(() => nodes.deliver(call))
     const values = 'abcdefgh'.repeat(10)
     assert.deepEqual(await sendToDeposed(nodes, values), [...values])
@@ -1266,16 +1265,6 @@ describe('writes of one stream and session to a shard with a remote leader', () 
       ['a', 'b'],
     )
     assert.deepEqual(sent(), [batchCommand, 'SET'])
-  })
-
-  it('are sent one by one to a node that does not support batches', async () => {
-    const { bench, deliver, send, accepted } = pair()
-    bench.forwarded = (_, call) =>
-      call.command === batchCommand
-        ? Promise.reject(fail('UNKNOWN_COMMAND', { command: batchCommand }))
-        : deliver(call)
-    await send('abc')
-    assert.deepEqual(accepted, [...'abc'])
   })
 })
 
