@@ -145,6 +145,7 @@ function isDamaged(error: unknown): boolean {
 /** Patient work starts after the store has responded, so missing credentials also mean an outage there. */
 const mayPass = (error: unknown) =>
   ['CredentialsProviderError', 'ExpiredToken', 'AbortError'].includes((error as Error).name) ||
+  (error as NodeJS.ErrnoException).syscall !== undefined ||
   isDamaged(error) ||
   (statusOf(error) !== 501 &&
     [isTransientError, isThrottlingError, isServerError].some(is => is(error as SdkError)))

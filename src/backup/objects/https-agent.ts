@@ -8,7 +8,9 @@ import { Agent, type AgentConnectOpts } from 'agent-base'
 import { HttpsProxyAgent } from 'https-proxy-agent'
 import { exemptionsIn, isExempt } from '../../base/net/no-proxy.ts'
 
-const failure = (code: string, message: string) => Object.assign(new Error(message), { code })
+/** The SDK retries an error that has `$retryable`. */
+const failure = (code: string, message: string) =>
+  Object.assign(new Error(message), { code }, code === 'ERR_PROXY' && { $retryable: {} })
 
 /** Throws an error with the code ERR_SETTING. No message quotes the proxy's URL, which may have a password. */
 export function httpsAgentOf(options: https.AgentOptions, env: NodeJS.ProcessEnv): http.Agent {
@@ -52,12 +54,11 @@ class TunnelAgent extends Agent {
     // The library would present the proxy's error as a response of the store.
     let status = 0
     tunnel.once('proxyConnect', ({ statusCode }) => (status = statusCode))
-    const socket = await tunnel.connect(request, options).catch(({ code = '', message }) => {
+    const socket = await tunnel.connect(request, options).catch(({ code = 'ERR_PROXY', message }) => {
       throw failure(code, `${name} failed: ${message}`)
     })
     if (status === 200) return socket
-    // The SDK retries a refused connection.
-    const code = status >= 500 ? 'ECONNREFUSED' : 'ERR_PROXY_DENIED'
+    const code = status >= 500 ? 'ERR_PROXY' : 'ERR_PROXY_DENIED'
     throw failure(code, `${name} returned ${status} for ${options.host}:${options.port}`)
   }
 }
