@@ -59,14 +59,14 @@ export const catchUpMutations: readonly Mutation[] = [
     name: 'stop-check-ignores-lag',
     reason: 'The stop check counts every voter that is up, so a rolling restart stops a shard.',
     file: 'src/cluster/node/control/stop-check.ts',
-    find: 'return isUp(voter) && follows',
-    replace: 'return isUp(voter)',
+    find: 'isUp(voter) && known.sync.inSync.includes(voter)',
+    replace: 'isUp(voter)',
   },
   {
     name: 'stop-check-trusts-leader',
     reason: 'The stop check counts a voter that has just stopped, because its leader has not noticed yet.',
     file: 'src/cluster/node/control/stop-check.ts',
-    find: 'return isUp(voter) && follows',
-    replace: 'return follows',
+    find: 'isUp(voter) && known.sync.inSync.includes(voter)',
+    replace: 'known.sync.inSync.includes(voter)',
   },
 ]

@@ -234,9 +234,8 @@ export const mixMutations: readonly Mutation[] = [
     name: 'meta-request-without-session',
     reason: 'A request to the meta shard has no guard, so a late copy brings back a deleted stream.',
     file: 'src/cluster/node/control/meta-requests.ts',
-    find: 'const decision = this.hasSessions',
-    replace:
-      'const decision = this.hasSessions ? { response: await this.execute<Response>(command, request), isRepeated: false } : this.hasSessions',
+    find: 'await this.sendOnce<Response>(session ?? this.newSession(), command, request, isGivenUp),',
+    replace: '{ response: await this.execute<Response>(command, request), isRepeated: false },',
   },
   // --- Membership -------------------------------------------------------------------------------------------------------
   {

@@ -178,7 +178,6 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     pauses,
     timeoutMsMax: options.messageTimeoutMs,
     timeMs: () => clusterClock.timeMs,
-    metadata: () => later().controller.metadata,
     send: (command, request, once) => later().controller.execute(command, request, 0, once),
   })
   const subscribers = new SubscriberDirectory({
@@ -186,7 +185,6 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     random,
     peers,
     others: () => nodes.liveAddresses,
-    level: () => levelIn(later().controller.metadata),
   })
   return {
     nodeId,

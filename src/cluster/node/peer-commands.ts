@@ -2,8 +2,7 @@
  * The calls between nodes that have binary arguments. They travel as forwarded commands, unlike the JSON methods of
  * `peer-methods.ts`, but no client can call them. Each name is defined next to the encoding of its arguments.
  *
- * Names and encodings are a protocol between releases. A node that lacks one rejects it with UNKNOWN_COMMAND. The name
- * SHARD.PARTS is retired: earlier releases still send it, and then read each shard with a call of its own.
+ * Names and encodings are a protocol between releases. A node that lacks one rejects it with UNKNOWN_COMMAND.
  */
 import { stepsByName } from '../../core/commands/transactions/commands.ts'
 import { type Archives, readLogsCommand } from './archive/archives.ts'

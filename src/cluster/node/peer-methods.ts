@@ -130,11 +130,9 @@ export interface SyncReport {
   /** The shards that it leads. */
   readonly led: readonly ShardSync[]
   readonly lags: readonly Lag[]
-  /** The shards in which its own replica has not caught up since it was opened. */
-  readonly stale: readonly number[]
-  /** The shards in which it knows a leader, and the nodes that it does not hear from. Absent before release 0.7. */
-  readonly following?: readonly number[]
-  readonly silent?: readonly string[]
+  /** The shards in which it knows a leader, and the nodes that it does not hear from. */
+  readonly following: readonly number[]
+  readonly silent: readonly string[]
   readonly isStopping: boolean
 }
 

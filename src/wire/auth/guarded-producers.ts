@@ -43,7 +43,6 @@ export function guardedProducers(
     }
   }
   return {
-    requireLevel: () => producers.requireLevel(),
     async init(options) {
       // Otherwise any caller could take the IDs that applications are going to use, or fill the shards with IDs.
       if (!userWho('admin').isPrivileged && !mayUseSomeStream(guard.rights()))

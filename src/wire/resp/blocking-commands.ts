@@ -1,7 +1,7 @@
 /** The blocking pops for Redis clients: command metadata, reply shapes and blocking of the connection. */
 import { isBlockingPop } from '../../base/api/pubsub/blocking-pops.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
-import { checkMove, firstReady, splitPop } from '../../cluster/node/pubsub/commands.ts'
+import { firstReady, splitPop } from '../../cluster/node/pubsub/commands.ts'
 import { lengthCommands } from '../../cluster/node/pubsub/waiting-pops.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { commands, parseSpanningCall } from '../../core/commands/table.ts'
@@ -44,7 +44,6 @@ const run =
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
     parseSpanningCall(plain.command, plain.args, commands, false, database)
-    checkMove(dispatcher.options.node, plain, database)
     const lengthOf = async (key: Bytes) => {
       const length = await dispatcher.execute(client, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0

@@ -5,13 +5,12 @@ import { Sampler } from '../../../src/cluster/node/top/sampler.ts'
 import { Delays } from '../../../src/cluster/shard/loop/delays.ts'
 
 /** The slow log of a fake node, whose shards never report a wait. */
-export function idleSlowLog(clock: Clock = systemClock, level = 1): SlowLog {
+export function idleSlowLog(clock: Clock = systemClock): SlowLog {
   return new SlowLog({
     nodeId: 'n1',
     clock,
     delays: new Delays(clock),
     sampler: new Sampler({ clock, random: new Prng(1), shardCount: () => 1, streamName: () => undefined }),
-    level: () => level,
     hasQuorum: () => true,
     notePause: () => {},
   })

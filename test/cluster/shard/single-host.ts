@@ -51,6 +51,8 @@ export class SingleHost {
   limits: Partial<HostLimits> = {}
   raft = defaultRaftSettings
   level: number = supportedLevel
+  /** The level of the entries of `propose`. At level 1, each write has its own entry, and each element its own row. */
+  writeLevel: number = supportedLevel
   journalSegments = 8
   longRunner: LongRunner | undefined
   cache: BaseCache | undefined
@@ -219,6 +221,7 @@ export class SingleHost {
     found.enqueueWrite({
       operations: [{ command, args: args.map(fromUtf8) }],
       session: null,
+      level: this.writeLevel,
       deadline: this.clock.now() + 5_000,
       settle: result => void reported.push(result),
     })

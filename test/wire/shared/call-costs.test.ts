@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RemoteError } from '../../../src/base/errors.ts'
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import type { Call } from '../../../src/cluster/node/ports.ts'
 import { costInReport } from '../../../src/cluster/node/slow-log/timeline.ts'
 import { Trace } from '../../../src/cluster/node/slow-log/trace.ts'
@@ -32,7 +31,7 @@ describe('the expected cost of a call', () => {
   })
 
   it('includes what a leader has done for a forwarded call, unless that is little', () => {
-    const slowLog = idleSlowLog(new ManualClock(), supportedLevel)
+    const slowLog = idleSlowLog(new ManualClock())
     const end = (hops: number, trace: Trace, us: number) => {
       trace.charge(us)
       return slowLog.end({ hops, trace } as Call, new RemoteError('SCRIPT_ERROR', 'any outcome'), 0, 1)

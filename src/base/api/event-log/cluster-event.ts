@@ -1,7 +1,10 @@
-/** The entries of the cluster's event log, which `roundhouse events` and the web UI show. */
-import { featureLevels } from '../../feature-levels.ts'
-
 export type Severity = 'info' | 'warning' | 'error'
+
+export interface EventKindFacts {
+  readonly topic: string
+  readonly severity: Severity
+  readonly since?: number
+}
 
 /**
  * All kinds of events. The log's space is shared between topics (metadata/event-log/append.ts), so adding a kind or changing its
@@ -10,9 +13,9 @@ export type Severity = 'info' | 'warning' | 'error'
 export const clusterEventKinds = {
   node_down: { topic: 'liveness', severity: 'error' },
   node_up: { topic: 'liveness', severity: 'info' },
-  node_paused: { topic: 'pauses', severity: 'warning', since: featureLevels.pauseEvents },
-  election: { topic: 'elections', severity: 'warning', since: featureLevels.pauseEvents },
-  wrong_node: { topic: 'addresses', severity: 'warning', since: featureLevels.wrongNodeEvents },
+  node_paused: { topic: 'pauses', severity: 'warning' },
+  election: { topic: 'elections', severity: 'warning' },
+  wrong_node: { topic: 'addresses', severity: 'warning' },
   node_joined: { topic: 'membership', severity: 'info' },
   node_left: { topic: 'membership', severity: 'info' },
   quorum_lost: { topic: 'health', severity: 'error' },
@@ -32,8 +35,8 @@ export const clusterEventKinds = {
   recovery: { topic: 'damage', severity: 'warning' },
   backup: { topic: 'backups', severity: 'info' },
   backup_failed: { topic: 'backups', severity: 'error' },
-  archive: { topic: 'archives', severity: 'info', since: featureLevels.archives },
-  archive_gap: { topic: 'archives', severity: 'error', since: featureLevels.archives },
+  archive: { topic: 'archives', severity: 'info' },
+  archive_gap: { topic: 'archives', severity: 'error' },
   restore: { topic: 'administration', severity: 'info' },
   upgrade: { topic: 'membership', severity: 'info' },
   admin: { topic: 'administration', severity: 'info' },

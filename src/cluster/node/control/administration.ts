@@ -1,8 +1,6 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { hasStartedLeaving, type ReplaceRequest, type StateRequest } from '../../../core/metadata/commands.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import {
   type ClusterMetadata,
   memberIdsOf,
@@ -86,7 +84,7 @@ export class Administration {
 
   /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
   async cancelLeave(node: string, session: Session | null = null): Promise<void> {
-    requireLevel(await this.current(), 'canceling a leave', featureLevels.canceledLeaves)
+    await this.current()
     const plan = () => ({ command: 'META.STAY', request: { nodeId: node } })
     const { response } = await this.parts.metaRequests.decide<NodeRecord>(session, plan)
     if (response.state === 'left')
@@ -107,7 +105,7 @@ export class Administration {
 
   private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<NodeRecord>> {
     const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
-    const { nodes, level } = await this.current()
+    const { nodes } = await this.current()
     const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
     if (!this.parts.nodes.isDown(dead))
       throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
@@ -115,9 +113,8 @@ export class Administration {
     const witness = lost.storeId === storeExpected ? null : await this.parts.stopCheck.witnessOf(dead)
     if (witness !== null) throw reject(`it is not dead: ${witness} still hears from it`)
     if (dead === replacement) {
-      const request: ReplaceRequest = { nodeId: dead }
-      const named = level < featureLevels.replacedStores ? request : { ...request, storeId: lost.storeId }
-      return { command: 'META.REPLACE', request: named }
+      const request: ReplaceRequest = { nodeId: dead, storeId: lost.storeId }
+      return { command: 'META.REPLACE', request }
     }
     if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
       throw reject(`${replacement} is not a live member`)
@@ -144,9 +141,7 @@ export class Administration {
 
   /** At full speed, moves do not yield to clients. */
   async setRebalanceSpeed(isFullSpeed: boolean, session: Session | null = null): Promise<void> {
-    const { controller, metaRequests } = this.parts
-    requireLevel(controller.metadata, 'rebalance --full-speed', featureLevels.fullSpeedMoves)
-    await metaRequests.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
+    await this.parts.metaRequests.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
     await this.awaitLocally(metadata => (metadata.isFullSpeed ?? false) === isFullSpeed)
   }
 

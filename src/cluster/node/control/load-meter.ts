@@ -104,8 +104,8 @@ export class LoadMeter {
     return [...rates.values()]
   }
 
-  /** For the survey. Nodes of earlier releases cannot plan with `forwarding`, so it is then part of the fixed load. */
-  report(plansForwarding = true): LoadReport {
+  /** For the survey. */
+  report(): LoadReport {
     const { seconds } = this
     const led = new Map<number, [shard: number, leader: number, follower: number]>()
     const forwarding = new Map<number, number>()
@@ -113,12 +113,12 @@ export class LoadMeter {
     let fixed = 0
     for (const { shards } of this.samples)
       for (const { shard, isLeader, work } of shards) {
-        if (plansForwarding && work.stationaryWrites > 0) {
+        if (work.stationaryWrites > 0) {
           const load = (work.stationaryWrites * prices.forward) / seconds
           forwarding.set(shard, (forwarding.get(shard) ?? 0) + load)
           if (!isLeader) nodeLoad -= load
         }
-        const stayingUs = !isLeader ? servingUs(work) : plansForwarding ? stationaryUs(work) : 0
+        const stayingUs = isLeader ? stationaryUs(work) : servingUs(work)
         fixed += stayingUs / seconds
         if (!isLeader) continue
         const sum = led.get(shard) ?? [shard, 0, 0]

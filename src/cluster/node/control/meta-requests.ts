@@ -6,7 +6,6 @@
  * a caller without one, this node creates a session that covers its own attempts.
  */
 import { hasCode, isErrorCode, isTransient, RemoteError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Random } from '../../../base/lib/prng.ts'
 import type { Settlement } from '../../../core/metadata/settlements.ts'
@@ -21,7 +20,6 @@ export interface MetaRequestsOptions {
   readonly timeoutMsMax: number
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs: () => number
-  readonly metadata: () => { readonly level: number; readonly epoch: number } | null
   /** Makes one attempt (`Controller.execute`). With `once`, it resolves with a `Decision`. */
   readonly send: <Response>(command: string, request: unknown, once?: Once) => Promise<Response>
 }
@@ -74,18 +72,18 @@ export class MetaRequests {
         planned = await plan()
       } catch (error) {
         // The caller acts on this error, so no later copy may succeed. The error may also be due to an earlier copy's success.
-        if (session === null || !this.hasSessions || !hasCode(error) || isTransient(error)) throw error
+        if (session === null || !hasCode(error) || isTransient(error)) throw error
         return this.settle(session, { error: { code: error.code, message: error.message } }, error)
       }
       if (!('command' in planned)) {
-        if (session === null || !this.hasSessions) return { response: planned.response, isRepeated: false }
+        if (session === null) return { response: planned.response, isRepeated: false }
         return this.settle(session, { response: planned.response })
       }
       const { command, request, isOutdated } = planned
       const isGivenUp = () => session === null && this.options.pauses.count !== pauses
-      const decision = this.hasSessions
-        ? unsettled(await this.sendOnce<Response>(session ?? this.newSession(), command, request, isGivenUp))
-        : { response: await this.sendWithEpoch<Response>(command, request), isRepeated: false }
+      const decision = unsettled(
+        await this.sendOnce<Response>(session ?? this.newSession(), command, request, isGivenUp),
+      )
       if (decision.isRepeated || isOutdated?.(decision.response) !== true) return decision
     }
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'other requests keep conflicting with this one' })
@@ -93,12 +91,8 @@ export class MetaRequests {
 
   /** Whether another copy of the call has decided it. For a plan that must change something after all. */
   async isDecided(session: Session | null): Promise<boolean> {
-    if (session === null || !this.hasSessions) return false
+    if (session === null) return false
     return (await this.sendOnce(session, 'META.SETTLE', { isProbe: true } satisfies Settlement)).isRepeated
-  }
-
-  private get hasSessions(): boolean {
-    return (this.options.metadata()?.level ?? 1) >= featureLevels.metaSessions
   }
 
   /** Stores the outcome of a call that has changed nothing, unless its session already has one. */
@@ -138,21 +132,6 @@ export class MetaRequests {
     id.writeUIntBE(Math.floor(timeMs() || clock.wall()), 0, 6)
     for (const at of [6, 11]) id.writeUIntBE(random.below(2 ** 40), at, 5)
     return { id, sequence: 1, ackedBelow: 1 }
-  }
-
-  /** Feature level 7 has no sessions in the meta shard, and uses epochs instead (metadata/late-requests.ts). */
-  private async sendWithEpoch<Response>(command: string, request: object): Promise<Response> {
-    const { level = 1, epoch = 0 } = this.options.metadata() ?? {}
-    // An earlier release would store the epoch as a part of a fence.
-    if (level < featureLevels.guardedRequests) return this.execute(command, request)
-    const requestId = this.options.random.below(2 ** 48)
-    for (let attempt = 0, seenEpoch = epoch; attempt < attemptsMax; attempt++) {
-      const response = await this.execute<Response>(command, { ...request, seenEpoch, requestId })
-      const { missedEpoch } = response as { readonly missedEpoch?: number }
-      if (missedEpoch === undefined) return response
-      seenEpoch = missedEpoch
-    }
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `other requests keep conflicting with ${command}` })
   }
 }
 

@@ -1,5 +1,3 @@
-/** Decides how far moves and scheduled backups yield to clients, and explains what limits the moves. Gossip carries each node's part. */
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { BulkShare } from '../../../base/transfer/bulk-share.ts'
 import { isGone, type MemberRecord, type PaceReport, type PullStage } from '../../../core/gossip/member.ts'
 import type { View } from '../../../core/gossip/view.ts'
@@ -14,7 +12,7 @@ const limitingPercentMax = 75
 
 export interface MovePaceOptions {
   readonly view: Pick<View, 'self' | 'member' | 'records'>
-  readonly metadata: () => Pick<ClusterMetadata, 'level' | 'isFullSpeed'> | null
+  readonly metadata: () => Pick<ClusterMetadata, 'isFullSpeed'> | null
   readonly plan: () => Pick<RebalancePlan, 'isRebuilding' | 'moves'> | null
   readonly downloads: () => SnapshotReceiver['stages']
 }
@@ -36,10 +34,10 @@ export class MovePace {
 
   /** A new node has no clients itself, but those of the others wait for its replicas. */
   private get hasClients(): boolean {
-    const { metadata, view } = this.options
+    const { view } = this.options
     const isBusy = ({ state, load }: MemberRecord) =>
       !isGone(state) && load.operationsPerSecond > quietOperationsPerSecondMax
-    return (metadata()?.level ?? 0) < featureLevels.operationCounts || view.records().some(isBusy)
+    return view.records().some(isBusy)
   }
 
   /** While a lost replica is rebuilt, no snapshot yields, because the rebuild may be waiting for the slots of other moves. */
@@ -50,7 +48,7 @@ export class MovePace {
     return this.hasClients
   }
 
-  /** The share for work on this node alone, or for data from `sender`. A sender of release 0.8 reports none, and delays its chunks itself. */
+  /** The share for work on this node alone, or for data from `sender`. */
   shareOf(sender?: string): number {
     if (!this.hasClients) return 1
     const member = sender === undefined ? undefined : this.options.view.member(sender)

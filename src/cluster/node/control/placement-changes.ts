@@ -1,9 +1,7 @@
 /** Serves an operator's changes to the placement, and previews of them. */
 import type { RebalancePlan } from '../../../base/api/placement.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import {
   checkFactor,
@@ -62,7 +60,7 @@ export class PlacementChanges {
     checkFactor(factor)
     let from = factor
     const isRepeated = await this.change(session, async () => {
-      const { settings, epoch } = await this.current('changing the replication factor')
+      const { settings, epoch } = await this.current()
       from = settings.replicationFactor
       if (factor === from) return { response: { epoch } }
       const { brokenRules } = previewChange(await this.measured(), {
@@ -89,7 +87,7 @@ export class PlacementChanges {
   async move(request: MoveRequest, session: Session | null = null): Promise<void> {
     const { shard } = request
     await this.change<PinsResponse>(session, async () => {
-      await this.current('moving a shard')
+      await this.current()
       const input = await this.measured()
       const after = pinsAfterMove(input, request)
       const why = objection(rulesBrokenByMove(input, shard, request.to), {})
@@ -102,7 +100,7 @@ export class PlacementChanges {
   /** Null unpins all shards. */
   async unpin(shard: number | null, session: Session | null = null): Promise<void> {
     await this.change(session, async () => {
-      const metadata = await this.current('unpinning a shard')
+      const metadata = await this.current()
       if (shard !== null) requireShard(shard, metadata.settings.shardCount)
       return { command: 'META.UNPIN', request: { shard } }
     })
@@ -127,17 +125,13 @@ export class PlacementChanges {
         ?.voters.map(({ node }) => node) ?? []
     // This only fails fast. The linearizable read is the proof.
     requireMajority(nodeId, voters, voter => !isSilent(voter))
-    // Below this level, there are no such changes, and the meta leader may not know the command.
-    if (requireJoined(metadata()).level < featureLevels.placement) return
     if (!(await this.reach(await meta<Epoch>('META.EPOCH', {}))))
       throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
   }
 
-  private async current(description: string): Promise<ClusterMetadata> {
-    const { metadata } = this.options
-    requireLevel(metadata(), description, featureLevels.placement)
+  private async current(): Promise<ClusterMetadata> {
     await this.catchUp()
-    return requireJoined(metadata())
+    return requireJoined(this.options.metadata())
   }
 
   /** Returns false if the local metadata does not reach the epoch in time. */

@@ -46,7 +46,7 @@ export interface LoadReport {
   readonly shards: readonly (readonly [shard: number, leader: number, follower: number])[]
   /** The load that no move takes away, such as the reads of clients that stay at this node. */
   readonly fixed: number
-  /** What it costs this node to forward its own clients' calls to a shard, whenever another node leads it. Absent below level 12. */
+  /** What it costs this node to forward its own clients' calls to a shard, whenever another node leads it. */
   readonly forwarding?: readonly (readonly [shard: number, load: number])[]
   /** False while the node has not run for a whole measurement. */
   readonly isComplete: boolean

@@ -5,7 +5,6 @@
  */
 import type { BrokenRule, RebalancePlan } from '../../../base/api/placement.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import type { ClusterMetadata, NodeRecord } from '../../../core/metadata/metadata.ts'
 import { checkFactor } from '../../../core/metadata/placement.ts'
@@ -86,7 +85,6 @@ function loadPercents(
   { metadata, survey, isLost, hash64 }: PreviewInput,
   changed: ClusterMetadata,
 ): Map<string, { readonly loadPercentBefore: number; readonly loadPercentAfter: number }> {
-  if (metadata.level < featureLevels.loads) return new Map()
   const sample = sampleOf(metadata.settings.shardCount, survey.reports)
   const nodes = changed.nodes.map(({ nodeId }) => nodeId)
   const before = nodeLoads(sample, currentPlacement(metadata, survey.leaders), nodes)

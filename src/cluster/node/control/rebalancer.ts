@@ -1,4 +1,3 @@
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
@@ -311,9 +310,7 @@ function planMeta(
   if (record === undefined) return null
   const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
-  // Earlier releases always choose five, and would undo the change whenever they lead.
-  const factor = metadata.level < featureLevels.placement ? 1 : metadata.settings.replicationFactor
-  const voterCount = votersFor(Math.max(metaVotersUsual, factor), mayVote.length)
+  const voterCount = votersFor(Math.max(metaVotersUsual, metadata.settings.replicationFactor), mayVote.length)
   const votes = new Set(record.voters.map(member => member.node))
   const ranked = [...mayVote].sort(
     (a, b) =>

@@ -1,8 +1,3 @@
-/**
- * Counts the followers that have all acknowledged writes, for Redis's WAIT. Each shard has its own followers, so the result
- * is that of the shard with the fewest.
- */
-import { hasCode } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { callPeer, type ShardProgress } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
@@ -54,7 +49,7 @@ export class Replication implements ReplicationService {
 
   /** Queries the leaders of the shards that have fewer than `wanted` followers so far. */
   private async poll(counts: readonly ShardCount[], wanted: number, timeoutMs: number): Promise<void> {
-    const { leaderOf, metadata } = this.options
+    const { leaderOf } = this.options
     const byLeader = new Map<string, number[]>()
     for (const [shard, { followers }] of counts.entries()) {
       const leader = followers < wanted ? leaderOf(shard) : null
@@ -68,12 +63,8 @@ export class Replication implements ReplicationService {
           count.index = target
           count.followers = Math.max(count.followers, matches.filter(match => match >= target).length)
         }
-      } catch (error) {
-        // A leader that cannot be reached confirms nothing. One that runs an earlier release cannot report, but it
-        // acknowledges a write only when a majority has it.
-        if (!hasCode(error, 'UNKNOWN_COMMAND')) return
-        for (const shard of shards)
-          counts[shard]!.followers = Math.floor((metadata()?.shards.get(shard)?.voters.length ?? 0) / 2)
+      } catch {
+        // A leader that cannot be reached confirms nothing.
       }
     }
     await Promise.all([...byLeader].map(query))

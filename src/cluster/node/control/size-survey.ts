@@ -1,6 +1,5 @@
 /** Measures this node's sizes and load. On the meta leader, it also collects the measurements of all nodes and records them. */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Load } from '../../../core/gossip/member.ts'
@@ -113,9 +112,7 @@ export class SizeSurvey {
     const spareBytes = this.options.spareBytes()
     return {
       shards,
-      load: this.options.loadMeter.report(
-        (this.options.metadata()?.level ?? 0) >= featureLevels.forwardingLoads,
-      ),
+      load: this.options.loadMeter.report(),
       capacityBytes: spareBytes === null ? null : shards.reduce((sum, [, bytes]) => sum + bytes, spareBytes),
     }
   }
@@ -127,19 +124,13 @@ export class SizeSurvey {
   /** Whether sizes are recorded or may have to be. */
   private get needsSizes(): boolean {
     const { metadata, fullestBytes, bytesMin } = this.options
-    const { level = 0, sizes } = metadata() ?? {}
-    return level >= featureLevels.placement && (sizes !== undefined || fullestBytes() >= bytesMin)
-  }
-
-  private get loadMin(): number {
-    const { metadata, loadMin } = this.options
-    return (metadata()?.level ?? 0) >= featureLevels.loads ? loadMin : Number.POSITIVE_INFINITY
+    return metadata()?.sizes !== undefined || fullestBytes() >= bytesMin
   }
 
   /** The same for loads. If neither is needed, only an operator's request queries the nodes. */
   private get needsLoads(): boolean {
     const { metadata, busiestPercent } = this.options
-    return metadata()?.loads !== undefined || busiestPercent() >= loadPercent(this.loadMin)
+    return metadata()?.loads !== undefined || busiestPercent() >= loadPercent(this.options.loadMin)
   }
 
   async collect(): Promise<Survey> {
@@ -157,7 +148,7 @@ export class SizeSurvey {
     return {
       reports,
       bytesMin: this.needsSizes ? bytesMin : Number.POSITIVE_INFINITY,
-      loadMin: this.loadMin,
+      loadMin: this.options.loadMin,
       leaders: Array.from({ length: metadata()?.settings.shardCount ?? 0 }, (_, shard) => leaderOf(shard)),
     }
   }

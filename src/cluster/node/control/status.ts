@@ -1,5 +1,4 @@
 import { slotsOfShard } from '../../../base/api/slot.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
 import { isGone, type MemberRecord, type MoveProgress, type ReplicaLag } from '../../../core/gossip/member.ts'
@@ -9,7 +8,6 @@ import {
   type ClusterMetadata,
   membersOf,
   metaGroup,
-  type NodeRecord,
   type ShardRecord,
   storeExpected,
 } from '../../../core/metadata/metadata.ts'
@@ -23,9 +21,6 @@ import type { MovePace } from './move-pace.ts'
 import { pinStatus } from './pins.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
 import type { Reachability } from './reachability.ts'
-
-/** Releases before 0.5 gossip no version, and drop it from the records that they relay. */
-const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4: '0.4', 5: '0.5' }
 
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
@@ -263,8 +258,6 @@ export class ClusterView {
       const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
       ).length
-      // Without a record in gossip, the registered level may be that of `feature_level_max`.
-      const version = member && (member.version ?? releaseOfLevel[member.releaseLevel ?? levelOfNode(node)])
       return {
         nodeId,
         address: peerAddress,
@@ -282,9 +275,9 @@ export class ClusterView {
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(state === 'leaving' && { leaving: true }),
-        ...(version ? { version } : {}),
-        ...(member && bytesOf(member, node, replicas)),
-        ...(member && loadOf(member, node)),
+        ...(member?.version ? { version: member.version } : {}),
+        ...(member && bytesOf(member, replicas)),
+        ...(member && loadOf(member)),
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
         ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
@@ -321,7 +314,7 @@ export class ClusterView {
     const movesTotal = movesDone + plan.moves.length
     const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
     const seconds = (this.clock.now() - this.run.startedMs) / 1000
-    // No bytes remain while the last snapshots are installed, and leaders of release 0.5 report none.
+    // No bytes remain while the last snapshots are installed.
     const secondsLeft =
       leftBytes > 0 && bytesPerSecond > 0
         ? leftBytes / bytesPerSecond
@@ -395,11 +388,8 @@ const idle: RebalanceStatus = {
   blockedBy: null,
 }
 
-function loadOf(
-  { work, state, releaseLevel }: MemberRecord,
-  node: NodeRecord,
-): Pick<NodeStatus, 'loadPercent' | 'busiestShard'> {
-  if (isGone(state) || (releaseLevel ?? levelOfNode(node)) < featureLevels.loads) return {}
+function loadOf({ work, state }: MemberRecord): Pick<NodeStatus, 'loadPercent' | 'busiestShard'> {
+  if (isGone(state)) return {}
   if (work == null || work.shardPercent === 0) return { loadPercent: work?.percent ?? 0 }
   return {
     loadPercent: work.percent,
@@ -407,15 +397,9 @@ function loadOf(
   }
 }
 
-/** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */
-function bytesOf(
-  { load, releaseLevel }: MemberRecord,
-  node: NodeRecord,
-  replicas: number,
-): Pick<NodeStatus, 'bytes'> {
-  const isKnown =
-    load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= featureLevels.placement
-  if (!isKnown) return {}
+/** A member that has not been heard from has an empty load. */
+function bytesOf({ load }: MemberRecord, replicas: number): Pick<NodeStatus, 'bytes'> {
+  if (load.storedBytes + load.freeBytes === 0) return {}
   // The metadata lists a new node's first replicas before gossip brings their size.
   const isOutdated = load.storedBytes === 0 && load.replicas < replicas
   return { bytes: { data: isOutdated ? null : load.storedBytes, free: load.freeBytes } }

@@ -4,7 +4,7 @@
  * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
  * therefore queries all live nodes. It reserves nothing: two nodes that are checked at the same time can both pass.
  */
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
@@ -19,8 +19,8 @@ export interface StopCheckOptions
   readonly isStopping: () => boolean
 }
 
-/** By node. A node of release 0.5 or earlier responds but cannot report. One that is missing did not respond. */
-export type SyncReports = ReadonlyMap<string, SyncReport | 'older_release'>
+/** By node. A node that is missing did not respond. */
+export type SyncReports = ReadonlyMap<string, SyncReport>
 
 const reportMsMax = 2_000
 
@@ -47,7 +47,7 @@ export class StopCheck {
   /** A node that still hears from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
   async witnessOf(node: string): Promise<string | null> {
     for (const [reporter, report] of await this.reportsOfMajority())
-      if (report !== 'older_release' && report.silent?.includes(node) === false) return reporter
+      if (!report.silent.includes(node)) return reporter
     return null
   }
 
@@ -72,7 +72,6 @@ export class StopCheck {
     return {
       led: replicas.filter(replica => replica.isLeader).map(replica => this.syncOf(replica)),
       lags: host.catchUp.lags,
-      stale: replicas.filter(replica => !replica.isFresh).map(replica => replica.group),
       following: replicas.filter(replica => replica.leaderNode !== null).map(replica => replica.group),
       silent: (metadata()?.nodes ?? [])
         .map(each => each.nodeId)
@@ -95,14 +94,12 @@ export class StopCheck {
 
   private async collect(): Promise<SyncReports> {
     const { nodeId: self, status, peers, addressOf } = this.options
-    const reports = new Map<string, SyncReport | 'older_release'>()
+    const reports = new Map<string, SyncReport>()
     const query = async ({ nodeId, state }: NodeStatus) => {
       const address = nodeId === self || state === 'dead' ? null : addressOf(nodeId)
-      try {
-        if (address !== null) reports.set(nodeId, await callPeer(peers, address, 'sync', {}, reportMsMax))
-      } catch (error) {
-        if (hasCode(error, 'UNKNOWN_COMMAND')) reports.set(nodeId, 'older_release')
-      }
+      const report =
+        address === null ? null : await callPeer(peers, address, 'sync', {}, reportMsMax).catch(() => null)
+      if (report !== null) reports.set(nodeId, report)
     }
     await Promise.all(status().nodes.map(query))
     return reports.set(self, this.report())
@@ -119,13 +116,11 @@ export function stopBlockers(
   )
   // A deposed leader that is cut off still reports, but with an earlier term.
   const led = new Map<number, { readonly sync: ShardSync; readonly report: SyncReport }>()
-  for (const report of reports.values()) {
-    if (report === 'older_release') continue
+  for (const report of reports.values())
     for (const sync of report.led)
       if (sync.term > (led.get(sync.shard)?.sync.term ?? 0)) led.set(sync.shard, { sync, report })
-  }
 
-  const blockerOf = ({ shardId: shard, voters, leader }: ShardStatus): StopBlocker | null => {
+  const blockerOf = ({ shardId: shard, voters }: ShardStatus): StopBlocker | null => {
     const known = led.get(shard)
     const quorums = known?.sync.quorums ?? [voters]
     const hasMajority = (counts: (voter: string) => boolean) =>
@@ -135,30 +130,20 @@ export function stopBlockers(
     // only be out of this node's reach, so the node in question must confirm that it has no leader either.
     if (!hasMajority(voter => !down.has(voter))) {
       const own = reports.get(node)
-      if (own === 'older_release' || (own !== undefined && !own.following?.includes(shard))) return null
+      if (own !== undefined && !own.following.includes(shard)) return null
       return { shard, reason: 'out_of_reach', lagging: [] }
     }
     if (quorums.every(quorum => quorum.length === 1)) return { shard, reason: 'only_voter', lagging: [] }
-    if (known === undefined && reports.get(leader ?? '') !== 'older_release')
-      return { shard, reason: 'no_leader', lagging: [] }
+    if (known === undefined) return { shard, reason: 'no_leader', lagging: [] }
     // A leader notices only after seconds that a follower has stopped, so each voter must also have responded here.
-    const isUp = (voter: string) => {
-      const report = reports.get(voter)
-      return report === 'older_release' || report?.isStopping === false
-    }
-    const isInSync = (voter: string) => {
-      const report = reports.get(voter)
-      // Under a leader that cannot report, a voter at least knows whether it has caught up since its start.
-      const follows =
-        known?.sync.inSync.includes(voter) ?? (report === 'older_release' || !report?.stale.includes(shard))
-      return isUp(voter) && follows
-    }
+    const isUp = (voter: string) => reports.get(voter)?.isStopping === false
+    const isInSync = (voter: string) => isUp(voter) && known.sync.inSync.includes(voter)
     if (hasMajority(voter => voter !== node && isInSync(voter))) return null
     const lagging = [...new Set(quorums.flat())]
       .filter(voter => voter !== node && !isInSync(voter))
       .map(
         voter =>
-          known?.report.lags.find(lag => lag.shard === shard && lag.node === voter) ?? {
+          known.report.lags.find(lag => lag.shard === shard && lag.node === voter) ?? {
             shard,
             node: voter,
             isVoter: true,

@@ -30,7 +30,7 @@ export class Termination {
   async announce(): Promise<boolean> {
     const { clock, peers, others } = this.options
     this.untilMs = clock.now() + leaseMs
-    // A node that does not respond, or has an earlier release, may still be serving clients.
+    // A node that does not respond may still be serving clients.
     const responses = await Promise.all(
       others().map(address => callPeer(peers, address, 'termination', {}, peerTimeoutMs).catch(() => null)),
     )

@@ -6,8 +6,8 @@
  * The key makes a repeated report harmless, whichever leader receives it.
  */
 
+import type { EventKindFacts } from '../../../base/api/event-log/cluster-event.ts'
 import { clusterEventKinds } from '../../../base/api/event-log/cluster-event.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { reportsPerEntryMax } from '../../../core/metadata/event-log/append.ts'
@@ -72,20 +72,17 @@ export class EventLog {
   /** Records an event that happened `agoMs` ago. */
   note(event: NewEvent, agoMs = 0): void {
     if (this.state === 'stopped') return
-    const facts = clusterEventKinds[event.kind]
+    const { since = 1 }: EventKindFacts = clusterEventKinds[event.kind]
     // An earlier release would reject the whole entry, and after a rollback the whole backlog.
-    if ('since' in facts && this.options.level() < facts.since) {
+    if (this.options.level() < since) {
       this.options.log.warn(event.message, { cause: event.cause })
       return
     }
     const clusterMs = this.options.timeMs()
     const atMs = Math.max(0, Math.floor((clusterMs || this.options.clock.wall()) - agoMs))
-    // A replica of an earlier release would store the event without this field.
-    const restoreMs = this.options.level() >= featureLevels.restoreTimes ? event.restoreMs : undefined
     const report = bounded({
       atMs,
       ...event,
-      restoreMs,
       key: event.key ?? `${this.keyPrefix} ${++this.keyCount}`,
     })
     if (this.backlog.some(({ key }) => key === report.key) || this.merge(report)) return
@@ -157,7 +154,7 @@ export class EventLog {
   }
 
   private get canSend(): boolean {
-    return this.options.level() >= featureLevels.eventLog && this.options.hasLeader()
+    return this.options.hasLeader()
   }
 
   private get isSending(): boolean {

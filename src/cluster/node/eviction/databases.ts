@@ -7,7 +7,6 @@ import {
   shardOfDatabase,
 } from '../../../base/api/databases.ts'
 import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -16,7 +15,6 @@ import type { Command, Reply } from '../../../core/commands/command.ts'
 import { type ShardUsage, sampleSize, usage } from '../../../core/commands/eviction/eviction.ts'
 import { integerBytes } from '../../../core/commands/shared/integer.ts'
 import { changeDatabase, type DatabaseChange } from '../../../core/metadata/databases.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import type { ClusterStatus } from '../control/ports.ts'
 import type { SizeSurvey } from '../control/size-survey.ts'
 import { plainCall, type Session } from '../ports.ts'
@@ -102,7 +100,6 @@ export class Databases {
   /** Returns database 0, and the others that have keys or whose limit was ever changed. */
   async list(isLimitsOnly = false): Promise<ListedDatabase[]> {
     const limits = await this.limits()
-    requireLevel(this.options.metadata(), 'listing the databases', featureLevels.databaseLimits)
     if (isLimitsOnly) return limits.map(unmeasured)
     const all = await Promise.all(
       Array.from({ length: databaseCount }, (_, number) =>
@@ -132,9 +129,8 @@ export class Databases {
 
   /** Resolves when no shard can evict under an earlier limit anymore. */
   async change(request: DatabaseChange, session: Session | null = null): Promise<DatabaseLimit> {
-    const { metadata, decide, clock, timeoutMsMax, catchUp } = this.options
+    const { decide, clock, timeoutMsMax, catchUp } = this.options
     await catchUp()
-    requireLevel(metadata(), 'a limit for a database', featureLevels.databaseLimits)
     const { response: limit } = await decide<DatabaseLimit>(session, () => ({
       command: changeDatabase.name,
       request,

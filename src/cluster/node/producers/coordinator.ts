@@ -7,7 +7,6 @@
  */
 import { slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, quote } from '../../../base/lib/bytes.ts'
 import {
   addToTransaction,
@@ -39,7 +38,6 @@ import {
   transactionalLimits,
 } from '../../../core/keyspace/producers/rows.ts'
 import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -61,12 +59,8 @@ export class ProducerCoordinator implements ProducerService {
     this.calls = new ProducerCalls(options)
   }
 
-  requireLevel(): void {
-    requireLevel(this.options.metadata(), 'a Kafka transaction', featureLevels.kafkaTransactions)
-  }
-
   async init({ id, timeoutMs, previous, user, confirm }: InitOptions): Promise<Producer> {
-    const key = this.keyOf(id)
+    const key = fromUtf8(id)
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const seen = await this.describe(id, user)
       // A repeated request gets a further epoch. Sharing one would be unsafe if it came from another producer after all.
@@ -96,7 +90,7 @@ export class ProducerCoordinator implements ProducerService {
     // The command that ends the transaction would be rejected.
     for (const group of groups) checkGroup(addToTransaction.command, fromUtf8(group))
     const added = partitions.map(each => [each.id, each.partition, slotOf(each.key)] as const)
-    return this.calls.run(addToTransaction, this.keyOf(id), {
+    return this.calls.run(addToTransaction, fromUtf8(id), {
       producerId,
       epoch,
       user,
@@ -138,7 +132,7 @@ export class ProducerCoordinator implements ProducerService {
     outcome: 'commit' | 'abort',
     confirm?: (number: number) => Promise<void>,
   ): Promise<void> {
-    const key = this.keyOf(producer.id)
+    const key = fromUtf8(producer.id)
     const ended = await this.decide(key, producer, outcome === 'commit', confirm)
     try {
       await awaitEnded(this.calls, key, ended)
@@ -153,11 +147,10 @@ export class ProducerCoordinator implements ProducerService {
   async abort(id: string, only?: Pick<TransactionRef, 'producer' | 'number'>): Promise<boolean> {
     const row = await this.describe(id)
     if (row === null || !isUnfinished(row)) return false
-    return fenceAndAbort(this.calls, this.keyOf(id), { ...(only ?? row.transaction!), isTimeout: false })
+    return fenceAndAbort(this.calls, fromUtf8(id), { ...(only ?? row.transaction!), isTimeout: false })
   }
 
   async describe(id: string, user?: User): Promise<TransactionalId | null> {
-    if (!this.hasLevel) return null
     const key = fromUtf8(id)
     const row = await this.calls.run(getId, key, {})
     checkOwner(key, row, user)
@@ -165,7 +158,6 @@ export class ProducerCoordinator implements ProducerService {
   }
 
   async list({ shards, isUnfinishedOnly = false, user }: ListOptions = {}): Promise<TransactionListing[]> {
-    if (!this.hasLevel) return []
     const { calls } = this
     // An ID that starts another transaction between two pages can be on both.
     const found = new Map<string, TransactionListing>()
@@ -182,18 +174,7 @@ export class ProducerCoordinator implements ProducerService {
     { key, id, partition }: PartitionLocation,
     countMax?: number,
   ): Promise<readonly ProducerState[]> {
-    this.requireLevel()
     return this.calls.run(listProducers, key, { stream: id, partition, countMax })
-  }
-
-  private get hasLevel(): boolean {
-    return (this.options.metadata()?.level ?? 1) >= featureLevels.kafkaTransactions
-  }
-
-  /** Also checks the level, because a leader of an earlier release would not know the commands. */
-  private keyOf(id: string): Bytes {
-    this.requireLevel()
-    return fromUtf8(id)
   }
 
   private async nextEpoch(row: ProducerEpoch | null): Promise<ProducerEpoch> {
@@ -203,7 +184,7 @@ export class ProducerCoordinator implements ProducerService {
   }
 
   private async openOf(producer: Producer): Promise<{ transaction: Transaction; revision: number }> {
-    const key = this.keyOf(producer.id)
+    const key = fromUtf8(producer.id)
     const result = await this.calls.execute(getId.operation(key, {}))
     const { state, transaction } = checkProducer(key, resultOf(getId, result), producer)
     if (state !== 'Ongoing') throw invalidState(producer, 'no transaction is open')

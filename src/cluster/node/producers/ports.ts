@@ -39,8 +39,6 @@ export type Admission = (stream: number, partition: number) => NonNullable<Encod
  * TRANSACTION_STATE and DENIED.
  */
 export interface ProducerService {
-  /** Throws LEVEL_TOO_LOW if the cluster has no transactions yet. */
-  requireLevel(): void
   /** Fences the earlier producers of the ID, and aborts their transaction. */
   init(options: InitOptions): Promise<Producer>
   /** Starts a transaction if none is open. Returns its number, or null below `featureLevels.transactionNumbers`. */

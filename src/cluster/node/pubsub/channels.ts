@@ -163,7 +163,7 @@ export class Channels implements ChannelService {
 
   /**
    * A node that does not respond is left out, as it is from the reply of PUBLISH: its subscribers do not receive messages
-   * either. A node of an earlier release is left out too, because it does not know the method.
+   * either.
    */
   private async countAt(address: string, query: ChannelQuery): Promise<ChannelCounts> {
     const { peers, log } = this.options

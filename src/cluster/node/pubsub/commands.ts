@@ -9,12 +9,9 @@ import {
   parseBlockingPop,
 } from '../../../base/api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../../base/api/redis-streams/read-arguments.ts'
-import { slotOf } from '../../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
-import { checkOneSlot } from '../../../core/commands/shared/one-slot.ts'
 import { commands, parseSpanningCall } from '../../../core/commands/table.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
@@ -44,14 +41,6 @@ export function checkedPop(name: string, args: readonly Bytes[], database = 0): 
   const pop = splitPop(name, args)
   parseSpanningCall(pop.plain.command, pop.plain.args, commands, false, database)
   return pop
-}
-
-/** Below the feature level of transactions, a move to another slot is rejected at once. Throws CROSS_SHARD. */
-export function checkMove(service: Pick<Service, 'status'>, plain: BlockingPop['plain'], database = 0): void {
-  if (database !== 0 || commands.get(plain.command)?.keys !== 'pair') return
-  const [source, destination] = plain.args as readonly [Bytes, Bytes]
-  if (slotOf(source) !== slotOf(destination) && service.status().level < featureLevels.transactions)
-    checkOneSlot(source, destination)
 }
 
 /** Throws WRONG_ARITY, and SYNTAX for an invalid timeout. */
@@ -99,7 +88,6 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
   const { database, onWait } = call
   const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
-  checkMove(service, plain, database)
   const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
   const pop = async () => {

@@ -7,7 +7,6 @@
  * forgets a series that has gone silent, so both a lost sender and a restarted receiver are repaired.
  */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
 import type { Random } from '../../../base/lib/prng.ts'
@@ -20,7 +19,6 @@ import type { Announcement, ChannelKind } from './ports.ts'
 export interface SubscriberDirectoryOptions extends OtherNodes {
   readonly clock: Clock
   readonly random: Random
-  readonly level: () => number
 }
 
 const requestTimeoutMs = 1_000
@@ -150,7 +148,6 @@ export class SubscriberDirectory {
   }
 
   private announce(): void {
-    if (this.options.level() < featureLevels.scriptReceivers) return
     for (const address of this.options.others()) {
       const series = this.outgoing.get(address) ?? this.startSeries(address, false)
       if (!series.hasFailed) series.sending ??= this.send(address, series)

@@ -41,7 +41,7 @@ export function procedureOf(
   // Every pass of a trial must draw the same numbers.
   const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
   const evaluate = async (trial: Trial, script: Evaluation, isDatabaseFull: boolean): Promise<Reply> => {
-    const budget = budgets.get(trial) ?? new TrialBudget(trial.level)
+    const budget = budgets.get(trial) ?? new TrialBudget()
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)

@@ -1,6 +1,6 @@
 /** SCRIPT KILL. A client cannot know which node runs its script, so the command reaches all of them. */
 
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { CallResult, OtherNodes } from '../ports.ts'
@@ -32,8 +32,7 @@ export class ScriptKill {
     )
     if (own > 0 || results.some(each => each.status === 'fulfilled' && each.value.killed > 0))
       return { reply: done, revision: 0, lagMs: 0 }
-    // A node of an earlier release has no script threads.
-    if (results.some(each => each.status === 'rejected' && !hasCode(each.reason, 'UNKNOWN_COMMAND')))
+    if (results.some(each => each.status === 'rejected'))
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a node did not respond to SCRIPT KILL' })
     throw new RoundhouseError('SCRIPT_ERROR', { text: 'NOTBUSY No scripts in execution right now.' })
   }

@@ -11,7 +11,6 @@
 import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { prices } from '../../../base/lib/prices.ts'
@@ -133,8 +132,6 @@ export class Scripts {
       if (internal !== undefined) throw new RoundhouseError('UNKNOWN_COMMAND', { command: internal.name })
       const scripting = called.find(each => each?.redis?.group === 'scripting')
       if (scripting === undefined) return null
-      // A node of an earlier release would not know the command that this one forwards.
-      rejectAbove(this.options.metadata(), [{ command: scripting.name }], commands)
       if (isScriptFlush(command, call.args)) return this.flush(call)
       if (isScriptKill(command, call.args)) return this.options.kill()
       if (!called.some(isEvaluation)) return null
@@ -227,12 +224,10 @@ export class Scripts {
 
   /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
   private mustRunAlone(scriptCall: ScriptCall): boolean {
-    const { call, keys } = scriptCall
+    const { call } = scriptCall
     const mode = this.modes.of(scriptCall, call.database ?? 0)
     if (mode === 'across') return this.queueOf(call) === null
-    // The leader of an earlier release would run the next script while this one asks for a right.
-    const stopsBatches = (this.options.metadata()?.level ?? 1) >= featureLevels.mixedBatches
-    return mode === 'alone' || (!stopsBatches && call.access?.grants(keys).isComplete === false)
+    return mode === 'alone'
   }
 
   /** Returns null unless the call is from a Redis connection, which runs nothing else while scripts across shards are in flight. */
@@ -372,7 +367,6 @@ export class Scripts {
     isOnlyCopy = false,
   ): Promise<CallResult> {
     const { routingKey, shardCount, caller, grants, bodies } = state
-    const level = this.options.metadata()?.level ?? 1
     const carried = new Set<string>()
     const operations = statements.map(statement => {
       if (statement.script === null) return statement
@@ -393,9 +387,9 @@ export class Scripts {
           args,
           isReadOnly,
           isAllOrNothing,
-          isOnlyCopy: isOnlyCopy && level >= featureLevels.effects,
-          hasShortCursors: level >= featureLevels.scriptCursors,
-          positions: level >= featureLevels.sharedCursors ? state.positions : undefined,
+          isOnlyCopy,
+          hasShortCursors: true,
+          positions: state.positions,
           shardCount,
           caller,
           grants,
@@ -416,7 +410,7 @@ export class Scripts {
         args,
         forward,
         timeoutMs: this.timeLeft(state),
-        startWithinMs: level >= featureLevels.scriptDeadlines ? state.position.startLeftMs?.() : undefined,
+        startWithinMs: state.position.startLeftMs?.(),
       }),
     )
   }

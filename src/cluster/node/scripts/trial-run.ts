@@ -1,7 +1,6 @@
 /** Runs a script in one pass of a trial, on the main thread. A long script pauses between its commands. */
 
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
 import { type Backend, type Evaluated, ScriptCalls } from '../../../core/commands/scripts/calls.ts'
@@ -38,8 +37,8 @@ export class TrialBudget extends Budget {
   /** The work of commands that every replica would do without a pause, and the rows that they hold in memory. */
   private unpacedSteps = 0
 
-  constructor(level: number) {
-    super(null, level >= featureLevels.effects ? 'supervised' : 'replayed')
+  constructor() {
+    super(null, 'supervised')
   }
 
   /** Throws SCRIPT_LIMIT. */
@@ -111,7 +110,7 @@ class TrialBackend implements Backend {
   readonly database = 0
   readonly isDatabaseFull: boolean
   readonly shardCount: number
-  readonly hasShortCursors: boolean
+  readonly hasShortCursors = true
   readonly may: Backend['may']
   private readonly context: TrialContext
 
@@ -122,7 +121,6 @@ class TrialBackend implements Backend {
     this.isDatabaseFull = context.isDatabaseFull
     this.level = context.trial.level
     this.shardCount = context.trial.shardCount
-    this.hasShortCursors = this.level >= featureLevels.scriptCursors
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
   }
@@ -136,7 +134,6 @@ class TrialBackend implements Backend {
   }
 
   receivers(channel: string, isSharded: boolean): number {
-    if (this.level < featureLevels.scriptReceivers) return 0
     return receiversOf(this.context.subscribers, channel, isSharded)
   }
 

@@ -16,7 +16,7 @@ export async function readSlowCalls(
   own: SlowLog,
   { node, limit: wanted, sinceMs = 0, minUs = 0, sort = 'time' }: SlowCallsQuery,
 ): Promise<SlowCalls> {
-  // The newest calls of each node suffice unless durations decide. Selecting here also works for nodes of an earlier release.
+  // The newest calls of each node suffice unless durations decide.
   const limit = minUs > 0 || sort === 'duration' ? slowLogLimits.entriesMax : wanted
   const selected = (calls: readonly SlowCall[]) =>
     calls

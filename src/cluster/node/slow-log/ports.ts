@@ -33,7 +33,7 @@ export interface SlowCall {
 
 export interface SlowCalls {
   readonly calls: readonly SlowCall[]
-  /** The nodes whose logs are missing, because they did not respond or run an earlier release. */
+  /** The nodes whose logs are missing, because they did not respond. */
   readonly missing: readonly string[]
 }
 

@@ -5,7 +5,6 @@
  */
 import { partsOf } from '../../../base/api/slow-calls.ts'
 import { hasCode } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { type Outcome, withReport } from '../../../core/commands/machine/call-codec.ts'
 import { type Delays, floorMsMax, spanOf } from '../../shard/loop/delays.ts'
@@ -40,7 +39,7 @@ export interface SlowLogOptions {
   readonly sampler: Sampler
   /** 0 disables the log. */
   readonly thresholdMs?: number | undefined
-  readonly level: () => number
+  readonly level?: () => number
   readonly hasQuorum: (shard: number) => boolean
   /** Shares the span of a pause that has just ended, if no tick has noticed it yet. */
   readonly notePause: () => void
@@ -122,10 +121,10 @@ export class SlowLog {
     const { trace } = call
     if (trace === undefined) return outcome
     if (call.hops > 0) {
-      const { delays, level } = this.options
+      const { delays } = this.options
       const isFast = toMs - fromMs < delays.floorMs
       const hasCost = this.sampler.isActive || trace.delayingUs >= reportedUsMin
-      if ((isFast && !hasCost) || level() < featureLevels.slowLogReports) return outcome
+      if (isFast && !hasCost) return outcome
       const report = isFast ? [] : reportOf(this.timelineOf(trace, fromMs, toMs))
       if (hasCost) report.push(this.sampler.isActive ? trace.takeCostUs() : trace.delayingUs)
       return withReport(outcome, report)

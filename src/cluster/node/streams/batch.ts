@@ -1,6 +1,6 @@
 import { partitionOfKey } from '../../../base/api/streams/partitioner.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../../base/lib/packed.ts'
 import { producedRecordsMax } from '../../../core/commands/streams/stream-produce.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
@@ -146,9 +146,4 @@ export const hasKeys = (records: readonly ProducedRecord[]): boolean =>
 export function checkKeys({ name, compactAfterMs }: StreamRecord, hasKeys: boolean): void {
   if (compactAfterMs === undefined || hasKeys) return
   throw invalid(`record for ${name}`, 'a record with a key, because the stream is compacted')
-}
-
-export function repeatsKey(records: readonly ProducedRecord[]): boolean {
-  const keys = records.flatMap(({ key }) => (key === null ? [] : [toLatin1(key)]))
-  return new Set(keys).size < keys.length
 }

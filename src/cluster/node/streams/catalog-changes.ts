@@ -3,10 +3,8 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import {
   chooseSlots,
@@ -59,35 +57,21 @@ export class CatalogChanges {
     const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
-    const create = () => this.send(session, 'META.STREAM.CREATE', request)
     const slots = options.slots ?? this.slotsFor(name, partitions)
-    const hashing = partitionerField(options.partitioner)
-    // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
-    if ('partitioner' in hashing)
-      requireLevel(this.options.metadata(), 'a partitioner', featureLevels.partitioners)
-    const configured = configsField(options.configs)
-    if ('configs' in configured) this.requireAlteration('a stream with compression or Kafka configs')
-    const hasMore =
-      compactAfterMs !== undefined ||
-      leastId !== undefined ||
-      'partitioner' in hashing ||
-      'configs' in configured
-    if (slots === null && !hasMore) return create()
+    const more = {
+      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+      ...(leastId === undefined ? {} : { leastId }),
+      ...partitionerField(options.partitioner),
+      ...configsField(options.configs),
+    }
+    if (slots === null && Object.keys(more).length === 0)
+      return this.send(session, 'META.STREAM.CREATE', request)
     const placement: PlaceStreamRequest = {
       ...request,
       slots: slots ?? slotsByName(name, partitions),
-      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
-      ...(leastId === undefined ? {} : { leastId }),
-      ...hashing,
-      ...configured,
+      ...more,
     }
-    try {
-      return await this.send(session, 'META.STREAM.PLACE', placement)
-    } catch (error) {
-      // The metadata leader has not reached the feature level yet.
-      if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
-      return create()
-    }
+    return this.send(session, 'META.STREAM.PLACE', placement)
   }
 
   /**
@@ -131,12 +115,10 @@ export class CatalogChanges {
     return this.names.note(response)
   }
 
-  /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
+  /** Returns null if the name has a hash tag, which then determines the slots. */
   private slotsFor(name: string, partitions: number, existing?: readonly number[]): readonly number[] | null {
     const { metadata, leaderOf, random } = this.options
-    const known = metadata()
-    if (known === null || known.level < featureLevels.recordedSlots) return null
-    const { streams, settings } = known
+    const { streams, settings } = requireJoined(metadata())
     const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
     return chooseSlots(name, partitions, around, existing)
   }
@@ -150,10 +132,6 @@ export class CatalogChanges {
     checkCompactAfter(settings.compactAfterMs)
     checkConfigs(settings.configs)
     if (partitions !== undefined) checkPartitions(partitions)
-    const { compactAfterMs, configs, ifRevision } = settings
-    if ([compactAfterMs, configs, ifRevision].some(each => each !== undefined))
-      this.requireAlteration('changing the compaction or the Kafka configs of a stream')
-    if (compression !== undefined) this.requireAlteration('changing the compression of a stream')
     const name = named(given)
     const { response } = await this.options.decide<StreamRecord>(session, async () => {
       // This creates `default`. The local record may be that of an earlier stream of the same name.
@@ -171,7 +149,7 @@ export class CatalogChanges {
     })
     // Any copy of the call may finish it: these steps name the stream by its ID, and only ever raise a number.
     const changed = this.names.note(response)
-    const { retentionMs, retentionBytes } = settings
+    const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
       await this.revise(changed)
     return partitions === undefined ? changed : this.extend(changed, partitions)
@@ -183,8 +161,7 @@ export class CatalogChanges {
    */
   private async revise(stream: StreamRecord): Promise<void> {
     const { metadata, router, timeoutMsMax } = this.options
-    const { level, settings } = requireJoined(metadata())
-    if (level < featureLevels.settingsRevisions) return
+    const { settings } = requireJoined(metadata())
     const calls = new Map<number, Call>()
     for (let partition = 0; partition < stream.partitions; partition++) {
       const key = partitionKey(stream, partition)
@@ -208,7 +185,6 @@ export class CatalogChanges {
         `partitions ${wanted}`,
         `at least the ${partitions} that ${name} has, because partitions cannot be removed`,
       )
-    if (partitions < wanted) this.requireAlteration('adding partitions')
   }
 
   private async extend(stream: StreamRecord, wanted: number): Promise<StreamRecord> {
@@ -223,10 +199,5 @@ export class CatalogChanges {
       seen = this.names.note(await this.options.meta('META.STREAM.EXTEND', request))
     }
     return seen
-  }
-
-  /** A metadata leader of an earlier release would ignore the new fields of a request instead of rejecting them. */
-  private requireAlteration(description: string): void {
-    requireLevel(this.options.metadata(), description, featureLevels.streamAlteration)
   }
 }

@@ -32,13 +32,11 @@ export class CatalogSync {
     return epoch > 0 && (metadata()?.epoch ?? 0) >= epoch
   }
 
-  /** Returns 0 if the meta shard has no leader, or one of an earlier release. */
+  /** Returns 0 if the meta shard has no leader. */
   private async currentEpoch(): Promise<number> {
     this.requests++
     try {
-      const reply = await this.context.meta<{ readonly epoch: number } | number>('META.EPOCH', {})
-      // A leader of release 0.5 replies with the number alone.
-      return typeof reply === 'number' ? reply : reply.epoch
+      return (await this.context.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
     } catch (error) {
       if (hasCode(error)) return 0
       throw error

@@ -1,5 +1,4 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../../../core/commands/command.ts'
@@ -23,7 +22,7 @@ import type { StreamNames } from './names.ts'
  *
  * A step plans a deletion, confirms the stream's settings with the meta shard, and then proposes it. It thus deletes only
  * records that were due while those settings were current, however stale or slow this node is, and even if the node that
- * changed them has crashed. From feature level 7, the shard also rejects the step once a change has been acknowledged
+ * changed them has crashed. The shard also rejects the step once a change has been acknowledged
  * (commands/streams/stream-settings.ts).
  */
 export interface MaintenanceOptions extends Pick<NodeContext, 'nodeId' | 'timeMs' | 'log' | 'metadata'> {
@@ -129,8 +128,7 @@ export class StreamMaintenance {
 
   /** Removes the rows that a truncation has left in the compacted part, even if the stream is no longer compacted. */
   truncated(location: PartitionLocation): void {
-    // Earlier releases have no compaction.
-    if (this.level >= featureLevels.recordedSlots) this.schedule('compaction', location)
+    this.schedule('compaction', location)
   }
 
   private schedule(work: Work, location: PartitionLocation): void {
@@ -161,8 +159,7 @@ export class StreamMaintenance {
     if (start <= (this.trimOffsets.get(`${id}/${partition}`) ?? 0)) return false
     const revision = await this.confirm(stream)
     if (revision === null) return false
-    if (this.isChecked) await this.call('STREAM.TRIM.CHECKED', location, [revision, start])
-    else await this.call('STREAM.TRIM', location, [start])
+    await this.call('STREAM.TRIM.CHECKED', location, [revision, start])
     this.trimOffsets.set(`${id}/${partition}`, start)
     this.options.log.debug('retention truncated a partition', { stream: stream.name, partition, start })
     this.truncated(location)
@@ -190,16 +187,8 @@ export class StreamMaintenance {
     }
   }
 
-  /**
-   * Moves the next records of a partition's log into its compacted part, as a copy requires before it can leave a gap. Below
-   * feature level 7, that part holds only the latest record of each key.
-   */
+  /** Moves the next records of a partition's log into its compacted part, as a copy requires before it can leave a gap. */
   async spill(location: PartitionLocation): Promise<void> {
-    if (this.level < featureLevels.exactCopies) {
-      const cutoffs = { supersededMs: Number.MAX_SAFE_INTEGER, tombstoneMs: 0 }
-      await this.propose(location, await this.plan(location, cutoffs), cutoffs, null)
-      return
-    }
     const { from } = await this.plan(location, keepAll)
     const { records, offsets, stable, end } = recordsIn(
       await this.call('STREAM.READ', location, [from, stepLimits.bytes]),
@@ -242,14 +231,10 @@ export class StreamMaintenance {
     location: PartitionLocation,
     { from, to, retained }: Omit<CompactionPlan, 'isSweepDue'>,
     { supersededMs, tombstoneMs }: Cutoffs,
-    revision: number | null,
+    revision: number,
   ): Promise<boolean> {
-    const step = [from, to, tombstoneMs, ...retained]
-    const reply =
-      revision !== null && this.isChecked
-        ? await this.call('STREAM.COMPACT.CHECKED', location, [revision, supersededMs, ...step])
-        : await this.call('STREAM.COMPACT', location, step)
-    return countOf(reply) === to
+    const step = [revision, supersededMs, from, to, tombstoneMs, ...retained]
+    return countOf(await this.call('STREAM.COMPACT.CHECKED', location, step)) === to
   }
 
   /** Reports deleted streams to the shards that this node leads, which then remove their partitions. */
@@ -284,14 +269,6 @@ export class StreamMaintenance {
     await this.options.execute({ ...call, shard })
   }
 
-  private get level(): number {
-    return this.options.metadata()?.level ?? 1
-  }
-
-  private get isChecked(): boolean {
-    return this.level >= featureLevels.settingsRevisions
-  }
-
   private async call(
     command: string,
     location: PartitionLocation,
@@ -306,8 +283,7 @@ export class StreamMaintenance {
     const { nodeId, log, onEvent } = this.options
     log.warn('stream maintenance keeps failing', { work, error: cause })
     const message = `${work} keeps failing on ${nodeId}`
-    if (this.isChecked)
-      onEvent({ kind: 'maintenance_failed', message, cause, nodes: [nodeId], shard, stream })
+    onEvent({ kind: 'maintenance_failed', message, cause, nodes: [nodeId], shard, stream })
   }
 }
 

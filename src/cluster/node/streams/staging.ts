@@ -1,7 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
 import { chooseSlots, slotsByName } from '../../../core/metadata/partition-slots.ts'
 import type {
@@ -86,7 +84,6 @@ export class StreamStaging {
   }
 
   private async change<Result>(command: string, request: object): Promise<Result> {
-    requireLevel(this.options.metadata(), 'staging a stream', featureLevels.stagedStreams)
     const result = await this.options.meta<Result>(command, request)
     await this.catchUp()
     return result

@@ -1,9 +1,8 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { type Packed, pack, unpack } from '../../../base/lib/packed.ts'
+import { type Packed, pack } from '../../../base/lib/packed.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { recordsIn } from '../../../core/commands/streams/records-reply.ts'
@@ -21,10 +20,8 @@ import {
   type OpenTransaction,
   partitionTransactionLimits,
 } from '../../../core/keyspace/streams/partition-transactions.ts'
-import { hasExtensions } from '../../../core/keyspace/streams/record.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import { rejectWhileRestoring } from '../../../core/metadata/backups.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { partitionsFor } from '../../../core/metadata/partition-growth.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
@@ -41,15 +38,7 @@ import type { Router } from '../routing/router.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
-import {
-  checkKeys,
-  copyLimits,
-  encodeBatch,
-  hasKeys,
-  packBatch,
-  partitionOfKeys,
-  repeatsKey,
-} from './batch.ts'
+import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
@@ -336,7 +325,7 @@ export class Streams implements StreamService {
     const { session, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     this.staging.rejectWrite(batch.stream)
-    const packed = packBatch(this.storable(batch.records))
+    const packed = packBatch(batch.records)
     const found = this.names.find(batch.stream, batch.partition ?? 0)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, hasKeys(batch.records))
@@ -420,44 +409,18 @@ export class Streams implements StreamService {
   }
 
   keepsCompression(stream: string): boolean {
-    return this.storesBatches && compressionOf(this.names.known(stream) ?? {}) !== 'uncompressed'
-  }
-
-  private get storesBatches(): boolean {
-    return (this.options.metadata()?.level ?? 1) >= featureLevels.compressedBatches
-  }
-
-  private get hasTransactions(): boolean {
-    return (this.options.metadata()?.level ?? 1) >= featureLevels.kafkaTransactions
+    return compressionOf(this.names.known(stream) ?? {}) !== 'uncompressed'
   }
 
   /** The codec with which this node compresses the records that arrive uncompressed. */
   private codecOf({ compression = 'uncompressed' }: PartitionLocation) {
-    return compression === 'uncompressed' || !this.storesBatches ? null : compression
+    return compression === 'uncompressed' ? null : compression
   }
 
   newProducerId(): Promise<number> {
     return this.options.meta(newProducerId.name, {})
   }
 
-  /**
-   * Earlier releases stored a null value as an empty one. That continues until the cluster can tell them apart, because
-   * programs that send null must keep working during an upgrade.
-   */
-  private storable(records: readonly ProducedRecord[]): readonly ProducedRecord[] {
-    const metadata = this.options.metadata()
-    if ((metadata?.level ?? 1) >= featureLevels.recordExtensions) return records
-    const plain = records.map(each => (each.isNull === true ? { ...each, isNull: undefined } : each))
-    if (plain.some(hasExtensions))
-      requireLevel(
-        metadata,
-        "a record with a producer's timestamp, an empty value or a null header",
-        featureLevels.recordExtensions,
-      )
-    return plain
-  }
-
-  /** Sends the records one by one until every node can read packed records. */
   private appendCall(location: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
     const codec = this.codecOf(location)
     if (codec !== null) {
@@ -465,10 +428,7 @@ export class Streams implements StreamService {
       return { isChecked: true, ...plainCall(streamCompressed.name, args, timeoutMs) }
     }
     const bytes = batches.map(batch => batch.bytes)
-    const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
-    if (isKnown)
-      return { isChecked: true, ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs) }
-    return plainCall('STREAM.APPEND', [...argsOf(location), ...bytes.flatMap(unpack)], timeoutMs)
+    return { isChecked: true, ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs) }
   }
 
   async copy(
@@ -480,39 +440,16 @@ export class Streams implements StreamService {
     until?: number,
   ): Promise<number> {
     this.staging.rejectWrite(name)
-    if (until !== undefined) {
-      const all = offsets ?? range(offset, offset + records.length)
-      const metadata = this.options.metadata()
-      // Below that level, gaps are stored like those of compaction, and must be followed by a record.
-      if (all.at(-1) !== until - 1)
-        requireLevel(metadata, 'a copy that ends with aborted records', streamFill.since!)
-      if ((metadata?.level ?? 1) >= streamFill.since!)
-        return this.fill(await this.find(name, partition), {
-          from: offset,
-          to: until,
-          offsets: all,
-          timesMs: records.map(({ timestampMs }) => timestampMs),
-          records: records.length === 0 ? [] : encodeBatch(records, copyLimits),
-        })
-    }
-    const encoded = encodeBatch(this.storable(records), copyLimits)
+    if (until !== undefined)
+      return this.fill(await this.find(name, partition), {
+        from: offset,
+        to: until,
+        offsets: offsets ?? range(offset, offset + records.length),
+        timesMs: records.map(({ timestampMs }) => timestampMs),
+        records: records.length === 0 ? [] : encodeBatch(records, copyLimits),
+      })
+    const encoded = encodeBatch(records, copyLimits)
     const location = await this.find(name, partition)
-    if (offsets !== null && (this.options.metadata()?.level ?? 1) < featureLevels.exactCopies) {
-      // At this level, a copy with gaps keeps only the latest record of each key, so it must end with the last gap.
-      const count = offsets.findLastIndex((each, i) => each !== (offsets[i - 1] ?? offset - 1) + 1) + 1
-      const head = records.slice(0, count)
-      if (location.isCompacted !== true && repeatsKey(head))
-        requireLevel(
-          this.options.metadata(),
-          'a copy with gaps that repeats a key',
-          featureLevels.exactCopies,
-        )
-      if (count < records.length) {
-        const end =
-          count === 0 ? offset : await this.copy(name, partition, offset, head, offsets.slice(0, count))
-        return this.copy(name, partition, end, records.slice(count), null)
-      }
-    }
     const timesMs = records.map(({ timestampMs }) => timestampMs)
     const copyCall = (command: string, parts: readonly Bytes[]) =>
       plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
@@ -562,7 +499,7 @@ export class Streams implements StreamService {
 
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
     this.staging.rejectWrite(name)
-    const encoded = encodeBatch(this.storable(records))
+    const encoded = encodeBatch(records)
     checkKeys(await this.names.find(name), hasKeys(records))
     return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
   }
@@ -611,8 +548,8 @@ export class Streams implements StreamService {
   ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
     const args = [...argsOf(location), text(from), text(bytesMax)]
-    const name = keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ'
-    const command = options.isUncommitted === true && this.hasTransactions ? `${name}.UNCOMMITTED` : name
+    const name = keepsBatches ? 'STREAM.FETCH' : 'STREAM.READ'
+    const command = options.isUncommitted === true ? `${name}.UNCOMMITTED` : name
     // A stalled replica would never return the records for which another node has woken the reader.
     const read = isLinearizable || this.options.contact.isBypassed(location.shard) ? 'linearizable' : 'stale'
     const { reply, lagMs } = await this.options.router.execute(
@@ -656,7 +593,6 @@ export class Streams implements StreamService {
     location: PartitionLocation,
     countMax: number = partitionTransactionLimits.openMax,
   ): Promise<readonly OpenTransaction[]> {
-    if (!this.hasTransactions) return []
     const call = plainCall(streamOpen.name, [...argsOf(location), text(countMax)], this.options.timeoutMsMax)
     const { reply } = await this.options.router.execute({ ...call, isChecked: true })
     return reply.kind === 'list' ? reply.items.map(({ value }) => JSON.parse(toUtf8(value!))) : []
@@ -698,7 +634,6 @@ export class Streams implements StreamService {
     const values = numbersOf(
       await this.options.router.execute(plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
     )
-    // A node of an earlier release does not count records.
     const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, records = visibleEnd - start] = values
     const [stable = visibleEnd, end = stable, hiddenRecords = 0] = values.slice(5)
     return {

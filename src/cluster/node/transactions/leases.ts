@@ -52,7 +52,6 @@ export class Leases {
       }
     for (const [node, ids] of idsByNode) {
       const address = addressOf(node)
-      // A node of an earlier release rejects the method, and aborts the attempt as if the message were lost.
       if (address !== null)
         callPeer(peers, address, 'renew-leases', { ids }, transactionLimits.abandonedMs).catch(() => {})
     }

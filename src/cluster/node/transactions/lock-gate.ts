@@ -391,7 +391,7 @@ class ShardQueue {
     if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
     if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
     const operation = { command: located.command.name, args: located.args }
-    if (replica.isStalled && holdsLocks(operation, replica.level)) return stalledError(replica.group)
+    if (replica.isStalled && holdsLocks(operation)) return stalledError(replica.group)
     // In a busy shard, the FINISH that releases the key may only be waiting in line.
     const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
     if (isInTime && located.call.signal?.aborted !== true) return null

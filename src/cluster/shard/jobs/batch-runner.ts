@@ -1,7 +1,7 @@
 /** Computes a batch on the main thread from the writes at the front of a replica's queue. leader-runs.ts replicates it. */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
+import { levelMin } from '../../../base/feature-levels.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
 import type { CommandTable } from '../../../core/commands/command.ts'
@@ -136,11 +136,10 @@ export class BatchRunner {
       }
       const { timestampMs: nowMs, nextRevision: revision } = batch
       const envelope = this.queue.envelopeOf(write, nowMs)
-      const { operations, isIndependent = false, database = 0, level = featureLevels.effects } = envelope
+      const { operations, isIndependent = false, database = 0, level = levelMin } = envelope
       const { logClockMs } = this.options.machine
       const { term } = this.replica.raft
-      const mayPublish = level >= featureLevels.scriptReceivers && operations.some(runsScript)
-      const subscribers = mayPublish ? this.options.subscribers : undefined
+      const subscribers = operations.some(runsScript) ? this.options.subscribers : undefined
       return {
         operations,
         isIndependent,

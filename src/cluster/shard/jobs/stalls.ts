@@ -5,7 +5,6 @@
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { commit, prepare, readPiece } from '../../../core/commands/transactions/commands.ts'
 import { hasFlag } from '../../../core/commands/transactions/messages.ts'
@@ -13,9 +12,8 @@ import { hasFlag } from '../../../core/commands/transactions/messages.ts'
 /** A shorter wait costs less than another attempt, and a series of short jobs must not starve transactions. */
 export const stallMs = 1_000
 
-/** Whether the request's transaction may hold locks in other shards, and its coordinator understands STALLED. */
-export function holdsLocks({ command, args }: Operation, level = 1): boolean {
-  if (level < featureLevels.passingEntries) return false
+/** Whether the request's transaction may hold locks in other shards. */
+export function holdsLocks({ command, args }: Operation): boolean {
   // A read may wait for locks only if its transaction holds none.
   if (command === readPiece.name) return !hasFlag(args, 'mayWait')
   return command === prepare.name || command === commit.name

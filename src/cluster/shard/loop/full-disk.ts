@@ -6,7 +6,6 @@
  * they may disagree for a moment: the reserves hold what the leader accepts meanwhile, and it resends what a follower drops.
  */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Part, recordPartPrefix } from '../../../base/transfer/parts.ts'
 import { type Command, type CommandTable, isFreeing } from '../../../core/commands/command.ts'
@@ -25,14 +24,8 @@ export type ShardSpace = 'enough' | 'short' | 'exhausted'
 /** A snapshot is staged and an entry is in the journal, and both are then stored in pages that are not full. */
 const spaceFactor = 2.5
 
-export function spaceOf(
-  configuration: Configuration,
-  space: FreeSpace,
-  ownNode: string,
-  level: number,
-): ShardSpace {
+export function spaceOf(configuration: Configuration, space: FreeSpace, ownNode: string): ShardSpace {
   if (hasQuorumWithout(configuration, space, node => space.isNearlyFull(node))) return 'enough'
-  if (level < featureLevels.laterFreeing) return 'exhausted'
   // The report of this node is the most recent one, and its disk fills at the same rate as the others.
   if (space.isExhausted(ownNode)) return 'exhausted'
   return hasQuorumWithout(configuration, space, node => space.isExhausted(node)) ? 'short' : 'exhausted'

@@ -9,6 +9,7 @@
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
+import { levelMin } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { Durations } from '../../../base/lib/durations.ts'
@@ -80,7 +81,7 @@ export class Prefetcher {
   write(replica: ReplicaView, write: Write, done: Done): boolean {
     if (isLargeWrite(write.operations)) return false
     const table = this.options.tableOf(replica.group)
-    const { level = 1, database = 0 } = write
+    const { level = levelMin, database = 0 } = write
     const work: Work = (rehearsal, stage) => {
       const context = { wallMs: Math.max(stage.nowMs, Math.floor(this.clock.wall())), random: this.random }
       const operations = write.operations.map(each =>

@@ -143,7 +143,7 @@ export class Replicas {
       clusterMs,
       level: host.level,
       ...(freeSpace?.isOfUsers(configuration.group)
-        ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId, host.level()) }
+        ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId) }
         : {}),
     })
     this.byId.set(id, replica)
@@ -183,7 +183,6 @@ export class Replicas {
       this.byId.delete(id)
       if (this.byGroup.get(replica.group) === replica) this.byGroup.delete(replica.group)
     }
-    // An earlier release ignores `isDestroyed`. It keeps the replica in quarantine until its metadata shows the removal.
     const configuration = encodeConfiguration({
       ...blankConfiguration(known.group ?? 0),
       quarantined: 'it was being destroyed',

@@ -16,7 +16,6 @@
  * index in a confirmation, so only Raft's messages change a log.
  */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { appended } from '../../../base/lib/short-list.ts'
 import { isJointQuorum } from '../../../core/raft/quorum.ts'
 import type { ConfState } from '../../../core/raft/types.ts'
@@ -102,7 +101,7 @@ export class ReadRounds {
   }
 
   get isAvailable(): boolean {
-    return !this.rounds.isFull && this.options.level() >= featureLevels.readRounds
+    return !this.rounds.isFull
   }
 
   /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */

@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromLatin1 } from '../../../base/lib/bytes.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import { appended } from '../../../base/lib/short-list.ts'
@@ -23,7 +22,7 @@ const followerPauseMs = 1_000
 
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
-  readonly level: () => number
+  readonly level?: () => number
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }
@@ -234,8 +233,7 @@ export class Reads {
       // It may have been settled meanwhile.
       if (!this.loading.has(read)) return
       this.stopLoading(read)
-      if (isLong && mayMoveToThread(read.command, read.args) && this.options.level() >= featureLevels.effects)
-        this.longOnDisk.add(read)
+      if (isLong && mayMoveToThread(read.command, read.args)) this.longOnDisk.add(read)
       // Its index is applied, so it goes in front of those that wait for theirs.
       const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
       this.confirmed.splice(position, 0, { ...batch, reads: [read], ticks: 0, isLoaded: true })
@@ -389,8 +387,7 @@ export class Reads {
     const isInTime = (read: Read, isHeld: boolean) => {
       const { group, isStalled } = this.replica
       const { command, args, deadline } = read
-      const mustYield =
-        isHeld && isStalled && holdsLocks({ command: command.name, args }, this.options.level())
+      const mustYield = isHeld && isStalled && holdsLocks({ command: command.name, args })
       if (deadline > nowMs && !mustYield) return true
       const error = mustYield
         ? stalledError(group)

@@ -1,6 +1,5 @@
 /** Runs a read on the main thread for as long as that is allowed. One that outlasts it starts again in a thread (long-reads.ts). */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
@@ -25,7 +24,6 @@ export interface ShortReadsOptions {
   readonly machine: StateMachine
   readonly clock: Clock
   readonly log: Logger
-  readonly level: () => number
 }
 
 /**
@@ -72,10 +70,9 @@ export class ShortReads {
 
   /** Sets `meter` or `supervisor` in `given`. */
   run(command: Command, args: readonly Bytes[], given: Mutable<ReadOptions>): ShortResult {
-    const { machine, level } = this.options
-    if (mayBeLarge(command, args) && level() >= featureLevels.effects)
-      return this.supervise(command, args, given)
-    if (!mayMoveToThread(command, args) || level() < featureLevels.effects) given.meter = unsupervisedRows
+    const { machine } = this.options
+    if (mayBeLarge(command, args)) return this.supervise(command, args, given)
+    if (!mayMoveToThread(command, args)) given.meter = unsupervisedRows
     // KEYS reads many shards at once, and the other reads of each would wait for all those short runs.
     else given.meter = command === keys ? new SupervisedRows(untilFirstCheck) : this.meter.restart()
     try {

@@ -39,7 +39,7 @@ interface Draft<Item> {
 }
 
 /**
- * Encodes one replica's entries for one turn. Consecutive small writes share an entry if the feature level allows it.
+ * Encodes one replica's entries for one turn. Consecutive small writes share an entry.
  * Small entries share a buffer: they have the same lifetime, and a separate buffer would cost more than their contents.
  */
 export class EntryWriter<Item> {
@@ -72,6 +72,7 @@ export class EntryWriter<Item> {
       return data.length
     }
     // Background work is scheduled by entry (background.ts), so it stays alone. So does a script, which may be slow.
+    // The entries that a replica proposes by itself can have level 1, which no batch may hold.
     const mayShare =
       (envelope.level ?? 1) >= featureLevels.batches &&
       !isBackground(envelope) &&

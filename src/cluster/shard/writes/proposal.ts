@@ -11,7 +11,7 @@ import type { SpanSink } from '../loop/delays.ts'
 export interface Write {
   readonly operations: readonly Operation[]
   readonly session: SessionUse | null
-  /** See `Envelope`. */
+  /** See `Envelope`. Absent: `levelMin`. */
   readonly level?: number
   readonly writeMebibytes?: number | undefined
   readonly isIndependent?: boolean

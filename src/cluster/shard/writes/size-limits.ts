@@ -1,4 +1,3 @@
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import type { CommandTable } from '../../../core/commands/command.ts'
 import { addsData } from '../../../core/commands/eviction/rules.ts'
@@ -29,7 +28,7 @@ export function growsDatabase(
     if (name === putKey.name) return args.length > 2 && toLatin1(args[1]!) !== 'rename_to'
     if (name !== prepare.name && name !== commit.name) return table.has(name) && addsData(table.get(name)!)
     const { isDry, piece } = name === prepare.name ? decodePrepare(args) : decodeCommit(args)
-    if (skipsChecked && piece.isTried === true && piece.level >= featureLevels.oomPerCall) return false
+    if (skipsChecked && piece.isTried === true) return false
     return !isDry && growsDatabase(piece.operations, table)
   })
 }

@@ -1,4 +1,5 @@
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { levelMin } from '../../../base/feature-levels.ts'
 import { Arena } from '../../../base/lib/arena.ts'
 import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
@@ -325,7 +326,7 @@ export class Writes {
       const { command, args } = write.operations[i]!
       operations[i] = prepareOperation(this.commandOf(command), args, context)
     }
-    const { session, level = 1, isIndependent = false, database = 0, writeMebibytes = 0 } = write
+    const { session, level = levelMin, isIndependent = false, database = 0, writeMebibytes = 0 } = write
     return {
       timestampMs: context.wallMs,
       session,
@@ -532,7 +533,7 @@ export class Writes {
 }
 
 const takesLocks = ({ operations }: Write) => operations[0]?.command === prepare.name
-const isStep = ({ operations, level }: Write) => operations.some(each => holdsLocks(each, level))
+const isStep = ({ operations }: Write) => operations.some(holdsLocks)
 
 /** Fails writes that may have been applied, or may still be. */
 function abandon(writes: readonly (Write | null)[], why: string): void {

@@ -12,7 +12,6 @@ import { limits } from '../../../core/keyspace/limits.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf } from '../codec/message.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
-import { requireTransactions } from '../producers/producer.ts'
 import { decodeAssignment } from './consumer-protocol.ts'
 import { accepted, GroupCalls, identityOf, isValidIdentity, memberClass } from './group-calls.ts'
 import { findCoordinatorSchema, heartbeatSchema, leaveGroupSchema, syncGroupSchema } from './schemas.ts'
@@ -23,8 +22,7 @@ const keyTypes = { group: 0, transaction: 1 } as const
 export const findCoordinator = defineApi(findCoordinatorSchema, {
   resource: 'group',
   handle({ key, keyType, coordinatorKeys }, context) {
-    if (keyType === keyTypes.transaction) requireTransactions(context)
-    else if (keyType !== keyTypes.group)
+    if (keyType !== keyTypes.group && keyType !== keyTypes.transaction)
       throw new KafkaError(
         'INVALID_REQUEST',
         `key type ${keyType} is not supported: expected a consumer group or a transactional ID`,

@@ -26,9 +26,7 @@ export function admissionsOf(
     const { producer: producerId, epoch: producerEpoch } = sequence
     first ??= {
       ...sequence,
-      admission: context.service.producers.admit(
-        producerOf({ transactionalId, producerId, producerEpoch }, context),
-      ),
+      admission: context.service.producers.admit(producerOf({ transactionalId, producerId, producerEpoch })),
     }
     if (first.producer === producerId && first.epoch === producerEpoch) return first.admission
     throw new KafkaError(

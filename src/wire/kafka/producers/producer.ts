@@ -1,5 +1,3 @@
-/** What the requests of a transactional producer share. */
-import { isError } from '../../../base/errors.ts'
 import type { Producer } from '../../../cluster/node/producers/ports.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
 import type { RequestContext } from '../api.ts'
@@ -9,19 +7,6 @@ export interface ProducerFields {
   readonly transactionalId: string
   readonly producerId: number
   readonly producerEpoch: number
-}
-
-/** Throws KafkaError below the feature level of transactions. */
-export function requireTransactions({ service, connection }: RequestContext): void {
-  try {
-    service.producers.requireLevel()
-  } catch (error) {
-    if (!isError(error, 'LEVEL_TOO_LOW')) throw error
-    if (error.facts.behind === '') throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', error.message)
-    // Most responses have no field for the message. Clients stop at this code, whereas they retry most others without end.
-    connection.report('transactions', error.message)
-    throw new KafkaError('TRANSACTIONAL_ID_AUTHORIZATION_FAILED', error.message)
-  }
 }
 
 /** Throws KafkaError. */
@@ -34,11 +19,7 @@ export function checkTransactionalId(id: string): string {
 }
 
 /** Throws KafkaError. */
-export function producerOf(
-  { transactionalId, producerId, producerEpoch }: ProducerFields,
-  context: RequestContext,
-): Producer {
-  requireTransactions(context)
+export function producerOf({ transactionalId, producerId, producerEpoch }: ProducerFields): Producer {
   return { id: checkTransactionalId(transactionalId), producerId, epoch: producerEpoch }
 }
 

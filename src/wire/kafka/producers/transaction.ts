@@ -22,7 +22,7 @@ export const addPartitionsToTxn = defineApi(addPartitionsToTxnSchema, {
   resource: 'transaction',
   async handle(request, context) {
     const { service, principal } = context
-    const producer = producerOf(request, context)
+    const producer = producerOf(request)
     const finders = await resolveTopics(request.topics, context)
     const partitions: PartitionLocation[] = []
     const failures = new Map<string, number>()
@@ -69,7 +69,7 @@ export const addOffsetsToTxn = defineApi(addOffsetsToTxnSchema, {
   resource: 'transaction',
   async handle(request, context) {
     groupOf(request.groupId)
-    const producer = producerOf(request, context)
+    const producer = producerOf(request)
     await rejectIfClosed(context.connection)
     const number = await context.service.producers.add(producer, { groups: [request.groupId] })
     noteTransaction(context.connection, producer.id, number)
@@ -82,7 +82,7 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
   resource: 'transaction',
   async handle(request, context) {
     const { service, principal } = context
-    const producer = producerOf(request, context)
+    const producer = producerOf(request)
     groupOf(request.groupId)
     const member = { generation: request.generationId, ...identityOf(request) }
     const finders = await resolveTopics(request.topics, context)
@@ -115,7 +115,7 @@ export const endTxn = defineApi(endTxnSchema, {
   resource: 'transaction',
   async handle(request, context) {
     const { service, connection } = context
-    const producer = producerOf(request, context)
+    const producer = producerOf(request)
     const confirm = (number: number) => confirmEnd(connection, producer.id, number)
     await service.producers.end(producer, request.committed ? 'commit' : 'abort', confirm)
     noteTransaction(connection, producer.id, null)

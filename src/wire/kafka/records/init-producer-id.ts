@@ -34,7 +34,7 @@ export const initProducerId = defineApi(initProducerIdSchema, {
     const { streams, producers } = context.service
     // As in Kafka, a producer without transactions gets a new ID even if it names its current one.
     if (!transactionalId) return { producerId: await streams.newProducerId(), producerEpoch: 0 }
-    const { id, ...previous } = producerOf({ transactionalId, ...current }, context)
+    const { id, ...previous } = producerOf({ transactionalId, ...current })
     const { timeoutMsMax } = transactionalLimits
     if (timeoutMs < 1 || timeoutMs > timeoutMsMax)
       throw new KafkaError(

@@ -78,8 +78,6 @@ describe('the load meter', () => {
     for (const { forwarding, fixed } of [leading.report(), following.report()])
       assert.deepEqual([forwarding![0]!.map(Math.round), Math.round(fixed)], [[7, 6_000], 900])
     assert.deepEqual(loadsOf(leading), loadsOf(measured(writing, 15)))
-    const { forwarding, fixed } = following.report(false)
-    assert.deepEqual([forwarding, Math.round(fixed)], [undefined, 6_900])
   })
 
   it('counts forwarding and the reads of a follower as fixed, but not its catching up', () => {

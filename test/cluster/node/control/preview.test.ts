@@ -56,6 +56,8 @@ describe('a preview', () => {
       replicasAfter: 12,
       bytesBefore: 0,
       bytesAfter: 768 * mebibyte,
+      loadPercentBefore: 0,
+      loadPercentAfter: 0,
     })
     assert.deepEqual([plan.bytes, plan.seconds, plan.busySeconds], [768 * mebibyte, 2 + 24, 2 + 96])
     const slow = preview(cluster, adding('n4'), mebibyte)

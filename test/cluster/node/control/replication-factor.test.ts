@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { metaCommands } from '../../../../src/core/metadata/commands.ts'
-import { rejectAbove } from '../../../../src/core/metadata/feature-level.ts'
 import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { votersFor } from '../../../../src/core/ring/placement.ts'
 import { PlannedCluster, zoneOf } from './planned-cluster.ts'
@@ -61,12 +59,5 @@ describe('a change of the replication factor', () => {
       /: shard_count is 2 here and 16 in the cluster$/,
     )
     assert.equal(join({ replicationFactor: 3 }).state, 'joining')
-  })
-
-  it('needs feature level 6, as pins do', () => {
-    for (const command of ['META.FACTOR', 'META.PINS', 'META.UNPIN'])
-      assert.throws(() => rejectAbove({ level: 5, nodes: [] }, [{ command }], metaCommands), {
-        code: 'LEVEL_TOO_LOW',
-      })
   })
 })

@@ -13,8 +13,6 @@ interface Facts {
   /** Alive according to gossip, but without a response. */
   readonly silent?: string
   readonly stopping?: string
-  readonly older?: string
-  readonly stale?: string
   readonly isElecting?: boolean
   /** The nodes that know a leader. */
   readonly following?: string
@@ -22,34 +20,24 @@ interface Facts {
 
 /** Returns `reason: lagging nodes`, or null if the node can stop. */
 function check(node: string, facts: Facts = {}): string | null {
-  const {
-    voters = 'abc',
-    outgoing = '',
-    behind = '',
-    dead = '',
-    silent = '',
-    stopping = '',
-    older = '',
-    stale = '',
-  } = facts
+  const { voters = 'abc', outgoing = '', behind = '', dead = '', silent = '', stopping = '' } = facts
   const leader = voters[0]!
   const quorums = [[...voters], [...outgoing]].filter(each => each.length > 0)
   const sync = { shard: 0, term: 2, quorums, inSync: quorums.flat().filter(each => !behind.includes(each)) }
-  const reports = new Map<string, SyncReport | 'older_release'>()
+  const reports = new Map<string, SyncReport>()
   for (const each of 'abcde') {
     if ((dead + silent).includes(each)) continue
     // The last node was deposed and has not noticed.
     const outdated = { ...sync, term: 1, inSync: [...voters] }
-    const led =
-      facts.isElecting || older !== '' ? [] : each === leader ? [sync] : each === 'e' ? [outdated] : []
+    const led = facts.isElecting ? [] : each === leader ? [sync] : each === 'e' ? [outdated] : []
     const report = {
       led,
       lags: [],
-      stale: stale.includes(each) ? [0] : [],
+      silent: [],
       following: facts.following?.includes(each) ? [0] : [],
       isStopping: stopping.includes(each),
     }
-    reports.set(each, older.includes(each) ? 'older_release' : report)
+    reports.set(each, report)
   }
   const nodes = [...'abcde'].map(nodeId => ({
     ...someStatus.nodes[0]!,
@@ -70,11 +58,6 @@ describe('a node can stop', () => {
   it('if it has no vote in the shard', () => assert.equal(check('d', { behind: 'c' }), null))
 
   it('if the shard has no quorum anyway', () => assert.equal(check('a', { dead: 'bc' }), null))
-
-  it('under a leader of an older release, if the others are up and have caught up since their start', () => {
-    assert.equal(check('a', { older: 'ab' }), null)
-    assert.equal(check('a', { older: 'ab', stale: 'c' }), 'not_in_sync: c')
-  })
 })
 
 describe('a node is needed', () => {

@@ -33,7 +33,7 @@ describe('nodes that are about to be stopped', () => {
     assert.equal(await nodes[1]!.announce(), false)
   })
 
-  it('assume that a node of an earlier release keeps running', async () => {
+  it('assume that a node that rejects the call keeps running', async () => {
     assert.equal(await cluster(['a', 'b'], ['b']).nodes[0]!.announce(), false)
   })
 })

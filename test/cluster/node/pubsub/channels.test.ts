@@ -98,7 +98,7 @@ describe('channels', () => {
     })
   })
 
-  it('leave an unreachable node and a node of an earlier release out of a count, and log each once', async () => {
+  it('leave an unreachable node and one that rejects the call out of a count, and log each once', async () => {
     const { node, down, old, warnings } = cluster('a', 'b', 'c', 'd')
     for (const name of ['b', 'c', 'd']) node(name).subscribe('channel', 'news', () => {})
     down.add('b')

@@ -2,13 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate as turn } from 'node:timers/promises'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
 import { SubscriberDirectory } from '../../../../src/cluster/node/pubsub/subscriber-directory.ts'
 import { receiversOf } from '../../../../src/core/commands/scripts/receivers.ts'
 
-function pair(level: number = featureLevels.scriptReceivers) {
+function pair() {
   const state = { nowMs: 0, isCut: false, calls: 0 }
   const clock = { now: () => state.nowMs, wall: () => state.nowMs, after: () => () => {} }
   const random = new Prng(1)
@@ -26,7 +25,6 @@ function pair(level: number = featureLevels.scriptReceivers) {
       random,
       peers: { request },
       others: () => [other],
-      level: () => level,
     })
   }
   const nodes = { a: start('a', 'b'), b: start('b', 'a') }
@@ -80,10 +78,9 @@ describe('the subscriber directory', () => {
     assert.equal(atB('new'), 0)
   })
 
-  it('sends nothing without subscribers, or to a cluster with an earlier release', async () => {
-    const [idle, mixed] = [pair(), pair(featureLevels.scriptReceivers - 1)]
-    mixed.nodes.a.set('channel', 'news', 1)
-    await Promise.all([idle.tick(), mixed.tick()])
-    assert.deepEqual([idle.state.calls, mixed.state.calls, mixed.nodes.a.announced()], [0, 0, null])
+  it('sends nothing without subscribers', async () => {
+    const idle = pair()
+    await idle.tick()
+    assert.equal(idle.state.calls, 0)
   })
 })

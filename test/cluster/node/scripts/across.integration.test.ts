@@ -270,15 +270,4 @@ describe('a cursor that a script stores as a number', () => {
         }
         assert.deepEqual(seen.sort(), names.toSorted())
       })
-
-  it('keeps its earlier form below feature level 10, which stays valid', async () => {
-    const node = new ScriptedNode()
-    for (const name of 'abc') await node.call(['SET', name, '1'])
-    const page = (at: string) =>
-      node.call(['EVAL_RO', "return redis.call('scan', ARGV[1], 'count', 2)", '0', at])
-    node.level = 9
-    assert.deepEqual(await page('0'), ['1048046089103', ['a', 'b']])
-    node.level = 10
-    assert.deepEqual(await page('1048046089103'), ['0', ['c']])
-  })
 })

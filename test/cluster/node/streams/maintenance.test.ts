@@ -32,7 +32,6 @@ class Bench {
   streams: StreamRecord[] = []
   /** What the meta shard has, if this node's copy is stale. */
   current: StreamRecord[] | null = null
-  level = 6
   readonly events: NewEvent[] = []
   nextStream = 10
   readonly calls: string[] = []
@@ -57,7 +56,7 @@ class Bench {
     log: silentLogger,
     metadata: () => {
       const streams = new Map(this.streams.map(each => [each.name, each]))
-      return { streams, nextStream: this.nextStream, level: this.level } as unknown as ClusterMetadata
+      return { streams, nextStream: this.nextStream } as unknown as ClusterMetadata
     },
     led: () => this.led,
     shardOf: key => Number(toUtf8(key).split('/').at(-1)),
@@ -121,14 +120,14 @@ describe('retention', () => {
     await bench.round()
     assert.deepEqual(bench.calls.splice(0), [
       'STREAM.RETAIN s3/1 3 1 64 999000',
-      'STREAM.TRIM s3/1 3 1 17 !',
+      'STREAM.TRIM.CHECKED s3/1 3 1 0 17 !',
       'STREAM.COMPACTABLE s3/1 3 1 0 0',
     ])
     await bench.round()
     assert.deepEqual(bench.calls.splice(0), ['STREAM.RETAIN s3/1 3 1 64 999000'])
     bench.proposals = { 'STREAM.RETAIN s3/1 3 1 64 999000': 18 }
     await bench.round()
-    assert.equal(bench.writes.at(-1), 'STREAM.TRIM s3/1 3 1 18 !')
+    assert.equal(bench.writes.at(-1), 'STREAM.TRIM.CHECKED s3/1 3 1 0 18 !')
   })
 
   it('skips streams with unlimited retention', async () => {
@@ -170,11 +169,11 @@ describe('compaction', () => {
       'STREAM.COMPACTABLE s3/1 3 1 940000 0': ['2 2 1'],
     }
     await bench.round()
-    const proposed = bench.calls.filter(each => each.startsWith('STREAM.COMPACT '))
+    const proposed = bench.calls.filter(each => each.startsWith('STREAM.COMPACT.CHECKED'))
     assert.deepEqual(proposed, [
-      'STREAM.COMPACT s3/0 3 0 0 5 0 4 kept !',
-      'STREAM.COMPACT s3/1 3 1 2 2 0 4 kept !',
-      'STREAM.COMPACT s3/0 3 0 5 7 0 4 kept !',
+      'STREAM.COMPACT.CHECKED s3/0 3 0 0 940000 0 5 0 4 kept !',
+      'STREAM.COMPACT.CHECKED s3/1 3 1 0 940000 2 2 0 4 kept !',
+      'STREAM.COMPACT.CHECKED s3/0 3 0 0 940000 5 7 0 4 kept !',
     ])
   })
 
@@ -204,7 +203,7 @@ describe('a change of settings', () => {
     return bench
   }
 
-  it('stops the deletions of a node that has not seen it, at every feature level', async () => {
+  it('stops the deletions of a node that has not seen it', async () => {
     const changes: Partial<StreamRecord>[] = [
       { retentionBytes: null },
       { retentionMs: 1_000 },
@@ -216,17 +215,15 @@ describe('a change of settings', () => {
       [{ ...stream(3, limited), id: 4 }],
       ...changes.map(each => [stream(3, { ...limited, ...each })]),
     ]
-    for (const level of [5, 7])
-      for (const current of catalogs) {
-        const bench = Object.assign(benchWithWork(), { level, current })
-        await bench.round()
-        assert.deepEqual([bench.calls.length, bench.writes], [2, []])
-      }
+    for (const current of catalogs) {
+      const bench = Object.assign(benchWithWork(), { current })
+      await bench.round()
+      assert.deepEqual([bench.calls.length, bench.writes], [2, []])
+    }
   })
 
   it('applies to the next step of a round, which names the revision that it follows', async () => {
     const bench = benchWithWork()
-    bench.level = 7
     bench.onCall = text => {
       if (text.startsWith('STREAM.COMPACT.CHECKED')) bench.streams = [stream(3, { revision: 3 })]
     }
@@ -241,7 +238,6 @@ describe('a change of settings', () => {
 describe('a partition that fails', () => {
   it('holds up no other, and is reported once until it recovers', async () => {
     const bench = new Bench()
-    bench.level = 7
     bench.streams = [stream(3, { retentionBytes: 64 }), stream(4, { retentionBytes: 64 })]
     bench.onCall = text => {
       if (text.includes('s3/0'))

@@ -86,7 +86,6 @@ class Bench {
   get metadata(): ClusterMetadata {
     return {
       settings: { shardCount: 8 },
-      level: 1,
       streams: new Map(this.streams.map(each => [each.name, each])),
       nextStream: this.nextStream,
       nodes: [],
@@ -116,7 +115,7 @@ describe('producing', () => {
     const bench = new Bench().know(stream('s', 7, 4))
     bench.onCall = () => count(41)
     assert.deepEqual(await bench.produce({ partition: 3 }), { partition: 3, offset: 41, count: 1 })
-    assert.match(bench.calls[0]!, /^STREAM\.APPEND s\/3 7 3 /)
+    assert.match(bench.calls[0]!, /^STREAM\.BATCH s\/3 7 3 /)
   })
 
   it('asks the meta shard about a partition that it does not know, and keeps the order of its batches', async () => {
@@ -180,7 +179,7 @@ describe('producing', () => {
       [seen, requests],
       [
         ['a', 'b', 'c'],
-        ['META.STREAM.CREATE', true],
+        ['META.STREAM.PLACE', true],
       ],
     )
   })
@@ -295,31 +294,5 @@ describe('reading', () => {
     bench.know(stream('s', 8))
     await assert.rejects(bench.node.read(location, 0, reading), code('NO_SUCH_STREAM'))
     assert.equal((await bench.node.find('s', 0)).id, 8)
-  })
-})
-
-describe('a copy with gaps below feature level 7', () => {
-  const copy = (bench: Bench, keys: string, offsets: number[]) => {
-    const records = [...keys].map(key => ({
-      key: fromUtf8(key),
-      value: fromUtf8('v'),
-      headers: [],
-      type: 0,
-      timestampMs: 1,
-    }))
-    return bench.node.copy('s', 0, 0, records, offsets)
-  }
-
-  it('appends what follows the last gap to the log, which keeps every record', async () => {
-    const bench = new Bench().know(stream('s', 7, 1))
-    bench.onCall = ({ command }) => count(command === 'STREAM.PLACE' ? 5 : 7)
-    assert.equal(await copy(bench, 'abbb', [1, 4, 5, 6]), 7)
-    assert.deepEqual(bench.calls, ['STREAM.PLACE s/0 7 0 0', 'STREAM.COPY s/0 7 0 5'])
-  })
-
-  it('is rejected if a stream that is not compacted would lose a record', async () => {
-    const bench = new Bench().know(stream('s', 7, 1))
-    await assert.rejects(copy(bench, 'aa', [1, 4]), code('LEVEL_TOO_LOW'))
-    assert.deepEqual(bench.calls, [])
   })
 })

@@ -26,13 +26,10 @@ describe('a batch on a nearly full disk', () => {
     assert.equal(await outcomeOf(popped), 'b')
   })
 
-  it('loads a script, unless only deletions are accepted', async () => {
-    const { host, disk, send, outcomeOf } = await leader()
+  it('loads a script', async () => {
+    const { disk, send, outcomeOf } = await leader()
     const load = () => send([op('SCRIPT.PUT', 'k', 'return 1', 'loaded')])
     disk.isNearlyFull = true
-    host.level = 9
-    assert.equal(await outcomeOf(load()), 'DISK_FULL')
-    host.level = 10
     const loaded = load()
     await outcomeOf(loaded)
     assert.equal(loaded[0]!.ok, true)

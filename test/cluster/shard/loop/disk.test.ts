@@ -207,9 +207,6 @@ describe('writes on full disks', () => {
       assert.ok(await host.run(1_000, () => all.every(each => each.length > 0)))
       return all.flat().map(outcome)
     }
-    host.level = 9
-    assert.deepEqual(await outcomes(), ['DISK_FULL', 'DISK_FULL', 'done'])
-    host.level = 10
     assert.deepEqual(await outcomes(), ['done', 'done', 'done'])
     reports.isExhausted = true
     assert.deepEqual(await outcomes(), ['DISK_FULL', 'DISK_FULL', 'done'])

@@ -29,7 +29,7 @@ const workloads: Record<string, (id: string) => string[][]> = {
 describe('writes that pay for sweeping', () => {
   for (const [name, writesOf] of Object.entries(workloads))
     it(`keep a shard from growing without any periodic sweep: ${name}`, async () => {
-      const host = new SingleHost()
+      const host = Object.assign(new SingleHost(), { writeLevel: 1 })
       host.start()
       await host.found(1, 1)
       const { state } = host.host.replica(1)!

@@ -13,7 +13,7 @@ const slowMs = 20
 
 /** A host that leads replicas 1 to 3, on which INCR and STRLEN take `slowMs`. */
 async function slowHost(memtablesBytesMax = Number.POSITIVE_INFINITY, limits: RaftLimits = {}) {
-  const host = new SingleHost()
+  const host = Object.assign(new SingleHost(), { writeLevel: 1 })
   host.raft = { ...host.raft, limits: { ...host.raft.limits, ...limits } }
   host.memtablesBytesMax = memtablesBytesMax
   const slowed = (name: string): [string, Command] => {
