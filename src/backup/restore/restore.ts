@@ -97,6 +97,11 @@ export async function restore(
   const level = await target.featureLevel()
   const auditStream = await target.auditStream()
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
+  // An image has the rows as the backup has them, so every member must be able to read those.
+  if ((manifest.feature_level ?? 0) > level)
+    throw rejection(
+      `it needs feature level ${manifest.feature_level}, and the cluster has ${level}; finish the cluster's upgrade, or use export --from and import`,
+    )
   for (const name of options.streams)
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
   const choice = { ...options, auditStream }
