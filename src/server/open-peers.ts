@@ -58,7 +58,7 @@ export function openPeers(startup: Startup, { tls, access }: Security, node: () 
     if (admission.note(address, verdict) && verdict === 'rejected')
       log.error('a peer does not accept this node: compare their peer secrets and certificates', { address })
     if (verdict === 'accepted') rejectingPeers.delete(address)
-    if (access.control !== null || !hasCode(error, 'NOT_A_PEER')) return
+    if (access.control?.hasRules === true || !hasCode(error, 'NOT_A_PEER')) return
     rejectingPeers.add(address)
     // Require a majority, so that rules can be rolled out one node at a time.
     if (2 * rejectingPeers.size > (node()?.status().nodes.length ?? 1) - 1) rejectedByMajority.resolve()
@@ -77,9 +77,10 @@ export function openPeers(startup: Startup, { tls, access }: Security, node: () 
     onVerdict,
     isUntrusted: async address => {
       const { host, port = settings.port } = splitAddress(address)!
-      return (
-        tls !== null && isUntrusted(host, port, tls.certificates(), node()?.nodes.nodeAt(address) ?? null)
-      )
+      const nodes = node()?.nodes
+      if (tls === null || nodes === undefined) return false
+      const hosts = nodes.others.flatMap(id => splitAddress(nodes.lastAddressOf(id) ?? '')?.host ?? [])
+      return isUntrusted(host, port, tls.certificates(), nodes.nodeAt(address), hosts)
     },
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!
@@ -130,7 +131,7 @@ async function openTls(
   log.info('TLS is on', {
     certificate: files.server.cert,
     valid_to: own && new Date(own.validTo).toISOString(),
-    callers: tls.areCallersChecked ? `with a certificate of ${files.server.ca}` : 'anyone',
+    client_ca: files.server.ca || 'none',
   })
   return tls
 }

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http2'
+import type { AddressInfo } from 'node:net'
 import { afterEach, describe, it } from 'node:test'
+import { createServer as createTlsServer } from 'node:tls'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
@@ -213,6 +216,20 @@ describe('a connection that reaches the wrong node', () => {
     assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n1'), false)
     // If n3 is meant, its certificate lacks the name.
     assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n3'), true)
+  })
+
+  it('is recognized by the host names in a server certificate that has no node URI', async () => {
+    const certificates = new CertificateDirectory('n2', 'n3')
+    const server = certificates.issue({ name: 'server3', subject: '/CN=n3', alternatives: 'DNS:n3' })
+    const listener = createTlsServer({ cert: readFileSync(server.cert), key: readFileSync(server.key) })
+    await once(listener.listen(0, '127.0.0.1'), 'listening')
+    opened.push({ close: async () => void listener.close() })
+    names.lookup = async () => [{ address: '127.0.0.1', family: 4 }]
+    const own = loadCertificates(certificates.of('n2'), Date.now())
+    assert.ok(own.ok)
+    const { port } = listener.address() as AddressInfo
+    assert.equal(await isUntrusted('n1', port, own.value, 'n1', ['n1', 'n3']), false)
+    assert.equal(await isUntrusted('n1', port, own.value, 'n1', ['n1', 'n4']), true)
   })
 
   it('still serves the requests that find out who is there', async () => {

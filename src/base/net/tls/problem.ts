@@ -3,7 +3,7 @@
  * the address directly to find out which side is misconfigured.
  */
 import { connect as connectPlain } from 'node:net'
-import { connect } from 'node:tls'
+import { checkServerIdentity, connect, type PeerCertificate } from 'node:tls'
 import { lookupNode } from '../names.ts'
 import type { Certificates } from './certificates.ts'
 import { tlsOptions } from './channel.ts'
@@ -41,24 +41,28 @@ export async function tlsProblem(
 
 /**
  * Whether a handshake with `node` fails because of a certificate. False if the node is down or stopping, or if the address
- * leads to another node, as it can while DNS is late. `node` is null if it is not known.
+ * leads to another node, as it can while DNS is late. `node` is null if it is not known. A server certificate need
+ * not have a node's URI, so one without it counts as another node's if it names one of the `memberHosts`.
  */
 export async function isUntrusted(
   host: string,
   port: number,
   tls: Certificates,
   node: string | null,
+  memberHosts: readonly string[] = [],
 ): Promise<boolean> {
   const result = await tryHandshake(host, port, tls)
   if (result === null || result === 'secure' || ['ECONNRESET', 'EPIPE'].includes(result.code)) return false
-  return node === null || result.reached === null || result.reached === node
+  if (node === null || result.code !== 'ERR_TLS_CERT_ALTNAME_INVALID') return true
+  const reached = nodeOfWrongHost(result)
+  if (reached !== null) return reached === node
+  return memberHosts.every(each => checkServerIdentity(each, result.cert!) !== undefined)
 }
 
-interface HandshakeFailure {
+interface HandshakeFailure extends Error {
   readonly code: string
-  readonly message: string
-  /** The result of `nodeOfWrongHost`. */
-  readonly reached: string | null
+  /** The server's certificate, if it does not match the host. */
+  readonly cert?: PeerCertificate
 }
 
 const noCertificates = { chainPem: null, keyPem: null, caPem: null }
@@ -84,11 +88,7 @@ function tryHandshake(
     socket.on('timeout', () => end(null))
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const code = error.code ?? 'UNKNOWN'
-      end(
-        noConnection.includes(code)
-          ? null
-          : { code, message: error.message, reached: nodeOfWrongHost(error) },
-      )
+      end(noConnection.includes(code) ? null : Object.assign(error, { code }))
     })
   })
 }
