@@ -14,6 +14,8 @@ x-tls: &tls
   TLS_CERT_PATH: /certs/node.crt
   TLS_KEY_PATH: /certs/node.key
   TLS_CA_PATH: /certs/ca.crt
+  # Every caller needs a certificate.
+  TRUSTED_NETWORKS: ''
 
 services:
   certs:

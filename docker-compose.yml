@@ -8,7 +8,7 @@
 # From the host, nodeN is at 127.0.0.1:808N (set PORTN to change it), and at 127.0.0.1:700N for Redis Cluster clients
 # (REDIS_PORTN). Inside the Compose network, clients use nodeN:8080 and nodeN:700N.
 # Each node stays within 1 GiB of memory (set NODE_MEMORY to change it).
-# Ports are published on 127.0.0.1 only, because without TLS or users anyone who can connect has full access.
+# The nodes trust the Compose network. A published port forwards from that network's gateway, so it must stay on 127.0.0.1.
 x-node: &node
   image: roundhouse:local
   # node1 builds the image for all nodes. Compose can fail if several services export the same tag.
@@ -20,6 +20,9 @@ x-node: &node
   stop_grace_period: 15s
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
+x-settings: &settings
+  MEMORY: ${NODE_MEMORY:-1GiB}
+  TRUSTED_NETWORKS: local-subnets
 
 services:
   node1:
@@ -30,8 +33,8 @@ services:
         NODE_IMAGE: ${NODE_IMAGE:-node:24-bookworm-slim}
         NPM_REGISTRY: ${NPM_REGISTRY:-}
     environment:
+      <<: *settings
       NODE_ID: node1
-      MEMORY: ${NODE_MEMORY:-1GiB}
       # node1 bootstraps only after all seeds report that they know no cluster, so losing its volume cannot create a second one.
       BOOTSTRAP: 'true'
       SEED: node2:8080,node3:8080
@@ -50,8 +53,8 @@ services:
   node2:
     <<: *node
     environment:
+      <<: *settings
       NODE_ID: node2
-      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node3:8080
       ADVERTISE_ADDR: node2:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT2:-8082}
@@ -63,8 +66,8 @@ services:
   node3:
     <<: *node
     environment:
+      <<: *settings
       NODE_ID: node3
-      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080
       ADVERTISE_ADDR: node3:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT3:-8083}
@@ -77,8 +80,8 @@ services:
     <<: *node
     profiles: [grow, all]
     environment:
+      <<: *settings
       NODE_ID: node4
-      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node4:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT4:-8084}
@@ -91,8 +94,8 @@ services:
     <<: *node
     profiles: [all]
     environment:
+      <<: *settings
       NODE_ID: node5
-      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node5:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT5:-8085}
@@ -105,8 +108,8 @@ services:
     <<: *node
     profiles: [all]
     environment:
+      <<: *settings
       NODE_ID: node6
-      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node6:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT6:-8086}

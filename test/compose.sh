@@ -201,6 +201,17 @@ for node in node1 node2 node3; do
 done
 is "get through $p2, from this machine" 'hello from inside' "$(roundhouse get greeting-inside --node "127.0.0.1:$p2")"
 
+say 'the image alone serves only its own container'
+alone=$(docker run -d --rm --network "${COMPOSE_PROJECT_NAME}_default" --network-alias alone \
+  --label "com.docker.compose.project=$COMPOSE_PROJECT_NAME" --label com.docker.compose.service=alone \
+  --label com.docker.compose.oneoff=False "$image" serve --node-id alone --bootstrap --shard-count 1)
+within 60 'its own container is served' docker exec "$alone" roundhouse set k v --node 127.0.0.1:8080
+rejection=$(inside get k --node alone:8080 2>&1 || true)
+quiet docker stop "$alone"
+so 'another container is told the remedies' grep -q -- 'NOAUTH.*--trusted-networks' <<<"$rejection"
+is 'the published ports' 127.0.0.1 \
+  "$(inspect '{{range .HostConfig.PortBindings}}{{range .}}{{println .HostIp}}{{end}}{{end}}' node1 node2 node3 | xargs -n 1 | sort -u)"
+
 say 'Kafka clients on this machine and inside the network'
 for port in "$p1" "$p2" "$p3"; do
   is "kcat -L through $port" "127.0.0.1:$p1 127.0.0.1:$p2 127.0.0.1:$p3" "$(brokers "$port")"

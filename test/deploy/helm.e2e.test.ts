@@ -10,8 +10,11 @@ import { describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { parse, stringify } from 'yaml'
 import { readSettings } from '../../src/server/config/settings.ts'
+import { Passwords } from '../../src/wire/auth/passwords.ts'
+import { readUsers } from '../../src/wire/auth/rules/users.ts'
 
 const chart = 'deploy/helm/roundhouse'
+const credentials = 'Secret store-roundhouse-credentials'
 const missing = ['helm', 'kubectl'].filter(program => spawnSync(program, ['--help']).status !== 0)
 
 interface Manifest {
@@ -125,6 +128,55 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.deepEqual([TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH], paths)
   })
 
+  it('generates a password that the nodes accept, and a peer secret', async t => {
+    const objects = render()
+    const data = Object.entries<string>(parse(objects.get(credentials)!).data)
+    const env = Object.fromEntries(data.map(([key, value]) => [key, atob(value)]))
+    assert.notDeepEqual(render().get(credentials), objects.get(credentials))
+    const { usersFile, peerSecretFile, trustedNetworks } = readSettings({}, environmentOf(objects, 0))
+    assert.deepEqual(
+      [peerSecretFile, trustedNetworks, env['peer-secret']!.length],
+      ['/access/peer-secret', [], 32],
+    )
+
+    const directory = mkdtempSync(join(tmpdir(), 'roundhouse-chart-'))
+    t.after(() => rmSync(directory, { recursive: true }))
+    const { initContainers } = parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec
+    const [, ...args] = initContainers[0].command as string[]
+    const path = join(directory, 'users')
+    execFileSync(
+      process.execPath,
+      args.map(arg => arg.replace(usersFile, path)),
+      { env },
+    )
+    const users = readUsers(readFileSync(path, 'utf8'))
+    assert.ok(users.ok)
+    const passwords = new Passwords(users.value)
+    t.after(() => passwords.close())
+    assert.notEqual(await passwords.check('default', env.password!, ''), null)
+  })
+
+  it('generates nothing if it is given credentials', () => {
+    for (const values of ['tls: { secretName: certs }', 'access: { secretName: users }'])
+      assert.equal(render(values).has(credentials), false)
+  })
+
+  it('admits only its own namespace, unless more is configured', () => {
+    const ingressOf = (values: string) =>
+      parse(render(values).get('NetworkPolicy store-roundhouse') ?? '')?.spec.ingress
+    const [own, block] = [{ podSelector: {} }, { ipBlock: { cidr: '10.0.0.0/16' } }]
+    const service = { type: 'LoadBalancer' }
+    assert.deepEqual(ingressOf(''), [{ from: [own] }])
+    assert.deepEqual(ingressOf(stringify({ service })), [
+      { from: [own] },
+      { ports: [{ port: 'roundhouse' }] },
+    ])
+    assert.deepEqual(ingressOf(stringify({ service, networkPolicy: { from: [block] } })), [
+      { from: [own, block] },
+    ])
+    assert.equal(ingressOf('networkPolicy: { enabled: false }'), undefined)
+  })
+
   it('includes the alerts when they are provided', () => {
     const alerts = readFileSync('deploy/prometheus/alerts.yml', 'utf8')
     const rule = render(stringify({ monitoring: { alerts } })).get('PrometheusRule store-roundhouse')
@@ -141,8 +193,9 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     const isRequested = (values: string, kubernetes: string) => {
       const objects = render(values, { kubernetes })
       const { initContainers } = read(objects.get('StatefulSet store-roundhouse')).spec.template.spec
-      assert.equal(objects.has('ClusterRole default-store-roundhouse'), initContainers !== undefined)
-      return initContainers !== undefined
+      const hasZone = initContainers?.some(({ name }) => name === 'zone') === true
+      assert.equal(objects.has('ClusterRole default-store-roundhouse'), hasZone)
+      return hasZone
     }
     assert.deepEqual([isRequested('', '1.34'), isRequested('', '1.35')], [true, false])
     assert.deepEqual(
@@ -165,7 +218,7 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     const [access, tls] = ['access: { secretName: users }\n', 'tls: { secretName: certs }\n']
     assert.deepEqual(
       [secretOf(''), secretOf(access), secretOf(access + tls), secretOf(access + tls, 'scraper')],
-      [undefined, 'users', undefined, 'scraper'],
+      ['store-roundhouse-credentials', 'users', undefined, 'scraper'],
     )
   })
 
@@ -219,8 +272,11 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
   })
 
   it('renders without the values that --reuse-values leaves out', () => {
-    const objects = render('rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null')
-    assert.deepEqual(objects, render())
+    const absent =
+      'rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null\nnetworkPolicy: null'
+    const [objects, expected] = [render(absent), render()]
+    for (const each of [objects, expected]) assert.ok(each.delete(credentials))
+    assert.deepEqual(objects, expected)
   })
 
   it('keeps a terminating pod running until its peers are back', async t => {
@@ -271,5 +327,10 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
 
   it('rejects invalid values', () => {
     assert.throws(() => render('replica: 3'), /replica/)
+    assert.throws(() => render('backup: { keySecretName: key }'), /has no effect/)
+    assert.throws(
+      () => render('tls: { secretName: certs }\nsettings: { TRUSTED_NETWORKS: 10.0.0.0/8 }'),
+      /has no effect/,
+    )
   })
 })

@@ -169,7 +169,7 @@ image() {
   pack pause:local '{"Entrypoint": ["/usr/bin/sleep", "infinity"]}' base.tar
   pack "roundhouse:$1" '{"User": "1000", "WorkingDir": "/app", "Cmd": ["serve"],
     "Entrypoint": ["node", "--max-semi-space-size=64", "/app/dist/main.js"],
-    "Env": ["PATH=/usr/local/bin:/usr/bin:/bin", "NODE_ENV=production", "HOST=0.0.0.0", "PORT=8080", "DATA_DIR=/data"]}' \
+    "Env": ["PATH=/usr/local/bin:/usr/bin:/bin", "NODE_ENV=production", "PORT=8080", "DATA_DIR=/data", "UV_THREADPOOL_SIZE=16"]}' \
     base.tar modules.tar app.tar
 }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { it } from 'node:test'
 import { parseEnv } from 'node:util'
+import { isUnspecified } from '../../src/server/config/forms.ts'
 import { readSettings } from '../../src/server/config/settings.ts'
 
 const unit = readFileSync('deploy/systemd/roundhouse@.service', 'utf8')
@@ -37,9 +38,14 @@ it('instances of the systemd unit share a zone, but no address or directory', ()
 it('the systemd unit allows what its settings file needs', () => {
   const { host, backupDir } = settingsOf('a1', '8081')
   // A node that listens on all addresses lists the network interfaces.
-  assert.equal(host, '0.0.0.0')
+  assert.ok(isUnspecified(host))
   assert.ok(valuesOf('RestrictAddressFamilies').includes('AF_NETLINK'))
   assert.ok(valuesOf('ReadWritePaths').includes(`-${backupDir}`))
+})
+
+it('the systemd unit trusts no network until its settings file says so', () => {
+  assert.deepEqual(settingsOf('a1', '8081').trustedNetworks, [])
+  assert.deepEqual(settingsOf('a1', '8081', /^#(?=TRUSTED_)/gm).trustedNetworks, ['10.0.0.0/24'])
 })
 
 it('the settings file of the systemd unit takes a bucket and a key', () => {

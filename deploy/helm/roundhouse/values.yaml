@@ -54,14 +54,22 @@ resources:
   limits: { memory: 4Gi }
 
 # Mutual TLS. The secret contains ca.crt, POD.crt and POD.key for each pod, and admin.crt and admin.key for administration.
-# docs/operations/kubernetes.md shows how to create it. Without TLS or users, anyone who reaches a pod has full access.
+# docs/operations/kubernetes.md shows how to create it.
 tls:
   secretName: ''
 
 # Users and rules (docs/operations/security.md). The secret contains the files users, policy.csv and peer-secret. Without TLS,
 # it also needs an admin's credentials in the keys user and password, to drain nodes and scrape metrics.
+# Without this secret or TLS, the chart generates a peer secret and a password. The setting TRUSTED_NETWORKS replaces the password.
 access:
   secretName: ''
+
+# Admits only the pods of this namespace, and Prometheus if monitoring is enabled.
+networkPolicy:
+  enabled: true
+  # More sources, such as { namespaceSelector: { matchLabels: { team: shop } } } or { ipBlock: { cidr: 10.0.0.0/16 } }. If there
+  # are none, a service of the type NodePort or LoadBalancer opens its port to all sources.
+  from: []
 
 service:
   type: ClusterIP

@@ -11,6 +11,19 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ include "roundhouse.name" . }}-peers.{{ .Release.Namespace }}.svc
 {{- end }}
 
+{{- define "roundhouse.generatesCredentials" -}}
+{{- if not (or .Values.tls.secretName .Values.access.secretName) }}true{{ end }}
+{{- end }}
+
+{{- define "roundhouse.usesGeneratedPassword" -}}
+{{- if and (include "roundhouse.generatesCredentials" .) (not .Values.settings.TRUSTED_NETWORKS) }}true{{ end }}
+{{- end }}
+
+{{- /* The secret with the peer secret and an admin's password. Empty if certificates alone authenticate. */}}
+{{- define "roundhouse.credentials" -}}
+{{- if include "roundhouse.generatesCredentials" . }}{{ include "roundhouse.name" . }}-credentials{{ else }}{{ .Values.access.secretName }}{{ end }}
+{{- end }}
+
 {{- define "roundhouse.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}

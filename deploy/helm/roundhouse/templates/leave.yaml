@@ -46,7 +46,7 @@ spec:
             - { name: TLS_KEY_PATH, value: /tls/admin.key }
             - { name: TLS_CA_PATH, value: /tls/ca.crt }
             {{- end }}
-            {{- with .Values.access.secretName }}
+            {{- with include "roundhouse.credentials" . }}
             - name: ROUNDHOUSE_USER
               valueFrom: { secretKeyRef: { name: {{ quote . }}, key: user, optional: true } }
             - name: ROUNDHOUSE_PASSWORD

@@ -18,7 +18,7 @@ spec:
       path: /metrics
       interval: {{ .Values.monitoring.interval }}
       {{- /* With TLS, the admin certificate authenticates the scrape. */}}
-      {{- with .Values.monitoring.secretName | default (and (not .Values.tls.secretName) .Values.access.secretName) }}
+      {{- with .Values.monitoring.secretName | default (and (not .Values.tls.secretName) (include "roundhouse.credentials" .)) }}
       basicAuth:
         username: { name: {{ quote . }}, key: user }
         password: { name: {{ quote . }}, key: password }

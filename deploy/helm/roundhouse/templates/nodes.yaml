@@ -15,7 +15,25 @@
 {{- if and $backups $bucket.url }}
 {{- fail "backup.volume and backup.bucket.url exclude each other" }}
 {{- end }}
+{{- if and $backupKey (not (or $backups $bucket.url .Values.settings.BACKUP_DIR)) }}
+{{- fail "backup.keySecretName has no effect without backup.volume or backup.bucket.url" }}
+{{- end }}
+{{- if and .Values.settings.TRUSTED_NETWORKS .Values.tls.secretName (not .Values.access.secretName) }}
+{{- fail "settings.TRUSTED_NETWORKS has no effect with tls.secretName, because every caller needs a certificate: remove it" }}
+{{- end }}
+{{- $credentials := include "roundhouse.credentials" . }}
+{{- $isGenerated := include "roundhouse.generatesCredentials" . }}
+{{- $hasPassword := include "roundhouse.usesGeneratedPassword" . }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $running $hasPassword }}
+{{- $isOpen := true }}
+{{- range (first $running.spec.template.spec.containers).env }}
+{{- if has .name (list "PEER_SECRET_FILE" "TLS_CA_PATH") }}{{ $isOpen = false }}{{ end }}
+{{- end }}
+{{- if $isOpen }}
+{{- fail "the running nodes and their clients have no credentials, and a password would lock them out: set settings.TRUSTED_NETWORKS to the pod network, such as 10.244.0.0/16, and switch to the password afterward (docs/operations/kubernetes.md)" }}
+{{- end }}
+{{- end }}
 {{- if and $running (not (.Values.rollout).force) }}
 {{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $kept := min (int $running.spec.replicas) (int .Values.replicas) }}
@@ -24,7 +42,6 @@
 {{- end }}
 {{- end }}
 {{- $settings := dict
-  "HOST" "0.0.0.0"
   "PORT" "8080"
   "DATA_DIR" "/data/node"
   "ADVERTISE_ADDR" (printf "$(NODE_ID).%s:8080" $peers)
@@ -49,6 +66,12 @@
 {{- end }}
 {{- if .Values.access.secretName }}
 {{- $_ := merge $settings (dict "USERS_FILE" "/access/users" "ACL_POLICY_FILE" "/access/policy.csv" "PEER_SECRET_FILE" "/access/peer-secret") }}
+{{- end }}
+{{- if $isGenerated }}
+{{- $_ := set $settings "PEER_SECRET_FILE" "/access/peer-secret" }}
+{{- end }}
+{{- if $hasPassword }}
+{{- $_ := set $settings "USERS_FILE" "/tmp/users" }}
 {{- end }}
 {{- $asksForZone := include "roundhouse.asksForZone" . }}
 {{- if $asksForZone }}
@@ -104,8 +127,35 @@ spec:
           labelSelector:
             matchLabels: {{- include "roundhouse.labels" $ | nindent 14 }}
         {{- end }}
-      {{- if $asksForZone }}
+      {{- if or $asksForZone $hasPassword }}
       initContainers:
+      {{- end }}
+      {{- if $hasPassword }}
+        - name: users
+          image: {{ include "roundhouse.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - node
+            - --input-type=module
+            - --eval
+            - |
+              import { scryptSync } from 'node:crypto'
+              import { writeFileSync } from 'node:fs'
+              // Helm has no scrypt. Unlike `roundhouse user add`, this gives all pods the same line, as `status` expects.
+              const { user, password, salt } = process.env
+              const hash = scryptSync(password, Buffer.from(salt, 'base64url'), 32, { N: 2 ** 15, maxmem: 2 ** 26 })
+              writeFileSync('/tmp/users', `${user}:scrypt:15:8:1:${salt}:${hash.toString('base64url')}\n`)
+          env:
+            {{- range list "user" "password" "salt" }}
+            - name: {{ . }}
+              valueFrom: { secretKeyRef: { name: {{ $credentials }}, key: {{ . }} } }
+            {{- end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: {{- include "roundhouse.rights" . | nindent 12 }}
+          volumeMounts:
+            - { name: tmp, mountPath: /tmp }
+      {{- end }}
+      {{- if $asksForZone }}
         - name: zone
           image: {{ include "roundhouse.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -149,6 +199,10 @@ spec:
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
+            {{- if not (hasKey .Values.settings "MACHINE") }}
+            - name: MACHINE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            {{- end }}
             {{- if and (dig "limits" "memory" "" (.Values.resources | default dict)) (not (hasKey .Values.settings "MEMORY")) }}
             - name: MEMORY
               valueFrom: { resourceFieldRef: { resource: limits.memory } }
@@ -159,8 +213,14 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ quote $bucket.secretName }}, key: {{ . }} } }
             {{- end }}
             {{- end }}
-            # The default address for the CLI in this container.
+            # The defaults for the CLI in this container.
             - { name: ROUNDHOUSE_NODE, value: '127.0.0.1:8080' }
+            {{- if $hasPassword }}
+            {{- range list "user" "password" }}
+            - name: ROUNDHOUSE_{{ upper . }}
+              valueFrom: { secretKeyRef: { name: {{ $credentials }}, key: {{ . }} } }
+            {{- end }}
+            {{- end }}
             {{- range $key, $value := mergeOverwrite $settings .Values.settings }}
             - { name: {{ $key }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }} }
             {{- end }}
@@ -215,9 +275,15 @@ spec:
             {{- if $backupKey }}
             - { name: backup-key, mountPath: /backup-key, readOnly: true }
             {{- end }}
+            {{- if $isGenerated }}
+            - { name: access, mountPath: /access, readOnly: true }
+            {{- end }}
             {{- include "roundhouse.mounts" . | nindent 12 }}
       volumes:
         {{- include "roundhouse.volumes" . | nindent 8 }}
+        {{- if $isGenerated }}
+        - { name: access, secret: { secretName: {{ $credentials }}, items: [{ key: peer-secret, path: peer-secret }] } }
+        {{- end }}
         {{- with $backupKey }}
         - { name: backup-key, secret: { secretName: {{ quote . }} } }
         {{- end }}
