@@ -220,4 +220,7 @@ export const featureLevels = {
   wrongNodeEvents: 13,
   /** The event log recognizes the reports of one silence by their time, even if their keys differ. */
   oneEventPerSilence: 13,
+
+  /** A node without users or rules sends its peer secret, so the others can require it. */
+  peerSecretAlone: 14,
 } as const

@@ -1,17 +1,17 @@
+import { featureLevels } from '../base/feature-levels.ts'
 import { BrokenInvariant } from '../base/lib/assert.ts'
 import { systemClock } from '../base/lib/clock.ts'
 import { Durations } from '../base/lib/durations.ts'
-import type { Logger } from '../base/lib/logger.ts'
 import { openFilesMax } from '../base/lib/open-files.ts'
 import { programVersion } from '../base/lib/version.ts'
 import type { Node } from '../cluster/node/node.ts'
 import { commands } from '../core/commands/table.ts'
 import { restoreHold } from '../core/metadata/backups.ts'
+import { levelIn } from '../core/metadata/feature-level.ts'
+import { trustIn } from '../wire/auth/trusted-networks.ts'
 import type { Admission } from '../wire/peer/admission.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
-import { joinAddress } from './config/forms.ts'
-import type { Settings } from './config/table.ts'
 import type { Security } from './open-peers.ts'
 import type { Storage } from './open-storage.ts'
 import { identityOf, type Startup } from './startup.ts'
@@ -98,6 +98,11 @@ export function openServer(
     },
     ...(tls === null ? {} : { certificates: tls.server }),
     ...(access.control === null ? {} : { access: access.control }),
+    isTrusted: trustIn(settings.trustedNetworks),
+    members: {
+      addresses: () => new Map(node.nodes.known.map(id => [id, node.nodes.lastAddressOf(id)!])),
+      mayOmitSecret: () => levelIn(node.controller.metadata) < featureLevels.peerSecretAlone,
+    },
     onRejected: rejection => log.warn('a request was rejected', { ...rejection }),
     onUnexpected: error => {
       log.error('a request failed with an unexpected error', { error })
@@ -133,22 +138,8 @@ export async function listen(
     [settings.loggerheadWritePort, 'loggerhead-write'],
   ] as const)
     if (port !== 0) await server.listen(settings.host, port, protocol)
-  if (security.access.control === null && !security.haveCertificates) warnOfOpenPorts(settings, log)
-}
-
-/** Logs that clients are not authenticated: as a warning, or as information if the ports are on loopback. */
-function warnOfOpenPorts(settings: Settings, log: Logger): void {
-  const { host, port, secondPort, httpPort, redisPort, redisClusterPort } = settings
-  const ports = {
-    'gRPC, HTTP and Redis': [port, secondPort, settings.balancerPort],
-    HTTP: [httpPort],
-    Redis: [redisPort, redisClusterPort, settings.redisSentinelPort],
-    Loggerhead: [settings.loggerheadReadPort, settings.loggerheadWritePort, settings.loggerheadSubPort],
-  }
-  const open = Object.entries(ports).flatMap(([protocol, numbers]) =>
-    numbers.filter(Boolean).map(number => `${joinAddress(host, number!)} (${protocol})`),
-  )
-  const text = 'clients are not authenticated: anyone who can reach these ports can read and write everything'
-  const isLocal = host === 'localhost' || host === '::1' || host.startsWith('127.')
-  log[isLocal ? 'info' : 'warn'](text, { ports: open.join(', ') })
+  if (security.access.control?.hasRules !== true && !security.haveCertificates)
+    log.info('clients are not authenticated, so only this machine and the trusted networks are served', {
+      trusted_networks: settings.trustedNetworks.join() || 'none',
+    })
 }

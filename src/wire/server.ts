@@ -52,7 +52,16 @@ export interface Server {
 const endStreamsMs = 100
 
 export function createServer(given: ServerOptions): Server {
-  const { service, peerService, access = null, certificates = null, forbidden = [], ...settings } = given
+  const {
+    service,
+    peerService,
+    access = null,
+    certificates = null,
+    forbidden = [],
+    isTrusted,
+    members,
+    ...settings
+  } = given
   const options: ProtocolOptions = { ...settings, node: service }
   const { clock } = options
   const rejections = new RejectionReporter(clock, given.onRejected ?? (() => {}))
@@ -73,7 +82,16 @@ export function createServer(given: ServerOptions): Server {
     given.load,
   )
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
-  const authenticate = authenticator({ service, peerService, clock, checksCertificates, access, forbidden })
+  const authenticate = authenticator({
+    service,
+    peerService,
+    clock,
+    checksCertificates,
+    access,
+    forbidden,
+    isTrusted,
+    members,
+  })
   const grpc = new GrpcService(options, connections)
   const http = httpService(options, service, connections)
   const http1 = new Http1Protocol(http, options.messageTimeoutMs)

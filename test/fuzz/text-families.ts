@@ -10,7 +10,7 @@ import {
   UnreadableText,
 } from '../../src/base/lib/saved-text.ts'
 import { parseSettingsFile } from '../../src/server/config/file.ts'
-import { checkFile, readSettings } from '../../src/server/config/settings.ts'
+import { checkFiles, readSettings } from '../../src/server/config/settings.ts'
 import { entries, flagOf } from '../../src/server/config/table.ts'
 import { HistoryError } from '../../src/tools/bench/linearizability/event.ts'
 import { eventLine, headerLine } from '../../src/tools/bench/linearizability/json-lines.ts'
@@ -79,7 +79,7 @@ const settingsFiles: Family = {
       run: each => {
         const { path, mutator } = kinds[each.below(kinds.length)]!
         const file = parseSettingsFile(path, mutator.next(each))
-        const { problems } = checkFile(file)
+        const { problems } = checkFiles(file)
         const files = path === '.env' ? { dotenv: file, config: null } : { dotenv: null, config: file }
         const outcome = decodes(['CONFIG'], () => readSettings({}, {}, [], files))
         return problems.length > 0 ? 'rejected' : outcome

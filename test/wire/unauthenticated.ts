@@ -1,7 +1,7 @@
 /** Authentication for tests of the protocols that are not about authentication. */
 import type { Socket } from 'node:net'
 import type { NodeService } from '../../src/cluster/node/node-service.ts'
-import { type Credentials, fixedCredentials } from '../../src/wire/auth/authenticator.ts'
+import { type Credentials, fixedCredentials } from '../../src/wire/auth/credentials.ts'
 import { trustedPrincipal } from '../../src/wire/auth/principal.ts'
 import { AcceptedSocket } from '../../src/wire/shared/connection-table.ts'
 import { Connection, type Connections } from '../../src/wire/shared/connections.ts'

@@ -41,6 +41,12 @@ const idleVariables = ['SEED_NODE_ID']
  */
 const isShared = (file: SettingsFile) => basename(file.path) === '.env'
 
+/** Variables that Node.js, the C library or the AWS SDK read from the environment, as systemd's EnvironmentFile sets it. */
+const isProcessVariable = (key: string): boolean =>
+  /^(AWS_\w+|(HTTPS?|NO)_PROXY|(https?|no)_proxy|NODE_(OPTIONS|EXTRA_CA_CERTS|ENV)|SSL_CERT_(FILE|DIR)|UV_THREADPOOL_SIZE|TMPDIR|TZ|HOME)$/.test(
+    key,
+  )
+
 function nameOf(file: SettingsFile, key: string): SettingName | undefined {
   if (file.format !== 'env') return byKey.get(key.toLowerCase().replaceAll('-', '_'))
   return byVariable.get(isShared(file) ? key : key.toUpperCase())
@@ -93,6 +99,23 @@ export function valuesIn(
     found.set(name, { value: parsed, origin, rank })
   }
   return found
+}
+
+/** Merges files as systemd merges the environment files of a unit: the later one takes precedence, even with an empty value. */
+export function valuesInAll(files: readonly SettingsFile[], wrong: string[]) {
+  const found = new Map<SettingName, Found>()
+  const variables = new Set<string>()
+  for (const [i, file] of files.entries()) {
+    const isVariable = (key: string) => file.format === 'env' && isProcessVariable(key)
+    for (const { key } of file.entries) {
+      const name = nameOf(file, key)
+      if (name !== undefined) found.delete(name)
+      else if (isVariable(key)) variables.add(key)
+    }
+    const own = { ...file, entries: file.entries.filter(({ key }) => !isVariable(key)) }
+    for (const [name, value] of valuesIn(own, wrong, -i)) found.set(name, value)
+  }
+  return { found, variables: [...variables] }
 }
 
 /** An unparsable line is assumed to belong to another program if it mentions none of our variables. */
@@ -151,6 +174,7 @@ function describe(value: FileValue, form: Form<unknown>): string {
 
 function unknownText(key: string, isEnv: boolean): string {
   if (key.includes(noBreakSpace)) return `unknown setting ${printable(key, 64)}: it ${hasNoBreakSpace}`
+  if (isEnv && isProcessVariable(key)) return `${key} is not a setting: set it in the node's environment`
   const known = [...(isEnv ? byVariable : byKey).keys()]
   const word = isEnv ? key.toUpperCase() : key.toLowerCase().replaceAll('-', '_')
   const suggestion = nearest(word, known)

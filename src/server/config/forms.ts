@@ -6,6 +6,7 @@
 import { isIP } from 'node:net'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../base/lib/units.ts'
 import { isBareNumber } from '../../base/net/address.ts'
+import { localSubnets } from '../../base/net/networks.ts'
 
 /** The syntax of a value. `parse` returns undefined for invalid input. `accepted` completes the phrase "is not …". */
 export interface Form<T> {
@@ -183,6 +184,15 @@ export const networks: Form<readonly string[]> = {
     return list.every(isNetwork) ? list : undefined
   },
   format: value => value.join(','),
+}
+
+export const trustedNetworks: Form<readonly string[]> = {
+  ...networks,
+  accepted: `a comma-separated list of IP addresses, CIDR blocks or ${localSubnets}, such as 10.0.0.0/24,fd00::/64`,
+  parse: value => {
+    const list = value.split(',').flatMap(each => each.trim() || [])
+    return list.every(each => each === localSubnets || isNetwork(each)) ? list : undefined
+  },
 }
 
 function isNetwork(value: string): boolean {

@@ -6,16 +6,17 @@
  * All errors are collected and reported together, so that the operator can fix them in one pass.
  */
 
-import { networkInterfaces } from 'node:os'
 import { isAbsolute, join } from 'node:path'
 import { readKeys } from '../../backup/objects/keys.ts'
 import { bucketAt } from '../../backup/objects/location.ts'
 import { isError, RoundhouseError } from '../../base/errors.ts'
 import { halfOf } from '../../base/net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from '../../base/net/tls/node-certificates.ts'
+import { addressErrors, hostsOf } from './addresses.ts'
 import { readSettingsFile, type SettingsFile } from './file.ts'
-import { configNotes, type Found, notesOn, valuesIn } from './file-values.ts'
-import { isUnspecified, joinAddress, splitAddress, splitBindAddress } from './forms.ts'
+import { configNotes, type Found, notesOn, valuesIn, valuesInAll } from './file-values.ts'
+import { joinAddress, splitAddress, splitBindAddress } from './forms.ts'
+import { ineffectiveSettings } from './security.ts'
 import {
   entries,
   fallbackText,
@@ -131,7 +132,7 @@ function find(
   }
   wrong.push(...inFiles)
   const settings = settle(found, wrong)
-  wrong.push(...contradictions(settings))
+  wrong.push(...contradictions(settings), ...namedFileErrors(settings))
   return { settings: wrong.length === 0 ? complete(settings) : settings, missing, wrong }
 }
 
@@ -163,18 +164,13 @@ function isHidden(setting: Setting<unknown>, env: Env): boolean {
   return variablesOf(setting).some(each => env[each] !== undefined)
 }
 
-/** The errors and warnings of a settings file, and the settings it gives. The files that it names are not opened. */
-export function checkFile(file: SettingsFile): {
-  readonly problems: readonly string[]
-  readonly notes: readonly string[]
-  readonly count: number
-  readonly settings: Settings
-} {
+/** The errors and warnings of one node's settings files, and the settings they give. The files that they name are not opened. */
+export function checkFiles(...files: readonly SettingsFile[]) {
   const problems: string[] = []
-  const found = valuesIn(file, problems)
+  const { found, variables } = valuesInAll(files, problems)
   const settings = settle(found, problems)
-  problems.push(...timingErrors(settings), ...halfTls(settings), ...notesOn(file))
-  return { problems, notes: configNotes(file), count: found.size, settings }
+  problems.push(...contradictions(settings), ...halfTls(settings), ...files.flatMap(notesOn))
+  return { problems, notes: files.flatMap(configNotes), count: found.size, variables, settings }
 }
 
 /** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
@@ -234,10 +230,15 @@ function backupErrors({ backupDir, backupKeyFile }: Settings): string[] {
 
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
-  const wrong = timingErrors(settings)
+  const wrong = [...timingErrors(settings), ...addressErrors(settings), ...ineffectiveSettings(settings)]
   if (settings.backupContinuous && settings.backupDir === '')
     wrong.push(`${table.backupContinuous.key} needs ${table.backupDir.key}, the directory for the archive`)
-  wrong.push(...backupErrors(settings))
+  return wrong
+}
+
+/** Errors in the backup location, the backup keys and the certificates. */
+export function namedFileErrors(settings: Settings): string[] {
+  const wrong = backupErrors(settings)
   const tls = tlsFilesOf(settings)
   if (tls !== null) {
     const certificates = loadNodeCertificates(tls, Date.now())
@@ -278,24 +279,17 @@ function complete(settings: Settings): Settings {
     const parts = splitAddress(value)!
     return joinAddress(parts.host, parts.port ?? settings.port)
   }
-  const reachable = isUnspecified(settings.host) ? firstAddress() : settings.host
-  const advertiseAddr = withPort(settings.advertiseAddr || joinAddress(reachable, settings.port))
+  const { host, advertised } = hostsOf(settings)
+  const advertiseAddr = withPort(settings.advertiseAddr || joinAddress(advertised, settings.port))
   return {
     ...settings,
+    host,
     advertiseAddr,
     advertiseClientAddr: withPort(settings.advertiseClientAddr || advertiseAddr),
     seed: settings.seed.map(withPort),
     clusterDns: settings.clusterDns === '' ? '' : withPort(settings.clusterDns),
     dataDir: settings.dataDir === '' ? join('data', settings.nodeId || 'NODE_ID') : settings.dataDir,
   }
-}
-
-/** This machine's first external IPv4 address, or the loopback address if it has none. */
-function firstAddress(): string {
-  const found = Object.values(networkInterfaces())
-    .flatMap(each => each ?? [])
-    .find(each => each.family === 'IPv4' && !each.internal)
-  return found?.address ?? '127.0.0.1'
 }
 
 // --- Display --------------------------------------------------------------------------------------------------------

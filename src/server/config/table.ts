@@ -20,6 +20,7 @@ import {
   size,
   someOf,
   text,
+  trustedNetworks,
 } from './forms.ts'
 
 export interface Setting<T> {
@@ -68,7 +69,9 @@ export const table = {
     'Unique name of this node. It cannot be changed later.',
     { isRequired: true, aliases: ['node_name'] },
   ),
-  host: setting('host', host, '0.0.0.0', 'Address to listen on.'),
+  host: setting('host', host, '0.0.0.0', 'Address to listen on.', {
+    fallbackText: '0.0.0.0, or :: if the advertised address is IPv6',
+  }),
   port: setting('port', integer(1, 65_535), 8080, 'Port for clients and peers.', { aliases: ['rpc_port'] }),
   bindAddr: setting(
     'bind_addr',
@@ -377,6 +380,12 @@ export const table = {
     'Maximum rate, in bytes per second, at which this node receives snapshots. It does not apply to a shard whose writes would outgrow the journal during the transfer.',
     { isSafeByDefault: true },
   ),
+  trustedNetworks: setting(
+    'trusted_networks',
+    trustedNetworks,
+    [] as readonly string[],
+    'Networks from which clients and peers are served without authentication. The node’s own machine always is. local-subnets stands for the subnets of its interfaces.',
+  ),
   tlsCertPath: path(
     'tls_cert_path',
     'PEM certificate of this node, including any intermediate certificates. Setting it and the key enables TLS for all connections.',
@@ -384,7 +393,7 @@ export const table = {
   tlsKeyPath: path('tls_key_path', 'PEM private key for the certificate.'),
   tlsCaPath: path(
     'tls_ca_path',
-    'One or more PEM CA certificates. If set, callers must present a certificate signed by one of them. Otherwise, client certificates are not checked.',
+    'One or more PEM CA certificates. If set, callers must present a certificate signed by one of them, or a password if there are users. Otherwise, client certificates are not checked.',
   ),
   serverTlsCertFile: path(
     'server_tls_cert_file',
@@ -423,7 +432,7 @@ export const table = {
   ),
   peerSecretFile: path(
     'peer_secret_file',
-    'File with the shared secrets that nodes use to authenticate each other, one per line. Access control requires it unless the nodes have certificates.',
+    'File with the shared secrets that nodes use to authenticate each other, one per line. If set, every peer needs one. Access control requires it unless the nodes have certificates.',
   ),
   forbid: setting(
     'forbid',

@@ -1,4 +1,4 @@
-/** The users and rules of a node: checks passwords and the proofs of peers, and decides the rights of an identity. */
+/** The users, rules and peer secrets of a node: checks passwords and the proofs of peers, and decides the rights of an identity. */
 import { createHmac, randomBytes } from 'node:crypto'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { PasswordUse } from '../../cluster/node/control/ports.ts'
@@ -25,6 +25,8 @@ export interface Origin {
   /** Address and port. */
   readonly from: string
   readonly address: string
+  /** Whether the caller has a valid certificate, or is on this machine or in a trusted network. */
+  readonly isTrusted: boolean
 }
 
 export interface Identity {
@@ -32,6 +34,8 @@ export interface Identity {
   readonly user: string
   /** Whether it comes from a certificate with OU=admin. */
   readonly isAdmin: boolean
+  /** The address of a caller without credentials, if that address is not trusted. */
+  readonly untrustedAddress?: string
   /** Equal for identities whose other fields are equal. */
   readonly key: string
 }
@@ -77,6 +81,15 @@ export class AccessControl {
     this.auditStream = auditStream
     this.replace(files)
     this.replacePeerProofs(peerProofs)
+  }
+
+  /** False if the node has only peer secrets. */
+  get hasRules(): boolean {
+    return this.files.users !== null || this.files.rules !== null
+  }
+
+  get hasPeerSecrets(): boolean {
+    return this.peerSecrets.size > 0
   }
 
   /** Streaming calls that are no longer allowed end. */
@@ -130,7 +143,8 @@ export class AccessControl {
   }
 
   /** The identity of a caller that gives no password. */
-  connected({ from }: Origin, certificate: Caller | null): Identity {
+  connected({ from, address, isTrusted }: Origin, certificate: Caller | null): Identity {
+    if (!isTrusted) return { ...anonymousIdentity, untrustedAddress: address, key: `untrusted ${address}` }
     if (certificate === null) return anonymousIdentity
     this.onEvent({ event: 'login', who: certificate.user, what: 'certificate', from })
     return identityOf('certificate', certificate.user, certificate.isAdmin)
@@ -184,7 +198,7 @@ export class AccessControl {
   }
 
   /** Throws UNAUTHENTICATED. */
-  private rightsOf({ by, user, isAdmin }: Identity): Rights {
+  private rightsOf({ by, user, isAdmin, untrustedAddress }: Identity): Rights {
     const { rules } = this.files
     const reject = (why: string): never => {
       throw new RoundhouseError('UNAUTHENTICATED', { why })
@@ -195,6 +209,10 @@ export class AccessControl {
     // An admin's certificate allows everything unless the policy names its user, whatever the model.
     if (isAdmin && rules?.names.has(user) !== true) return allRights
     const own = rules?.rightsOf(user) ?? null
+    if (own !== null && untrustedAddress !== undefined)
+      reject(
+        `provide a user name and password, or a certificate: the rules for anonymous apply only to this node's machine and to --trusted-networks (TRUSTED_NETWORKS), and not to ${untrustedAddress}`,
+      )
     if (own !== null) return own
     if (by === 'nothing') reject('provide a user name and password, or a certificate')
     if (rules !== null) return noRights

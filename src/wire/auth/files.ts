@@ -13,7 +13,7 @@ import { AccessControl, type AccessFiles } from './access.ts'
 import { type AuditOptions, AuditTrail } from './audit.ts'
 import { intersectRules, loadRules } from './casbin.ts'
 import { accessEvents } from './events.ts'
-import { noPeerProof, peerProofByCertificate, proofOf } from './peer-proof.ts'
+import { noPeerProof, peerProofByCertificate, proofOf, proofWithoutRulesOf } from './peer-proof.ts'
 import { type PeerSecrets, readPeerSecrets, secretLengthMin } from './rules/peer-secrets.ts'
 import { readUsers } from './rules/users.ts'
 import { type Contents, contentsOf, versionOf, watchFiles } from './watched-files.ts'
@@ -28,7 +28,7 @@ export interface AccessPaths {
 }
 
 export interface Access {
-  /** Null if there are no users or rules: every caller that TLS admits may do everything. */
+  /** Null if there are no users, rules or peer secrets. */
   readonly control: AccessControl | null
   /** The proofs that this node may send with a call to a peer, the preferred one first. */
   peerProofs(): readonly string[]
@@ -49,9 +49,10 @@ interface Options extends Omit<AuditOptions, 'stream'> {
   readonly forbidden?: readonly string[]
 }
 
-/** Returns every error that `openAccess` would report for these settings. */
-export async function checkAccess(paths: AccessPaths, haveCertificates: boolean): Promise<string[]> {
-  return (await loadAll(paths, haveCertificates)).problems
+/** Returns every error that `openAccess` would report for these settings, and whether the policy has rights for `anonymous`. */
+export async function checkAccess(paths: AccessPaths, haveCertificates: boolean) {
+  const { problems, first } = await loadAll(paths, haveCertificates)
+  return { problems, allowsAnonymous: first?.files.rules?.names.has('anonymous') === true }
 }
 
 async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
@@ -84,7 +85,7 @@ export async function openAccess(options: Options): Promise<Access> {
   // Without restrictions, the digest must equal that of earlier releases.
   const forbidden = options.forbidden?.join() ?? ''
   const bareDigest = forbidden && digestOf(forbidden)
-  if (first === null)
+  if (first === null && secrets === null)
     return {
       control: null,
       peerProofs: () => noProofs,
@@ -97,19 +98,21 @@ export async function openAccess(options: Options): Promise<Access> {
   const proofsOf = ({ secrets, shortLines }: PeerSecrets) => {
     const text = `lines of the peer secret file with fewer than ${secretLengthMin} characters are not secrets`
     if (shortLines.length > 0) log.warn(text, { lines: shortLines.join() })
-    return secrets.map(proofOf)
+    const sent = secrets.map(first === null ? proofWithoutRulesOf : proofOf)
+    // A node without rules accepts those that have them, so that rules can be added to one node after the other.
+    return { sent, accepted: first === null ? [...sent, ...secrets.map(proofOf)] : sent }
   }
   let proofs = secrets === null ? null : proofsOf(secrets)
+  let inForce = first?.files ?? { users: null, rules: null }
   const audit = auditStream === '' ? null : new AuditTrail({ ...options, stream: auditStream })
   const onEvent = accessEvents(clock, log, audit)
   const control = new AccessControl(
-    first.files,
-    proofs ?? [],
+    inForce,
+    proofs?.accepted ?? [],
     onEvent,
     auditStream === '' ? null : auditStream,
   )
-  let digest = digestOf(first.text + forbidden)
-  let inForce = first.files
+  let digest = first === null ? bareDigest : digestOf(first.text + forbidden)
   const reloadRules = async (changed: Contents) => {
     const { files, text, problems } = await load(paths, changed)
     const isValid = problems.length === 0
@@ -126,7 +129,7 @@ export async function openAccess(options: Options): Promise<Access> {
     const read = secretsIn(paths.peerSecretFile, changed, problems)
     if (read === null) return problems
     proofs = proofsOf(read)
-    control.replacePeerProofs(proofs)
+    control.replacePeerProofs(proofs.accepted)
     onEvent({ event: 'rules', who: options.nodeId, what: 'reloaded the peer secrets' })
     return problems
   }
@@ -141,7 +144,7 @@ export async function openAccess(options: Options): Promise<Access> {
     control.close()
   }
   const open: Access['open'] = (streams, clusterMs) => audit?.open(streams, clusterMs)
-  const peerProofs = () => proofs ?? certificateProofs
+  const peerProofs = () => proofs?.sent ?? certificateProofs
   return { control, peerProofs, digest: () => digest, failedReloads: watch.failed, open, close }
 }
 

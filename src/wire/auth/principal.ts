@@ -109,28 +109,40 @@ const noGuard: Guard = {
   onAdministered() {},
 }
 
-/** A caller to whom no rules apply: the holder of a certificate or, with `caller` null, anyone. */
-export function trustedPrincipal(node: NodePorts, caller: Caller | null = null): Principal {
-  const { peerService } = node
+/**
+ * A caller to whom no rules apply: the holder of a certificate or, with `caller` null, anyone. `mayBePeer` is false if the
+ * node has a peer secret that the caller has not presented.
+ */
+export function trustedPrincipal(
+  node: NodePorts,
+  caller: Caller | null = null,
+  { mayBePeer = true } = {},
+): Principal {
+  const isNode = mayBePeer && (caller === null || caller.node !== null)
   const needsAdmin = (need: Need) => need === 'status' || need === 'admin'
   return principalOf(node, noGuard, service => ({
     user: null,
     key: 'trusted',
     caller,
-    service,
-    peerService,
+    service: mayBePeer ? service : guardedService(service, noGuard, null),
+    peerService: mayBePeer ? node.peerService : noPeerService(noGuard),
     authorize(need, description) {
+      if (need === 'node' && !mayBePeer)
+        throw new RoundhouseError('NOT_A_PEER', { who: noGuard.caller, what: 'speak as a peer' })
       if (need === 'node') requireNode(caller, 'speak as a peer')
       else if (needsAdmin(need)) requireAdmin(caller, description)
     },
-    may: need =>
-      caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
+    may: need => (need === 'node' ? isNode : caller === null || !needsAdmin(need) || caller.isAdmin),
     allows: () => true,
   }))
 }
 
-/** A caller that failed authentication: everything but a public request throws `error`. */
-export function rejectedPrincipal(node: NodePorts, error: RoundhouseError): Principal {
+/** A caller that failed authentication: every request throws `error`, unless its need is one of `open`. */
+export function rejectedPrincipal(
+  node: NodePorts,
+  error: RoundhouseError,
+  open: readonly Need[] = ['anyone'],
+): Principal {
   const reject = (): never => {
     throw error
   }
@@ -145,9 +157,9 @@ export function rejectedPrincipal(node: NodePorts, error: RoundhouseError): Prin
   return {
     ...guardedPrincipal(node, guard, null, 'rejected'),
     authorize(need) {
-      if (need !== 'anyone') reject()
+      if (!open.includes(need)) reject()
     },
-    may: need => need === 'anyone',
+    may: need => open.includes(need),
   }
 }
 

@@ -5,8 +5,8 @@
  */
 import { missingVoters } from '../../base/api/cluster-readiness.ts'
 import { stopText } from '../../base/api/health/lag.ts'
+import { isLoopback } from '../../base/net/networks.ts'
 import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
-import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView, ProtocolOptions } from '../shared/options.ts'
 import { text } from './exchange.ts'
 import type { Route } from './service.ts'

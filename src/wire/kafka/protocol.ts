@@ -8,6 +8,7 @@ export class KafkaProtocol implements Protocol {
   readonly name = 'kafka'
   readonly alpn = []
   readonly outlivesClient = true
+  readonly rejectsPerRequest = true
   private readonly options: ProtocolOptions
 
   constructor(options: ProtocolOptions) {

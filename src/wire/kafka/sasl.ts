@@ -1,7 +1,7 @@
 /** SASL/PLAIN (RFC 4616), checked against the users file. */
 
 import { hasCode } from '../../base/errors.ts'
-import type { Credentials } from '../auth/authenticator.ts'
+import type { Credentials } from '../auth/credentials.ts'
 import type { Principal } from '../auth/principal.ts'
 import { defineApi, type SaslExchange } from './api.ts'
 import { defineSchema } from './codec/message.ts'

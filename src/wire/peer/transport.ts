@@ -58,7 +58,7 @@ export interface GrpcPeersOptions {
   readonly random: Random
   /** Defaults to insecure credentials. */
   readonly credentials?: ChannelCredentials
-  /** What authenticates this node to peers that have access rules (auth/peer-proof.ts), the preferred proof first. */
+  /** What authenticates this node to its peers (auth/peer-proof.ts), the preferred proof first. */
   readonly proofs?: () => readonly string[]
   /** The bytes that may be queued for one node. */
   readonly queuedBytesMax?: number
@@ -240,10 +240,13 @@ export class GrpcPeers implements Peers {
           this.fallbacks.set(proofs, new Map(this.fallbacks.get(proofs)).set(address, proof!))
         return response
       } catch (error) {
-        if (others.length > 0 && hasCode(error, 'NOT_A_PEER')) continue
+        if (others.length > 0 && hasCode(error, 'NOT_A_PEER', 'DENIED')) continue
         // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt. An earlier release
         // checks no addressee, and neither does a node that is still opening its files.
-        if ((addressee === undefined || path === heartbeatPath) && hasCode(error, 'NOT_READY', 'NOT_A_PEER'))
+        if (
+          (addressee === undefined || path === heartbeatPath) &&
+          hasCode(error, 'NOT_READY', 'NOT_A_PEER', 'DENIED', 'UNAUTHENTICATED')
+        )
           this.channels.disconnect(address)
         throw error
       }

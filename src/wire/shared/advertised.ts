@@ -4,10 +4,10 @@
  * It passes `Connection.addressKind` to `advertisedAddress`.
  */
 import { readFileSync } from 'node:fs'
-import { BlockList, isIP, isIPv6 } from 'node:net'
-import { networkInterfaces } from 'node:os'
+import { isIP } from 'node:net'
 import { splitAddress } from '../../base/net/address.ts'
 import { addressesOf } from '../../base/net/names.ts'
+import { addressIn, isIn, isLoopback, ownSubnets, type SocketEnds } from '../../base/net/networks.ts'
 
 export type AddressKind = 'peer' | 'client'
 
@@ -33,11 +33,6 @@ export interface HostNetwork {
   /** The address of each interface with its prefix length, such as `10.0.0.7/24`. */
   interfaces(): readonly string[]
   gateways(): readonly string[]
-}
-
-interface SocketEnds {
-  readonly localAddress?: string | undefined
-  readonly remoteAddress?: string | undefined
 }
 
 /** Decides which kind of address the client of a connection gets. */
@@ -77,7 +72,7 @@ export class AddressChooser {
     // The connection arrived at the peer address, but so does one that a published port or a load balancer forwards.
     // Nothing forwards if the client address is another interface of this machine.
     const interfaces = this.network.interfaces()
-    const ownIps = interfaces.map(each => each.split('/')[0]!).filter(ip => !isIn(loopback, ip))
+    const ownIps = interfaces.map(addressIn).filter(ip => !isLoopback(ip))
     if (clientIps.some(ip => isIn(ownIps, ip))) return 'peer'
     // A forwarded connection comes from another subnet or, as in Docker, from the gateway.
     const subnets = interfaces.filter(subnet => isIn([subnet], localAddress))
@@ -89,35 +84,16 @@ export class AddressChooser {
   }
 }
 
-const loopback = ['127.0.0.0/8', '::1']
-
-export const isLoopback = (ip: string): boolean => isIn(loopback, ip)
-
-/** Whether `ip` is in one of the networks, each an address or a CIDR block. `::ffff:10.0.0.7` matches `10.0.0.7`. */
-function isIn(networks: readonly string[], ip: string): boolean {
-  const familyOf = (address: string) => (isIPv6(address) ? 'ipv6' : 'ipv4')
-  const list = new BlockList()
-  for (const network of networks) {
-    const [address, prefix] = network.split('/') as [string, string?]
-    if (prefix === undefined) list.addAddress(address, familyOf(address))
-    else list.addSubnet(address, Number(prefix), familyOf(address))
-  }
-  return list.check(ip, familyOf(ip))
-}
-
 const systemNetwork: HostNetwork = {
   resolve: addressesOf,
-  interfaces: () =>
-    orNone(() =>
-      Object.values(networkInterfaces()).flatMap(all => all?.flatMap(({ cidr }) => cidr ?? []) ?? []),
-    ),
+  interfaces: ownSubnets,
   gateways: () => [
     ...orNone(() => gatewaysIn(readFileSync('/proc/net/route', 'latin1'), 2)),
     ...orNone(() => gatewaysIn(readFileSync('/proc/net/ipv6_route', 'latin1'), 4)),
   ],
 }
 
-/** Only Linux has the routing tables as files, and a sandbox may forbid listing the interfaces. */
+/** Only Linux has the routing tables as files. */
 function orNone(read: () => readonly string[]): readonly string[] {
   try {
     return read()

@@ -40,6 +40,8 @@ export interface Protocol {
    * `Connection.admit`. Any other protocol never sees a connection that failed authentication or is over the limit.
    */
   readonly admitsPerRequest?: true
+  /** It has errors only as responses, so it gets a connection that failed authentication, whose principal rejects each request. */
+  readonly rejectsPerRequest?: true
   /** It runs the requests of a client that has gone, with base/net/departure.ts. */
   readonly outlivesClient?: true
   /** What the listener sends before it closes such a connection. */
@@ -285,7 +287,8 @@ export class Listener {
 
   private serve(connection: Connection, protocol: Protocol): void {
     const { rejection } = connection.credentials
-    const error = protocol.admitsPerRequest ? null : (rejection ?? connection.capacityError())
+    const denial = protocol.rejectsPerRequest ? null : rejection
+    const error = protocol.admitsPerRequest ? null : (denial ?? connection.capacityError())
     if (error !== null) {
       if (error === rejection) connection.reportDenied('connection', error.message)
       reject(connection, protocol.rejection?.(error) ?? noBytes)

@@ -10,7 +10,9 @@ import type { Identity, PeerService } from '../../cluster/node/ports.ts'
 import type { ReplyBudget } from '../../cluster/node/routing/reply-budget.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import type { AccessControl } from '../auth/access.ts'
+import type { Members } from '../auth/members.ts'
 import type { Restriction } from '../auth/rules/rights.ts'
+import type { IsTrusted } from '../auth/trusted-networks.ts'
 import type { AdvertiseSettings } from './advertised.ts'
 import type { NodeLoad } from './fair-shares.ts'
 
@@ -20,8 +22,11 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly peerService: PeerService
   /** Enables TLS. If they include a CA, callers are identified by their certificates. */
   readonly certificates?: CertificateWatch<NodeCertificates>
-  /** The users and rules. Without them, every caller that the certificates admit may do everything. */
+  /** The users, rules and peer secrets. Without users or rules, every client that is admitted may do everything. */
   readonly access?: AccessControl
+  /** Admits callers without credentials. Defaults to those on this machine. */
+  readonly isTrusted?: IsTrusted
+  readonly members?: Members
   /** Called for rejected calls and connections, with a rate limit. */
   readonly onRejected?: (rejection: Rejection) => void
   /** The process's limit of open files and sockets, if it has one. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { formatOf, parseSettingsFile, type SettingsFile } from '../../../src/server/config/file.ts'
-import { checkFile } from '../../../src/server/config/settings.ts'
+import { checkFiles } from '../../../src/server/config/settings.ts'
 
 const parse = (path: string, text: string): SettingsFile =>
   parseSettingsFile(path, new TextEncoder().encode(text))
@@ -179,7 +179,7 @@ describe('a settings file', () => {
     )
     fc.assert(
       fc.property(path, bytes, (name, content) => {
-        const { problems } = checkFile(parseSettingsFile(name, content))
+        const { problems } = checkFiles(parseSettingsFile(name, content))
         for (const each of problems) {
           assert.ok(each.startsWith(name) || each.startsWith('raft_') || each.includes(' says '), each)
           // biome-ignore lint/suspicious/noControlCharactersInRegex: the test asserts that there are none

@@ -12,7 +12,7 @@ import { parseSettingsFile, readSettingsFile, type SettingsFile } from '../../..
 import { configNotes, notesOn, valuesIn } from '../../../src/server/config/file-values.ts'
 import { joinAddress, splitAddress } from '../../../src/server/config/forms.ts'
 import {
-  checkFile,
+  checkFiles,
   readFiles,
   readSettings,
   settingFlags,
@@ -240,7 +240,7 @@ describe('settings from files', () => {
     assert.deepEqual(notesOn(dotenv), [
       '.env:3: GOSIP_PEER_COUNT is not a setting: did you mean GOSSIP_PEER_COUNT?',
     ])
-    assert.deepEqual(checkFile(file('prod.env', 'PORT1=1\n')).problems, [
+    assert.deepEqual(checkFiles(file('prod.env', 'PORT1=1\n')).problems, [
       'prod.env:1: unknown setting PORT1: did you mean PORT?',
     ])
   })
@@ -291,28 +291,28 @@ describe('settings from files', () => {
       assert.deepEqual([port, logLevel], [1, 'info'], path)
     }
     assert.match(
-      checkFile(file('n.yaml', 'port: 1\nPORT: 2\n')).problems[0]!,
+      checkFiles(file('n.yaml', 'port: 1\nPORT: 2\n')).problems[0]!,
       /2: PORT and port are the same setting/,
     )
   })
 
   it('cause a warning if the file is empty', () => {
     for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n']) {
-      const { problems, notes, count } = checkFile(file('n.yaml', text))
+      const { problems, notes, count } = checkFiles(file('n.yaml', text))
       assert.deepEqual([problems, notes, count], [[], ['n.yaml: the file contains no settings'], 0])
     }
-    assert.deepEqual(checkFile(file('n.json', '')).notes, ['n.json: the file contains no settings'])
-    assert.deepEqual(checkFile(file('.env', 'X=1\n')).notes, [])
+    assert.deepEqual(checkFiles(file('n.json', '')).notes, ['n.json: the file contains no settings'])
+    assert.deepEqual(checkFiles(file('.env', 'X=1\n')).notes, [])
   })
 
   it('require both a certificate and its key', () => {
-    assert.deepEqual(checkFile(file('n.env', 'TLS_KEY_PATH=a.key')).problems, [
+    assert.deepEqual(checkFiles(file('n.env', 'TLS_KEY_PATH=a.key')).problems, [
       'TLS: a.key: the key is configured without its certificate',
     ])
-    assert.deepEqual(checkFile(file('n.yaml', 'server_tls_cert_file: a.crt')).problems, [
+    assert.deepEqual(checkFiles(file('n.yaml', 'server_tls_cert_file: a.crt')).problems, [
       'TLS: a.crt: the certificate is configured without its key',
     ])
-    assert.deepEqual(checkFile(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).problems, [])
+    assert.deepEqual(checkFiles(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).problems, [])
   })
 
   it('keep YAML values as written: 1.10 is not 1.1, and no is a name', () => {
@@ -322,10 +322,10 @@ describe('settings from files', () => {
   })
 
   it('can be checked without the settings that only startup needs', () => {
-    const { problems, notes, count } = checkFile(file('n.yaml', 'port: 1\nhost: h\n'))
+    const { problems, notes, count } = checkFiles(file('n.yaml', 'port: 1\nhost: h\n'))
     assert.deepEqual([problems, notes, count], [[], [], 2])
     assert.match(
-      checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).problems[0]!,
+      checkFiles(file('n.yaml', 'raft_heartbeat_interval: 20\n')).problems[0]!,
       /must be greater than/,
     )
   })
@@ -337,7 +337,7 @@ describe('settings from files', () => {
       .record(
         {
           node_id: fc.stringMatching(/^[A-Za-z0-9][A-Za-z0-9._-]{0,30}$/),
-          host: fc.constantFrom('0.0.0.0', '::1', 'node1', '10.0.0.7'),
+          host: fc.constantFrom('::', 'localhost', 'node1'),
           port: fc.integer({ min: 1, max: 65_535 }),
           advertise_addr: fc.constantFrom('a:1', '[fd00::7]:80', 'node1.svc:8080'),
           data_dir: fc.stringMatching(/^[A-Za-z0-9/ _.é#=:'-]{1,20}$/).filter(each => each.trim() === each),

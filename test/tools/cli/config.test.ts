@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { type LogFields, type RootLogger, silentLogger } from '../../../src/base/lib/logger.ts'
+import { readSettings } from '../../../src/server/config/settings.ts'
 import type { Settings } from '../../../src/server/config/table.ts'
 import { runCli } from '../../../src/tools/cli/core/cli.ts'
 import { configCheckSubcommand } from '../../../src/tools/cli/server/config-check.ts'
@@ -25,14 +26,14 @@ async function run(args: readonly string[], env: Record<string, string> = {}) {
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
-const good = write('good.yaml', 'node_id: n1\nport: 9000\nmessage_timeout: 2s\n')
-const bad = write('bad.toml', 'port = "http"\ngosip_peer_count = 3\n')
+const good = write('good.yaml', 'node_id: n1\nport: 9000\nmessage_timeout: 2s\nhost: 127.0.0.1\n')
+const bad = write('bad.toml', 'port = "http"\ngosip_peer_count = 3\nhost = "localhost"\n')
 
 describe('config check', () => {
   it('exits with 0 for a valid file and prints the number of settings', async () => {
     assert.deepEqual(await run(['config', 'check', good]), {
       code: 0,
-      out: `${good}: ok, 3 settings\n`,
+      out: `${good}: ok, 4 settings\n`,
       err: '',
     })
   })
@@ -63,6 +64,48 @@ describe('config check', () => {
     for (const path of Object.values(settings)) assert.ok(out.includes(path), path)
     assert.match(out, /policy.csv: line 2: invalid object "keys"/)
     assert.equal((await run(['config', 'check', file, '--settings-only'])).code, 0)
+  })
+
+  it('checks the files of one node together, which may set variables of its environment', async () => {
+    const shared = write('shared.env', 'HOST=::1\nPORT=1\nTLS_KEY_PATH=n.key\nAWS_REGION=eu-west-1\n')
+    const own = write('own.env', 'PORT=2\nTLS_CERT_PATH=n.crt\n')
+    assert.deepEqual(await run(['config', 'check', shared, own, '--settings-only']), {
+      code: 0,
+      out: `${shared} ${own}: ok, 4 settings; only the environment can set AWS_REGION\n`,
+      err: '',
+    })
+    assert.match((await run(['config', 'show', '--config-file', shared])).err, /AWS_REGION is not a setting/)
+  })
+
+  it('reports that a node without authentication would reject other machines', async () => {
+    const check = async (...lines: string[]) => {
+      const { code, out, err } = await run(['config', 'check', write('open.env', lines.join('\n'))])
+      const isReported = (text: string) => text.includes('TRUSTED_NETWORKS) is not set')
+      return code !== 0 ? (isReported(out) ? 'error' : out) : isReported(err) ? 'warning' : 'ok'
+    }
+    const seed = 'SEED=10.0.0.2'
+    const secret = `PEER_SECRET_FILE=${write('long-secret', 'x'.repeat(16))}`
+    const policyFor = (user: string) => `ACL_POLICY_FILE=${write(`${user}.csv`, `p, ${user}, *, read`)}`
+    for (const line of [seed, 'HOST=10.0.0.1', 'CLUSTER_DNS=nodes', 'ADVERTISE_ADDR=n1:8080'])
+      assert.equal(await check(line), 'error', line)
+    assert.equal(await check('PORT=8081'), 'warning')
+    assert.equal(await check(seed, secret), 'warning')
+    assert.equal(await check(seed, secret, policyFor('anonymous')), 'warning')
+    assert.equal(await check(seed, secret, policyFor('ada')), 'ok')
+    assert.equal(await check(seed, 'TRUSTED_NETWORKS=10.0.0.0/24'), 'ok')
+  })
+
+  it('rejects a security setting that would have no effect, as serve does', async () => {
+    for (const [key, env] of [
+      ['trusted_networks', { TRUSTED_NETWORKS: '10.0.0.0/8', USERS_FILE: 'users' }],
+      ['trusted_networks', { TRUSTED_NETWORKS: '10.0.0.0/8', TLS_CA_PATH: 'ca.crt' }],
+      ['peer_tls_cert_file', { PEER_TLS_CERT_FILE: 'n.crt', PEER_TLS_CA_FILE: 'ca.crt' }],
+      ['backup_key_file', { BACKUP_KEY_FILE: 'backup.key' }],
+    ] as const) {
+      const error = new RegExp(`${key} has no effect`)
+      assert.match((await run(['config', 'check', write('idle.json', JSON.stringify(env))])).out, error)
+      assert.throws(() => readSettings({}, { NODE_ID: 'n1', ...env }), error)
+    }
   })
 
   it('prints JSON with -o json', async () => {

@@ -15,7 +15,7 @@ const readers = (...names: string[]) => names.map(name => `p, ${name}, key:*, re
 
 const [oldSecret, newSecret] = ['the old secret of the nodes', 'the new secret of the nodes']
 
-async function open(t: TestContext, users: string | Buffer, policy: string | Buffer) {
+async function open(t: TestContext, users: string | Buffer, policy: string | Buffer, unset = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
   const [usersFile, aclPolicyFile] = [join(directory, 'users'), join(directory, 'policy')]
   writeFileSync(usersFile, users)
@@ -32,7 +32,7 @@ async function open(t: TestContext, users: string | Buffer, policy: string | Buf
   }
   const errors: unknown[] = []
   const access = await openAccess({
-    paths: { usersFile, aclPolicyFile, aclModelFile: '', peerSecretFile, auditStream: '' },
+    paths: { usersFile, aclPolicyFile, aclModelFile: '', peerSecretFile, auditStream: '', ...unset },
     haveCertificates: true,
     nodeId: 'n1',
     clock: { now: () => nowMs, wall: () => nowMs, after },
@@ -124,6 +124,16 @@ it('peer secrets are reloaded, and an invalid file leaves them in force', async 
   assert.match(String(errors), /peer_secret_file: .* has fewer than 16 characters/)
   await reloadSecrets(newSecret)
   assert.deepEqual([accepted(), old.isRemoved, access.digest()], [[newSecret], true, digest])
+})
+
+it('a peer secret applies without users or rules, and nodes that have rules do not accept such a node', async t => {
+  const bare = await open(t, '', '', { usersFile: '', aclPolicyFile: '' })
+  const ruled = await open(t, usersOf('ada'), readers('ada'))
+  const accepts = (node: typeof bare, peer: typeof bare) =>
+    node.access.control!.peerSecretOf(peer.access.peerProofs()[0]!) !== undefined
+  assert.deepEqual([accepts(bare, bare), accepts(bare, ruled), accepts(ruled, bare)], [true, true, false])
+  await bare.reloadSecrets(newSecret)
+  assert.deepEqual([accepts(bare, bare), accepts(bare, ruled), bare.access.digest()], [true, false, ''])
 })
 
 it('a secret that spans lines stays valid as a whole, and lines that anyone can guess are no secrets', () => {

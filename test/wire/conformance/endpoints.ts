@@ -27,6 +27,8 @@ export interface Client {
   write(bytes: number): Promise<Outcome>
   /** Sends a request that exceeds the protocol's size limit. */
   oversized(): Promise<Outcome>
+  /** Sends a request that is expected to fail, and returns the error as the user would see it. */
+  errorText(): Promise<string>
   /** While false, the client reads no responses. */
   setReading(isReading: boolean): void
 }
@@ -99,10 +101,12 @@ function orderedClient(
   const waiting = new Fifo<(outcome: Outcome) => void>()
   const early = new Fifo<Outcome>()
   let text = ''
+  let latest = ''
   let current: ReturnType<ReadResponse> = null
   socket.on('data', (chunk: Buffer) => {
     text += chunk.toString('latin1')
     for (current ??= read(text); current !== null && current[0] <= text.length; current = read(text)) {
+      latest = text.slice(0, Math.min(current[0], 4_096))
       text = text.slice(current[0])
       const resolve = waiting.shift()
       if (resolve === undefined) early.push(current[1])
@@ -124,6 +128,7 @@ function orderedClient(
     request: () => send([request]),
     write: bytes => send(write(tooLarge.subarray(0, bytes))),
     oversized: () => send(oversized),
+    errorText: () => send([request]).then(() => latest),
     setReading: isReading => void (isReading ? socket.resume() : socket.pause()),
   }
 }
@@ -219,7 +224,7 @@ function http2Client(
   session.on('error', () => {})
   const streams = new Set<ClientHttp2Stream>()
   let isPaused = false
-  const send = ([headers, body]: Http2Request) =>
+  const send = ([headers, body]: Http2Request, onText?: (text: string) => void) =>
     new Promise<Outcome>(resolve => {
       if (session.closed || session.destroyed) return resolve('closed')
       const stream = session.request({
@@ -228,10 +233,12 @@ function http2Client(
       })
       let outcome: Outcome = 'closed'
       const read = (fields: Readonly<Record<string, unknown>>) => {
+        onText?.(decodeURIComponent(String(fields['grpc-message'] ?? '')))
         if (fields['grpc-status'] !== undefined) outcome = outcomeOfGrpc[Number(fields['grpc-status'])]!
         else if (headers.te === undefined) outcome = outcomeOfHttp[Number(fields[':status'])]!
       }
       stream.on('response', read).on('trailers', read)
+      if (onText !== undefined) stream.on('data', chunk => onText(String(chunk)))
       stream.on('error', () => {})
       for (const event of ['end', 'close']) stream.on(event, () => resolve(outcome))
       streams.add(stream.once('close', () => streams.delete(stream)))
@@ -243,6 +250,11 @@ function http2Client(
     request: () => send(request),
     write: bytes => send(write(tooLarge.subarray(0, bytes))),
     oversized: () => send(write(tooLarge)),
+    async errorText() {
+      const parts: string[] = []
+      await send(request, text => parts.push(text))
+      return parts.join('')
+    },
     setReading(isReading) {
       isPaused = !isReading
       for (const stream of streams) isReading ? stream.resume() : stream.pause()

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net'
 import { errorCodes } from '../../../src/wire/kafka/errors.ts'
 import { fetchSchema } from '../../../src/wire/kafka/records/fetch.ts'
 import { produceSchema } from '../../../src/wire/kafka/records/produce.ts'
+import { metadataSchema } from '../../../src/wire/kafka/topics/metadata.ts'
 import { RawKafkaClient } from '../kafka/raw-client.ts'
 import { batchOf } from '../kafka/records/batches.ts'
 import type { Client, Outcome } from './endpoints.ts'
@@ -39,6 +40,7 @@ export function kafkaClient(socket: Socket, login?: string): Client {
     request: () => send(() => client.call(fetchSchema, topicWith({ partition: 0, fetchOffset: 0 }), 12)),
     write,
     oversized: () => write(17 * 1024 * 1024),
+    errorText: async () => (await client.call(metadataSchema, { topics: null })).topics[0]?.name ?? '',
     setReading: isReading => void (isReading ? socket.resume() : socket.pause()),
   }
 }

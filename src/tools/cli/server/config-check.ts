@@ -1,6 +1,6 @@
-import { loadNodeCertificates } from '../../../base/net/tls/node-certificates.ts'
 import { readSettingsFile } from '../../../server/config/file.ts'
-import { checkFile, tlsFilesOf } from '../../../server/config/settings.ts'
+import { missingTrust } from '../../../server/config/security.ts'
+import { checkFiles, namedFileErrors, tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
 import { outputOption } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
@@ -9,13 +9,14 @@ import { filesNote } from './config-show.ts'
 
 export const configCheckSubcommand: Subcommand = {
   path: ['config', 'check'],
-  summary: 'Validate a settings file and the files it names; exits with status 78 on errors',
+  summary: 'Validate the settings files of a node and the files they name; exits with status 78 on errors',
   group: 'node',
   positionals: [
+    { name: 'FILE', kind: 'required', describe: 'A .yaml, .yml, .toml, .json or .env file', offers: 'files' },
     {
-      name: 'FILE',
-      kind: 'required',
-      describe: 'A .yaml, .yml, .toml, .json or .env file',
+      name: 'MORE',
+      kind: 'many',
+      describe: 'More files of the same node; a later one takes precedence',
       offers: 'files',
     },
   ],
@@ -27,28 +28,33 @@ export const configCheckSubcommand: Subcommand = {
     },
     ...outputOption,
   },
-  examples: [['config check node1.yaml', 'lists every error with its file and line']],
+  examples: [
+    ['config check node1.yaml', 'lists every error with its file and line'],
+    ['config check roundhouse.env n1.env', 'checks a shared file together with a node’s own'],
+  ],
   notes: filesNote,
   async run(input, shell) {
-    const path = input.positionals[0]!
-    const { problems: own, notes, count, settings } = checkFile(readSettingsFile(path)!)
-    const named = input.options['settings-only'] === true ? [] : await checkNamedFiles(settings)
-    const problems = [...new Set([...own, ...named])]
+    const path = input.positionals.join(' ')
+    const own = checkFiles(...input.positionals.map(each => readSettingsFile(each)!))
+    const { count, settings } = own
+    const named = input.options['settings-only'] === true ? null : await checkNamedFiles(settings)
+    const trust = missingTrust(settings, named?.allowsAnonymous === true)
+    const problems = [...new Set([...own.problems, ...(named?.problems ?? []), ...trust.errors])]
+    const notes = [...own.notes, ...trust.notes]
     for (const note of notes) shell.stderr.write(`warning: ${note}\n`)
     const ok = problems.length === 0
-    const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}` : problems.join('\n')
+    const also =
+      own.variables.length === 0 ? '' : `; only the environment can set ${own.variables.join(', ')}`
+    const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}${also}` : problems.join('\n')
     printResult(input, shell, { file: path, ok, settings: count, errors: problems, notes }, text)
     return ok ? exitCodes.done : exitCodes.badConfig
   },
 }
 
 /** Uses the loaders of `serve`, so relative paths start at the working directory. */
-async function checkNamedFiles(settings: Settings): Promise<string[]> {
+async function checkNamedFiles(settings: Settings) {
   const tls = tlsFilesOf(settings)
-  const certificates = tls === null ? null : loadNodeCertificates(tls, Date.now())
   const { checkAccess } = await import('../../../wire/auth/files.ts')
-  return [
-    ...(certificates?.ok === false ? certificates.problems.map(each => `TLS: ${each}`) : []),
-    ...(await checkAccess(settings, tls !== null && tls.server.ca !== '')),
-  ]
+  const { problems, allowsAnonymous } = await checkAccess(settings, tls !== null && tls.server.ca !== '')
+  return { problems: [...namedFileErrors(settings), ...problems], allowsAnonymous }
 }

@@ -152,6 +152,9 @@ export const metadata = defineApi(metadataSchema, {
         brokers: [context.brokers().self],
         topics: topics.map(topic => failed(topic, errorCode, context)),
       }
+    // The response has no field for a message, but tools print the name of a topic that has an error.
+    if (code === errorCodes.TOPIC_AUTHORIZATION_FAILED)
+      return { brokers: [context.brokers().self], topics: [{ name: errorMessage, errorCode }] }
     // The response has no error field of its own.
     context.connection.close(errorMessage)
     return null

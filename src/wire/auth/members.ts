@@ -1,0 +1,42 @@
+/**
+ * Recognizes the members of a cluster without users or rules by their addresses, so that replication depends on no setting
+ * that release 0.13.0 lacks or ignores.
+ *
+ * Any process on a member's machine passes this check. It gains nothing by that, because the member serves its own machine.
+ */
+import { splitAddress } from '../../base/net/address.ts'
+import { names } from '../../base/net/names.ts'
+import { isIn } from '../../base/net/networks.ts'
+import type { PeerService } from '../../cluster/node/ports.ts'
+
+export interface Members {
+  /** The peer address of each member, by node ID. Empty until this node has joined and has read its metadata. */
+  addresses(): ReadonlyMap<string, string>
+  /** Whether a member may run release 0.13.0, which sends the peer secret only if it has users or rules. */
+  mayOmitSecret(): boolean
+}
+
+export const noMembers: Members = { addresses: () => new Map(), mayOmitSecret: () => false }
+
+/** Resolves at the first match, so that the name of a lost member cannot delay the others. */
+export function isMemberAddress(members: Members, ip: string): Promise<boolean> {
+  const matches = [...members.addresses().values()].map(async address => {
+    const found = await names.resolveOrRecall(splitAddress(address).host)
+    const ips = found.map(each => each.address)
+    return isIn(ips, ip) || Promise.reject()
+  })
+  return Promise.any(matches).catch(() => false)
+}
+
+/** The peer service for a caller that is admitted only as a member. A new node cannot join through it. */
+export function forMembersOnly(service: PeerService, members: Members, rejection: () => Error): PeerService {
+  return {
+    admit: from => service.admit(from),
+    receive: (from, frame) => service.receive(from, frame),
+    receiveRound: (from, frame) => service.receiveRound(from, frame),
+    handleRequest: (from, method, body) =>
+      method === 'join' && !members.addresses().has(from.nodeId)
+        ? Promise.reject(rejection())
+        : service.handleRequest(from, method, body),
+  }
+}
