@@ -37,7 +37,7 @@ const threads = [
   'src/server/script-threads/script-worker.ts',
 ]
 
-/** Programs that tests start, and modules that those programs import (lib/program.ts). */
+/** Programs that tests start, and modules that those programs import (support/program.ts). */
 const programs = [
   'src/health-check.ts',
   'src/client/entry.ts',

@@ -124,7 +124,7 @@ class StreamProducer {
   private async loadPartitions(): Promise<void> {
     // The lookup uses the first call's timeout. Calls that arrive during it cause another lookup.
     const [{ options }] = this.waiting as [ProduceCall]
-    const requested = this.waiting.length
+    const earlierCalls = this.waiting.length
     let partitioning: Partitioning | null = null
     let failure: unknown = null
     try {
@@ -136,7 +136,7 @@ class StreamProducer {
     this.waiting = []
     for (const [i, call] of calls.entries()) {
       if (partitioning !== null || call.options.partition !== null) this.assignPartitions(call, partitioning)
-      else if (i < requested || (failure as CallError).code === 'NO_SUCH_STREAM')
+      else if (i < earlierCalls || (failure as CallError).code === 'NO_SUCH_STREAM')
         call.fail(failure as CallError)
       else this.add(call)
     }

@@ -353,8 +353,8 @@ const extend = define<ExtendStreamRequest>(
     const catalog = new StreamCatalog(keyspace)
     // Below feature level 6, this fails in a cluster that cannot take another stream.
     checkCapacity(catalog, catalog.isPaged ? 0 : 1, slots.length)
-    const placement = known.slots ?? slotsByName(name, partitions)
-    const extended = { ...known, partitions: partitions + slots.length, slots: [...placement, ...slots] }
+    const knownSlots = known.slots ?? slotsByName(name, partitions)
+    const extended = { ...known, partitions: partitions + slots.length, slots: [...knownSlots, ...slots] }
     const growths = [...(known.growths ?? []), { atMs: keyspace.nowMs, from: partitions }]
     return storeChanged(keyspace, cluster, catalog.isPaged ? { ...extended, growths } : extended)
   },

@@ -89,21 +89,21 @@ export function* recoverJournal(
   if (last === undefined || journalId === undefined) return null
   let lastScan = scan(last)
   // Only the last frame started can be torn.
-  const started = lastScan.frames.at(-1)!
-  if (!started.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {
-    torn = { file: last.file, position: started.header.position }
+  const lastFrame = lastScan.frames.at(-1)!
+  if (!lastFrame.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {
+    torn = { file: last.file, position: lastFrame.header.position }
     lastScan.frames.pop()
     if (lastScan.frames.length > 0) {
-      const gapFrom = started.gapFrom
-      lastScan = { frames: lastScan.frames, end: started.header.position, gapFrom, isTorn: true }
-    } else if (started.gapFrom === null) {
+      const gapFrom = lastFrame.gapFrom
+      lastScan = { frames: lastScan.frames, end: lastFrame.header.position, gapFrom, isTorn: true }
+    } else if (lastFrame.gapFrom === null) {
       // The torn frame opened a new segment, so the previous segment is the last one again.
       last = ours.pop()
       if (last === undefined) return null
       lastScan = scan(last)
     } else {
       // The opening frame is corrupt and a torn one follows. There is nothing to replay, but writing can resume here.
-      lastScan = { frames: [], end: started.header.position, gapFrom: 0, isTorn: true }
+      lastScan = { frames: [], end: lastFrame.header.position, gapFrom: 0, isTorn: true }
     }
   }
   const replay = new Replay(logs)
@@ -135,7 +135,7 @@ export function* recoverJournal(
     last: previous?.isValid
       ? { file, position: previous.header.position, length: previous.header.length }
       : null,
-    nextSequence: torn !== null && skipped === 1 ? started.header.sequence : replay.sequence + 1 + skipped,
+    nextSequence: torn !== null && skipped === 1 ? lastFrame.header.sequence : replay.sequence + 1 + skipped,
     previousCrc: skipped === 1 ? 0 : replay.previousCrc,
     isSealed:
       torn === null &&

@@ -1,7 +1,7 @@
 /**
  * The production `Disk`: node:fs under one root directory.
  *
- * Calls are synchronous except for `commit` and the `Aside` methods. A commit runs its fdatasync and its large writes
+ * Calls are synchronous except for `commit` and the `Async` methods. A commit runs its fdatasync and its large writes
  * on libuv's thread pool. Reads and writes loop until all bytes are transferred, because the kernel may return a short
  * count at the end of a file or on a signal.
  *

@@ -5,7 +5,7 @@ import type { Bytes } from '../../base/lib/bytes.ts'
  * stall, and lose, tear or corrupt unsynced data. Paths are relative to the disk's root and use '/' as the separator.
  *
  * Synchronous calls are for opening, recovery and cold reads. Calls made while clients wait (`File.commit` and the
- * `Aside` methods) must not block the main thread on the device.
+ * `Async` methods) must not block the main thread on the device.
  */
 export interface Disk {
   /** Opens a file for reading and writing. Throws if it is missing, unless `create` is set. */

@@ -104,8 +104,8 @@ export class AuditTrail {
   }
 
   private async create(streams: StreamService): Promise<boolean> {
-    const retained = { retentionMs: null, retentionBytes: null }
-    return streams.create({ name: this.options.stream, partitions: 1, ...retained, ifMissing: true }).then(
+    const retention = { retentionMs: null, retentionBytes: null }
+    return streams.create({ name: this.options.stream, partitions: 1, ...retention, ifMissing: true }).then(
       () => true,
       () => false,
     )

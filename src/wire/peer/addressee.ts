@@ -46,7 +46,7 @@ export function reachedInstead(addressee: string, node: NodeName): string | null
 
 /**
  * Whether a call to another node passes nevertheless. A heartbeat for this node's ID in another cluster may show that the node has
- * lost its directory (former-cluster.ts). It changes nothing else, and the caller checks who has responded.
+ * lost its directory. It changes nothing else, and the caller checks who has responded.
  */
 export function isForNamesake(path: string, addressee: string, { nodeId }: NodeName): boolean {
   return path === heartbeatPath && addressee.endsWith(`/${nodeId}`)

@@ -194,13 +194,13 @@ export class ClientTracking implements TrackingListener {
     this.memory.add(bytes)
     this.client.pipeline.afterResponses(() => {
       this.memory.add(-bytes)
-      const update = held.filter(({ key, index, kind, database }) => {
+      const changes = held.filter(({ key, index, kind, database }) => {
         // The connection's own write was reported when it started, unless NOLOOP suppressed it.
         if (this.takeOwnWrite(`${database} ${index} ${key}`) && kind !== 'expire') return false
         const entry = this.tracked.get(key)
         return entry?.database === database ? index > entry.seen : this.isTracked(key)
       })
-      this.invalidate(update.map(({ key }) => key))
+      this.invalidate(changes.map(({ key }) => key))
     })
     this.flush()
   }

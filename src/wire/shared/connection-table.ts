@@ -106,7 +106,7 @@ export class ConnectionTable {
   private accept(socket: Socket): void {
     const accepted = new AcceptedSocket(socket)
     if (this.clients >= this.limits.connectionsMax) {
-      if (!this.freeSpaceInReserve()) {
+      if (!this.evictFromReserve()) {
         this.reportFull(accepted.from)
         // The server's own listeners run next and expect an open socket.
         setImmediate(() => socket.destroy())
@@ -120,7 +120,7 @@ export class ConnectionTable {
     socket.once('close', () => this.remove(accepted))
   }
 
-  private freeSpaceInReserve(): boolean {
+  private evictFromReserve(): boolean {
     if (this.reserve.size < reservedConnections(this.limits.connectionsMax)) return true
     for (const oldest of this.reserve) {
       if (oldest.isNode) continue

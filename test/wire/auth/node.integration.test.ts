@@ -163,7 +163,7 @@ describe('a real node with users and rules', () => {
     const found: Record<string, string>[] = []
     const has = (event: string, caller: string, description: RegExp) =>
       found.some(each => each.event === event && each.who === caller && description.test(each.what!))
-    const exists = () =>
+    const isRecorded = () =>
       has('login', 'bob', /^password$/) &&
       has('refusal', 'alice', /may not produce stream:orders/) &&
       has('refusal', 'ops', /may not produce stream:audit/) &&
@@ -172,7 +172,7 @@ describe('a real node with users and rules', () => {
       cluster.nodes.every(({ id }) => has('rules', id, /^reloaded/))
     for await (const { value } of as('auditor').consume('audit', { from: 'earliest', follow: true })) {
       found.push(JSON.parse(value) as Record<string, string>)
-      if (exists()) break
+      if (isRecorded()) break
     }
   })
 })

@@ -188,9 +188,9 @@ describe('frames between nodes', () => {
     let term = 0
     const arrives = async () => {
       partitioned.send('n1', 'control', [heartbeat(++term)])
-      const exists = () => received().some(({ message }) => message.term === term)
-      await until('it arrives', exists, 400).catch(() => {})
-      return exists()
+      const hasArrived = () => received().some(({ message }) => message.term === term)
+      await until('it arrives', hasArrived, 400).catch(() => {})
+      return hasArrived()
     }
     try {
       while (!(await arrives()));

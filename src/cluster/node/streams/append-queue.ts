@@ -87,9 +87,9 @@ export class AppendQueue {
         this.waiting++
         return
       }
-      const started = { location, waiting: [] }
-      this.queues.set(name, started)
-      this.start(name, started, [one])
+      const created = { location, waiting: [] }
+      this.queues.set(name, created)
+      this.start(name, created, [one])
     })
   }
 

@@ -186,9 +186,9 @@ class ShardQueue {
       wantsAllKeys: false,
       sinceMs: null,
     }
-    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
-    if (orderKey !== undefined) {
-      orderKey.behind++
+    const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (queue !== undefined) {
+      queue.behind++
       waiter.sinceMs = this.clock.now()
       this.waiting.push(waiter)
     } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
@@ -258,17 +258,17 @@ class ShardQueue {
 
   private lead(waiter: Waiter): void {
     if (waiter.orderKey === undefined) return
-    const orderKey = this.queues.get(waiter.orderKey)
-    if (orderKey === undefined) this.queues.set(waiter.orderKey, { head: waiter, behind: 0 })
-    else orderKey.head = waiter
+    const queue = this.queues.get(waiter.orderKey)
+    if (queue === undefined) this.queues.set(waiter.orderKey, { head: waiter, behind: 0 })
+    else queue.head = waiter
   }
 
   /** Lets the next write of the order key proceed. */
   private releaseNext(waiter: Waiter): void {
-    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
-    if (orderKey?.head !== waiter) return
-    orderKey.head = null
-    if (orderKey.behind === 0) this.queues.delete(waiter.orderKey!)
+    const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (queue?.head !== waiter) return
+    queue.head = null
+    if (queue.behind === 0) this.queues.delete(waiter.orderKey!)
   }
 
   private submit(waiter: Waiter, hasWaited: boolean): void {
@@ -329,9 +329,9 @@ class ShardQueue {
 
   private settle(waiter: Waiter, outcome: CallOutcome): void {
     this.delayedPrepares.delete(waiter)
-    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
     // The router will send this write again, so the writes behind it must be sent again too.
-    const isRetried = orderKey?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
+    const isRetried = queue?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
     const behind = isRetried ? this.waiting.filter(each => each.orderKey === waiter.orderKey) : []
     if (isRetried) {
       this.waiting = this.waiting.filter(each => each.orderKey !== waiter.orderKey)
@@ -360,20 +360,20 @@ class ShardQueue {
     this.wanted = new KeyClaims()
     this.areAllKeysWanted = false
     for (const waiter of waiters) {
-      const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+      const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
       const failure = this.failureOf(
         waiter,
         nowMs,
         waiter.orderKey !== undefined && broken.has(waiter.orderKey),
       )
-      const isBehind = orderKey !== undefined && orderKey.head !== waiter
-      if (isBehind && orderKey.head !== null && failure === null) {
+      const isBehind = queue !== undefined && queue.head !== waiter
+      if (isBehind && queue.head !== null && failure === null) {
         this.waiting.push(waiter)
         continue
       }
       if (isBehind) {
-        orderKey.behind--
-        orderKey.head ??= waiter
+        queue.behind--
+        queue.head ??= waiter
       }
       if (failure !== null) {
         broken.add(waiter.orderKey)

@@ -46,15 +46,15 @@ export function storeScript(rows: RowStore, { sha, digest, body }: ScriptSource,
   const queue = queueName[0]!
   const info = rows.get(infoRow(sha))
   if (info !== undefined) {
-    const location = latin1Of(info, digestChars, info.length)
-    if (queueName === 'evaluated' || location[0] === queue) return
-    remove(rows, location)
+    const queueKey = latin1Of(info, digestChars, info.length)
+    if (queueName === 'evaluated' || queueKey[0] === queue) return
+    remove(rows, queueKey)
   }
   const bytes = body()
-  const location = queue + numberKey(usageOf(rows, queue).next)
+  const queueKey = queue + numberKey(usageOf(rows, queue).next)
   rows.put(bodyRow(sha), bytes)
-  rows.put(infoRow(sha), fromLatin1(digest + location))
-  rows.put(queueRows + location, fromLatin1(sha + numberKey(bytes.length)))
+  rows.put(infoRow(sha), fromLatin1(digest + queueKey))
+  rows.put(queueRows + queueKey, fromLatin1(sha + numberKey(bytes.length)))
   count(rows, queue, 1, bytes.length)
   while (isOverfull(usageOf(rows, queue))) {
     const [oldest] = rows.range(queueRows + queue, endOf(queueRows + queue))
@@ -66,11 +66,11 @@ export function flushScripts(rows: RowStore): void {
   for (const [row] of [...rows.range(queueRows, endOf(queueRows))]) remove(rows, row.slice(queueRows.length))
 }
 
-function remove(rows: RowStore, location: string): void {
-  const queued = rows.get(queueRows + location)!
+function remove(rows: RowStore, queueKey: string): void {
+  const queued = rows.get(queueRows + queueKey)!
   const sha = latin1Of(queued, 0, shaChars)
-  count(rows, location[0]!, -1, -readNumber(queued, shaChars))
-  for (const row of [queueRows + location, infoRow(sha), bodyRow(sha)]) rows.delete(row)
+  count(rows, queueKey[0]!, -1, -readNumber(queued, shaChars))
+  for (const row of [queueRows + queueKey, infoRow(sha), bodyRow(sha)]) rows.delete(row)
 }
 
 interface Usage {

@@ -210,8 +210,8 @@ export class Fences {
       }
       visited++
       after = id
-      const exists = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
-      if (exists && isUnreported(creation, id, object) && area.contains(object.position))
+      const isLive = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
+      if (isLive && isUnreported(creation, id, object) && area.contains(object.position))
         this.emit(fence, 'enter', id, object.position, creation.clockMs)
     }
     this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))

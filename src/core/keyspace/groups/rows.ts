@@ -26,7 +26,7 @@ import { type Strategy, strategies } from './assignment.ts'
  *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
  * Numbers without a width are varints, and lists are sorted by (stream, partition). A name has no control characters,
- * so 0 terminates it. Offsets belong to one incarnation of the group (`incarnation`), like the elements of a collection, so
+ * so 0 terminates it. Offsets belong to one incarnation of the group, like the elements of a collection, so
  * deleting a group leaves a single garbage row.
  */
 export const groupKeys = {

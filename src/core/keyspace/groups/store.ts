@@ -285,15 +285,15 @@ export class GroupStore {
 
   /** Lists committed offsets by stream and partition, optionally for one stream. */
   offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
-    const incarnation = groupKeys.offsets(row.incarnation)
-    const prefix = stream === null ? incarnation : incarnation + numberKey(stream)
+    const offsets = groupKeys.offsets(row.incarnation)
+    const prefix = stream === null ? offsets : offsets + numberKey(stream)
     const found: (Partition & OffsetRow)[] = []
     for (const [key, bytes] of this.keys.rows.range(prefix, endOf(prefix))) {
-      const isOwn = isOffsetKey(key.slice(incarnation.length))
+      const isOwn = isOffsetKey(key.slice(offsets.length))
       // An entry of an earlier feature level takes a damaged key's row for an offset if it can be read as one.
       if (!isOwn && this.keys.level >= featureLevels.damagedKeys) continue
       try {
-        found.push({ ...readPartitionKey(key, incarnation.length), ...decodeOffset(bytes) })
+        found.push({ ...readPartitionKey(key, offsets.length), ...decodeOffset(bytes) })
       } catch (error) {
         if (isOwn) throw error
       }

@@ -14,26 +14,26 @@ type Row = readonly [row: string, value: Bytes]
 /** Picks a random position among the rows with the prefix `start`. It descends byte by byte, choosing among the bytes that occur at each depth. */
 export function randomPosition(rows: RowStore, start: string, random: Random): string {
   let probes = 0
-  let location = start
+  let path = start
   while (probes < probesMax) {
     const next: string[] = []
-    const end = endOf(location)
-    for (let from = location; from < end && probes < probesMax; probes++) {
+    const end = endOf(path)
+    for (let from = path; from < end && probes < probesMax; probes++) {
       const row = rows.range(from, end).next()?.key
       if (row === undefined) break
-      if (row.length === location.length) {
+      if (row.length === path.length) {
         next.push('')
-        from = `${location}\0`
+        from = `${path}\0`
         continue
       }
-      next.push(row[location.length]!)
-      from = endOf(row.slice(0, location.length + 1))
+      next.push(row[path.length]!)
+      from = endOf(row.slice(0, path.length + 1))
     }
     const chosen = next[random.below(Math.max(1, next.length))]
-    if (chosen === undefined || chosen === '') return location
-    location += chosen
+    if (chosen === undefined || chosen === '') return path
+    path += chosen
   }
-  return location
+  return path
 }
 
 export function chooseByDescent(
@@ -62,14 +62,9 @@ export function chooseByDescent(
 }
 
 /** Returns the first live rows at or after a position. The result may be empty near the end. */
-function neighbors(
-  rows: RowStore,
-  location: string,
-  prefix: string,
-  isLive: (value: Bytes) => boolean,
-): Row[] {
+function neighbors(rows: RowStore, path: string, prefix: string, isLive: (value: Bytes) => boolean): Row[] {
   const found: Row[] = []
-  for (const row of rows.range(location, endOf(prefix))) {
+  for (const row of rows.range(path, endOf(prefix))) {
     if (isLive(row[1])) found.push(row)
     if (found.length >= neighborsMax) break
   }

@@ -103,7 +103,7 @@ export function problemOf(
     }
   }
   const retained = events.slice(0, count)
-  const usages = apart === null ? new Map() : outlooksOf(partition, shapeOf, retained, required)
+  const usages = apart === null ? new Map() : usagesOf(partition, shapeOf, retained, required)
   return {
     partition,
     shapeOf,
@@ -190,7 +190,7 @@ function simplify(
   }
 }
 
-function outlooksOf(
+function usagesOf(
   partition: Partition,
   shapeOf: Int32Array,
   events: Int32Array,

@@ -93,9 +93,9 @@ export class Replicas {
       dot.size += (size - dot.size) * share
       dot.x += (dot.target.x - dot.x) * share
       dot.y += (dot.target.y - dot.y) * share
-      const exists =
+      const hasArrived =
         Math.hypot(dot.target.x - dot.x, dot.target.y - dot.y) < 0.0008 && Math.abs(size - dot.size) < 0.02
-      if (!exists) isMoving = true
+      if (!hasArrived) isMoving = true
       else if (dot.role === 'gone') this.dots.delete(key)
     }
     return isMoving

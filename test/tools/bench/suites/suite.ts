@@ -169,14 +169,14 @@ export function progressReporter(
   print: (line: string) => void,
 ): (text: string, done: number, perSecond: number) => void {
   let last = ''
-  let [startedMs, cursorSentMs] = [0, 0]
+  let [startedMs, reportedMs] = [0, 0]
   return (text, done, perSecond) => {
     const nowMs = performance.now()
     if (text !== last) {
       print(text)
-      ;[last, startedMs, cursorSentMs] = [text, nowMs, nowMs]
-    } else if (nowMs - cursorSentMs >= reportEveryMs && done > 0 && done < 1) {
-      cursorSentMs = nowMs
+      ;[last, startedMs, reportedMs] = [text, nowMs, nowMs]
+    } else if (nowMs - reportedMs >= reportEveryMs && done > 0 && done < 1) {
+      reportedMs = nowMs
       const leftS = ((nowMs - startedMs) * (1 - done)) / done / 1_000
       const rate = Math.round(perSecond).toLocaleString('en')
       print(`${text}: ${Math.floor(done * 100)} %, ${rate} a second, about ${Math.ceil(leftS)} s more`)
