@@ -6,8 +6,7 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { createLogger, type Logger, type LoggerOptions, type RootLogger } from '../../../base/lib/logger.ts'
 import { configNotes, notesOn } from '../../../server/config/file-values.ts'
-import { isUnspecified, joinAddress } from '../../../server/config/forms.ts'
-import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../../server/config/settings.ts'
+import { readFiles, readSettings, settingFlags } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
 import type { NodeExit, StartNode } from '../../../server/ports.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -84,14 +83,6 @@ async function serve(
   startNode: StartNode,
   signal: AbortSignal,
 ): Promise<number> {
-  if (isUnspecified(settings.host) && tlsFilesOf(settings) === null) {
-    logger.warn(
-      'listening on all interfaces without TLS: anyone who can reach the port can read and write all data',
-      {
-        address: joinAddress(settings.host, settings.port),
-      },
-    )
-  }
   const stopped = new Promise<'stop'>(resolve => {
     if (signal.aborted) resolve('stop')
     signal.addEventListener('abort', () => resolve('stop'), { once: true })

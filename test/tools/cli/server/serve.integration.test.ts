@@ -164,18 +164,4 @@ describe('serve', () => {
     context.mock.timers.tick(8_000)
     assert.equal(await ended, 1)
   })
-
-  it('warns once when it listens on all addresses without TLS, but not for a single address', async () => {
-    const end: StartNode = () =>
-      Promise.resolve({ stop: () => Promise.resolve(), finished: Promise.resolve({ code: 0 }) })
-    const warnings = async (...args: string[]) => {
-      const { ended, lines } = serve(end, ...args)
-      await ended
-      return lines.filter(line => line.level === 'warn').length
-    }
-    assert.deepEqual(
-      [await warnings(), await warnings('--host', '::'), await warnings('--host', '127.0.0.1')],
-      [1, 1, 0],
-    )
-  })
 })
