@@ -30,7 +30,6 @@ import { runTransaction, type Transaction, type TransactionOptions } from './com
 import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './core/addresses.ts'
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
-import { checkDatabase } from './core/check-database.ts'
 import { ClusterIdentity } from './core/cluster-identity.ts'
 import { unreachableMsDefault } from './core/discovery.ts'
 import { Engine } from './core/engine.ts'
@@ -227,7 +226,6 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
       settings.signal,
       options.unreachableTimeout ?? unreachableMsDefault,
     )
-    await checkDatabase(engine, settings)
   } catch (error) {
     await engine.destroy()
     throw error

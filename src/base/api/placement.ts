@@ -46,7 +46,7 @@ export interface RebalancePlan {
     readonly replicasAfter: number
     readonly bytesBefore: number
     readonly bytesAfter: number
-    /** The estimated load in percent of a core. Absent below feature level 11. */
+    /** The estimated load in percent of a core. */
     readonly loadPercentBefore?: number | undefined
     readonly loadPercentAfter?: number | undefined
   }[]

@@ -1,12 +1,5 @@
 /** `client.slowLog`: the latest slow calls of the cluster. */
-import {
-  filtersIgnored,
-  partsOf,
-  type SlowCallSort,
-  type SlowPart,
-  slowCallSorts,
-  wereFiltersIgnored,
-} from '../../base/api/slow-calls.ts'
+import { partsOf, type SlowCallSort, type SlowPart, slowCallSorts } from '../../base/api/slow-calls.ts'
 import type { SlowCall as ProtoCall } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { Duration } from '../core/input.ts'
 import { duration, integer, oneOf, optionsOf, text } from '../core/options.ts'
@@ -70,7 +63,6 @@ export async function readSlowLog(admin: AdminOf, options?: SlowLogOptions): Pro
   const { limit = 0, node = '', since, min = 0, sort = 'time' } = optionsOf(options, known, name)
   const request = { nodeId: node, limit, sinceMs: bigintOf(since) ?? 0n, minUs: BigInt(min) * 1_000n, sort }
   const response = await admin(name).slowLog(request)
-  if (wereFiltersIgnored(request, response)) throw new TypeError(`${name}: ${filtersIgnored}`)
   const { calls, missingNodes } = response
   return { calls: calls.map(callOf), missingNodes }
 }

@@ -22,7 +22,7 @@ export interface TopRates {
   readonly writesPerSecond: number
   /** The size of the arguments and the replies. */
   readonly bytesPerSecond: number
-  /** The estimated processor time of the calls, without any wait. 1,000,000 is one core. A node of release 0.11.0 reports none. */
+  /** The estimated processor time of the calls, without any wait. 1,000,000 is one core. */
   readonly timeUsPerSecond?: number | undefined
 }
 
@@ -47,10 +47,8 @@ export interface Top {
   readonly total: TopRates
   /** Busiest first. */
   readonly rows: readonly TopRow[]
-  /** The nodes that did not respond, or that run an earlier release. The calls of their clients are not counted. */
+  /** The nodes that did not respond. The calls of their clients are not counted. */
   readonly missingNodes: readonly string[]
-  /** The nodes of release 0.11.0, whose time is not counted. */
-  readonly untimedNodes: readonly string[]
 }
 
 export async function readTop(admin: AdminOf, options?: TopOptions): Promise<Top> {
@@ -62,7 +60,7 @@ export async function readTop(admin: AdminOf, options?: TopOptions): Promise<Top
     limit: integer(1, topRows.max),
   }
   const { by = '', sort = '', duration: durationMs = 0, shard, limit = 0 } = optionsOf(options, known, 'TOP')
-  const { total, rows, missingNodes, untimedNodes } = await admin().top({
+  const { total, rows, missingNodes } = await admin().top({
     by,
     sort,
     durationMs,
@@ -84,6 +82,5 @@ export async function readTop(admin: AdminOf, options?: TopOptions): Promise<Top
       ...row.rates!,
     })),
     missingNodes,
-    untimedNodes,
   }
 }

@@ -58,7 +58,7 @@ export async function atomic<Data>(
   return { replies: positions.map(at => readValue(responses[at]!, decode)), revision: Number(revision) }
 }
 
-/** Returns one append per partition, starting with that of the first record. Nodes of earlier releases ignore `by_key`. */
+/** Returns one append per partition, starting with that of the first record. */
 async function byKey(
   { stream, records }: Append,
   partitions: Partitions,

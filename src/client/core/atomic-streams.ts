@@ -5,7 +5,7 @@
 import { CommandClient } from '../../base/api/command-service.ts'
 import type { AtomicRequest, AtomicResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CommandStream } from './command-stream.ts'
-import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
+import { type Attempt, brokenOff, type Failure, inBandFailure } from './failure.ts'
 import type { NodeConnection } from './node-connection.ts'
 
 /** Further transactions are unary calls. */
@@ -23,14 +23,12 @@ export class AtomicStreams {
   private readonly address: string
   private readonly all = new Set<AtomicStream>()
   private idle: AtomicStream[] = []
-  /** A node of an earlier release has only the unary call. */
-  private isSupported = true
 
   constructor(address: string) {
     this.address = address
   }
 
-  /** Resolves with null if nothing was sent or the node does not know the call. The caller then makes a unary one. */
+  /** Resolves with null if nothing was sent. The caller then makes a unary one. */
   send(
     connection: NodeConnection,
     request: AtomicRequest,
@@ -54,15 +52,13 @@ export class AtomicStreams {
       signal.addEventListener('abort', onAbort)
       stream.send({ ...request, timeoutMs: Math.ceil(timeoutMs) }, attempt => {
         if (!stream.isRetired) this.idle.push(stream)
-        if (!attempt.ok && isUnsupported(attempt.failure)) this.isSupported = false
-        end(!attempt.ok && isUnsupported(attempt.failure) ? null : attempt)
+        end(attempt)
       })
     })
   }
 
   /** Stops using the streams, for example because their connection is abandoned. Pending calls may still finish. */
   retire(): void {
-    this.isSupported = true
     for (const stream of this.all) stream.retire()
   }
 
@@ -71,7 +67,7 @@ export class AtomicStreams {
   }
 
   private open(connection: NodeConnection): AtomicStream | null {
-    if (!this.isSupported || this.all.size >= streamsMax) return null
+    if (this.all.size >= streamsMax) return null
     const stream: AtomicStream = new CommandStream(
       connection.stub(CommandClient).streamAtomic(),
       this.address,

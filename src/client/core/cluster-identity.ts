@@ -2,7 +2,7 @@
  * Keeps a client with the first cluster that it reaches, although any of its addresses may pass to another.
  *
  * Every call names the cluster, and a node of another one rejects it (wire/grpc/cluster-check.ts). Each new connection also
- * requests a map first (node-link.ts). That covers nodes of release 0.9 and earlier, and shows who has the address now, from
+ * requests a map first (node-link.ts). That shows who has the address now, from
  * which this class recognizes the replacement of a lost cluster.
  */
 import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'

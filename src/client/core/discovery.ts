@@ -10,7 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
 import type { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import { ShardsClient } from '../../base/gen/roundhouse/v1/shards.ts'
-import { type Failure, isUnsupported, unreachable } from './failure.ts'
+import { type Failure, unreachable } from './failure.ts'
 import type { NodeLink } from './node-link.ts'
 import type { ShardMap } from './shard-map.ts'
 
@@ -19,7 +19,7 @@ export const unreachableMsDefault = 30_000
 
 /** The least time between the starts of two rounds. */
 const roundMsMin = 500
-/** The same after a node has rejected the call. One of release 0.8 or earlier does, and is polled instead. */
+/** The same after a node has rejected the call. */
 const rejectedRoundMsMin = 10_000
 const callMsMax = nextMapWaitMs + 10_000
 
@@ -124,10 +124,7 @@ export class Discovery {
       signal,
     )
     if (signal.aborted) return null
-    if (!found.ok) {
-      if (isUnsupported(found.failure)) await nodes.refresh()
-      return found.failure
-    }
+    if (!found.ok) return found.failure
     nodes.take(link.address, found.response, requestedAt)
     nodes.dropLinks()
     return null

@@ -7,7 +7,7 @@ export interface EngineOptions {
   readonly identity: ClusterIdentity
   readonly security: Security
   readonly userAgent: string
-  /** The database of all keys. The default is 0. With another one, call `checkDatabase` first. */
+  /** The database of all keys. The default is 0. */
   readonly database?: number | undefined
   /** The maximum number of calls in flight. */
   readonly inFlightMax: number

@@ -6,7 +6,6 @@
 
 import { Metadata } from '@grpc/grpc-js'
 import { type SequenceNumber, sessionHeader, sessionText } from '../../base/api/sessions.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import { Aborts } from './aborts.ts'
 import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
@@ -128,7 +127,7 @@ export interface RequestOptions
   readonly key?: Buffer | number | null
   /** For a write: true if it is idempotent. */
   readonly isRepeatable?: boolean
-  /** It is sent under a session, with which it acts once and is repeatable from feature level 8. */
+  /** It is sent under a session, with which it acts once and is repeatable. */
   readonly isAdministrative?: boolean
   readonly bytes?: number
 }
@@ -172,8 +171,7 @@ export async function sendRequest<Response>(
         name,
         key,
         access,
-        isRepeatable:
-          isRepeatable || (number !== null && engine.nodes.map.level >= featureLevels.metaSessions),
+        isRepeatable: isRepeatable || number !== null,
         attemptMs,
         deadlineMs,
         signal: end.signal,

@@ -26,8 +26,6 @@ const goneStates = ['dead', 'left']
 export class ShardMap {
   /** The addresses that the caller gave. */
   seeds: readonly string[]
-  /** The cluster's feature level, or 0 if no node has reported it. */
-  level = 0
   private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, events: 0 }
   private members: readonly Member[] = []
   /** The members that are considered dead. A node that is cut off says that of all the others. */
@@ -118,7 +116,6 @@ export class ShardMap {
     this.seen.clusterId = clusterId
     if (shardCount !== this.seen.shardCount) this.hints.clear()
     this.seen.epoch = epoch
-    this.level = map.featureLevel ?? 0
     this.seen.shardCount = shardCount
     const before = [...addressesIn([...this.members, ...this.dead]), ...this.departed]
     const now = addressesIn(nodes.filter(({ state }) => state !== 'left'))

@@ -82,10 +82,7 @@ export class GroupMember {
   /** Reports that the stream has gained partitions. A later heartbeat returns this member's share of them. */
   async extend(partitions: number): Promise<void> {
     this.partitions = partitions
-    await this.send('EXTEND', this.options.streamId, partitions).catch(error => {
-      // Only a fence adds partitions below feature level 6. They are assigned when a member joins.
-      if (!hasCode(error, 'LEVEL_TOO_LOW', 'UNKNOWN_COMMAND')) throw error
-    })
+    await this.send('EXTEND', this.options.streamId, partitions)
   }
 
   accept({ generation }: Membership): void {
@@ -97,15 +94,9 @@ export class GroupMember {
     await this.send('COMMIT', this.id, this.generation, ...this.triples(offsets))
   }
 
-  /** Records a start for the partitions that have no offset. Returns false if the cluster is below feature level 5. */
-  async start(offsets: Offsets): Promise<boolean> {
-    try {
-      await this.send('START', ...this.triples(offsets))
-      return true
-    } catch (error) {
-      if (hasCode(error, 'LEVEL_TOO_LOW', 'UNKNOWN_COMMAND')) return false
-      throw error
-    }
+  /** Records a start for the partitions that have no offset. */
+  async start(offsets: Offsets): Promise<void> {
+    await this.send('START', ...this.triples(offsets))
   }
 
   /** Returns the time of the group's oldest membership or offset in the stream, or null if it is unknown. */

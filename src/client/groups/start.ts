@@ -10,7 +10,7 @@ import type { Engine } from '../core/engine.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 import type { Start } from '../streams/partition-reader.ts'
 import type { PartitionInfo } from '../streams/streams.ts'
-import { type GroupMember, isOut, type Offsets } from './member.ts'
+import type { GroupMember, Offsets } from './member.ts'
 
 export interface GroupStartOptions extends Deadline {
   readonly engine: Engine
@@ -25,8 +25,6 @@ export interface GroupStartOptions extends Deadline {
 
 export class GroupStart {
   private readonly options: GroupStartOptions
-  /** Starts that a cluster below feature level 5 could not record. The member commits each once it owns the partition. */
-  private readonly unrecorded = new Map<number, number>()
 
   constructor(options: GroupStartOptions) {
     this.options = options
@@ -44,27 +42,18 @@ export class GroupStart {
    */
   async offsets(owned: readonly number[]): Promise<Offsets> {
     const { member } = this.options
-    let committed = await member.committed()
+    const committed = await member.committed()
     // An operator may have deleted offsets since `record`.
-    if (await this.recordMissing(owned, committed)) committed = await member.committed()
-    const starts = new Map(
-      [...this.unrecorded].filter(([partition]) => owned.includes(partition) && !committed.has(partition)),
-    )
-    await member.commit(starts).catch(error => {
-      // The next heartbeat reports the removal, and the member joins again.
-      if (!isOut(error)) throw error
-    })
-    return new Map([...committed, ...starts])
+    return (await this.recordMissing(owned, committed)) ? member.committed() : committed
   }
 
   /** Returns true if the group's offsets may have changed. */
   private async recordMissing(partitions: readonly number[], committed: Offsets): Promise<boolean> {
-    const missing = partitions.filter(each => !committed.has(each) && !this.unrecorded.has(each))
+    const missing = partitions.filter(each => !committed.has(each))
     const starts = missing.length === 0 ? new Map<number, number>() : await this.resolve(missing)
     if (starts.size === 0) return false
-    if (await this.options.member.start(starts)) return true
-    for (const [partition, offset] of starts) this.unrecorded.set(partition, offset)
-    return false
+    await this.options.member.start(starts)
+    return true
   }
 
   private async resolve(partitions: readonly number[]): Promise<Map<number, number>> {

@@ -94,8 +94,7 @@ export class Partitions {
       { ...facts, ...deadline },
       unary(StreamsClient, each => each.list, { name: nameOf(stream), allowStale: freshness === 'recent' }),
     )
-    // An earlier release returns all streams.
-    return streams.find(({ name }) => name === nameOf(stream)) ?? null
+    return streams[0] ?? null
   }
 
   /** Returns null for a stream that is created with one partition on first use. */

@@ -14,7 +14,6 @@ import {
   StreamsClient,
 } from '../../base/gen/roundhouse/v1/streams.ts'
 import type { Duration } from '../commands/table.ts'
-import { rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { UnaryMethod } from '../core/node-connection.ts'
@@ -174,12 +173,6 @@ export class Streams {
       ...(compression === undefined ? {} : { compression }),
     })
     this.partitions.forget(name)
-    if (partitions !== undefined && infoOf(stream).partitions < partitions)
-      throw rejectionOf(
-        change,
-        'LEVEL_TOO_LOW',
-        'the node runs a release that cannot add partitions: upgrade the cluster',
-      )
     return infoOf(stream)
   }
 

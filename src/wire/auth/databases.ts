@@ -4,7 +4,6 @@
  */
 
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
-import { hasCode } from '../../base/errors.ts'
 import { type Call, type CallResult, plainCall } from '../../cluster/node/ports.ts'
 import { stoppedEarly } from '../../cluster/node/routing/call-outcome.ts'
 import type { Service } from '../../cluster/node/service.ts'
@@ -44,11 +43,5 @@ export async function flushPermitted(
 }
 
 async function sizesOf(service: Service, shard: number | null): Promise<Map<number, number>> {
-  try {
-    return sizesIn((await service.execute({ ...plainCall(databaseSizes.name, [], timeoutMs), shard })).reply)
-  } catch (error) {
-    // A node of an earlier release does not know the command, and no database can be written while it is a member.
-    if (hasCode(error, 'UNKNOWN_COMMAND')) return new Map()
-    throw error
-  }
+  return sizesIn((await service.execute({ ...plainCall(databaseSizes.name, [], timeoutMs), shard })).reply)
 }

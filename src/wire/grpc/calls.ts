@@ -11,6 +11,7 @@
  * ```
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
+
 import { Metadata, status } from '@grpc/grpc-js'
 import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { sessionHeader } from '../../base/api/sessions.ts'
@@ -26,6 +27,7 @@ import type { Identity } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
+import { rejectOldCaller } from '../peer/old-releases.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -199,6 +201,7 @@ export class GrpcCalls implements RequestService {
         const passes =
           connection.restoreHold === null || passesRestoreHold(path, headerOf(headers, 'user-agent'))
         connection.admit(principal, isNode ? 'node' : need, description, passes)
+        if (this.identity !== undefined) rejectOldCaller(path, addressee)
       } catch (error) {
         return deny(error)
       }

@@ -1,6 +1,6 @@
 /** `/kv/KEY`: raw values, with the key's revision as the ETag. */
 
-import { hasCode, invalid } from '../../base/errors.ts'
+import { invalid } from '../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import { expiryArgument } from '../../base/lib/units.ts'
 import type { CallResult } from '../../cluster/node/ports.ts'
@@ -39,8 +39,7 @@ export function kvRoutes(run: Run): readonly Route[] {
       async serve(request, [part]) {
         const found = await read(run, request, bytesOfPart(part!))
         if (found === null) return noSuchKey()
-        const etag = found.revision === null ? {} : { etag: `"${found.revision}"` }
-        return { status: 200, headers: { ...bytesType, ...etag }, body: found.value }
+        return { status: 200, headers: { ...bytesType, etag: `"${found.revision}"` }, body: found.value }
       },
     },
     {
@@ -93,19 +92,11 @@ export function kvRoutes(run: Run): readonly Route[] {
 
 interface Found {
   readonly value: Bytes
-  /** Null if the leader runs an older release, which does not report it. */
-  readonly revision: string | null
+  readonly revision: string
 }
 
 async function read(run: Run, request: HttpRequest, key: Bytes): Promise<Found | null> {
-  let result: CallResult
-  try {
-    result = await run(request, 'GETREV', [key])
-  } catch (error) {
-    if (!hasCode(error, 'UNKNOWN_COMMAND')) throw error
-    const { reply } = await run(request, 'GET', [key])
-    return reply.kind === 'value' ? { value: reply.value, revision: null } : null
-  }
+  const result = await run(request, 'GETREV', [key])
   if (result.reply.kind !== 'list') return null
   const [value, revision] = result.reply.items
   return { value: value!.value!, revision: toLatin1(revision!.value!) }
@@ -126,7 +117,7 @@ interface ConditionalWrite extends Operation {
   readonly guard: Preconditions | null
 }
 
-/** The common conditions become options of SET, which need neither feature level 4 nor the right to read. */
+/** The common conditions become options of SET, which do not need the right to read. */
 function setOf(
   key: Bytes,
   value: Bytes,

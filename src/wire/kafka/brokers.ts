@@ -1,7 +1,6 @@
 /** The nodes as Kafka brokers. Every node serves every request, so a stale leader costs only a forwarded call. */
 import { createHash } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 
@@ -125,10 +124,6 @@ export class BrokerView {
   }
 }
 
-function isUp({ state, isUnreachable, level, releaseLevel = level }: NodeStatus): boolean {
-  return (
-    (state === 'alive' || state === 'leaving') &&
-    isUnreachable !== true &&
-    releaseLevel >= featureLevels.kafka
-  )
+function isUp({ state, isUnreachable }: NodeStatus): boolean {
+  return (state === 'alive' || state === 'leaving') && isUnreachable !== true
 }

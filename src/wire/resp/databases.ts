@@ -1,7 +1,5 @@
 /** The numbered databases on the Redis ports. */
 import { isDatabase } from '../../base/api/databases.ts'
-import { hasCode } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { plainCall } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
@@ -39,34 +37,18 @@ export const databaseCommands: readonly OwnCommand[] = [
 ]
 
 /** Returns the database that SELECT would switch to. Throws Redis's errors. */
-export function selectable({ mode, dispatcher }: RespClient, index: Bytes): number {
+export function selectable({ mode }: RespClient, index: Bytes): number {
   const database = parseSafeInteger(index)
   if (database === undefined) throw new RespError('ERR value is not an integer or out of range')
   if (database === 0) return 0
   if (mode === 'cluster') throw new RespError('ERR SELECT is not allowed in cluster mode')
   if (!isDatabase(database)) throw new RespError('ERR DB index is out of range')
-  if (dispatcher.seenLevel >= featureLevels.databases) return database
-  const { level, nodes } = dispatcher.options.node.status()
-  dispatcher.seenLevel = level
-  // Clients do not repeat a failed SELECT, so it succeeds if the level is about to rise.
-  if (
-    level < featureLevels.databases &&
-    nodes.some(node => node.state !== 'left' && node.level < featureLevels.databases)
-  )
-    throw new RespError(
-      `ERR DB index is out of range: databases 1 to 15 need feature level ${featureLevels.databases}; upgrade all nodes`,
-    )
   return database
 }
 
 /** Counts the keys of the databases 1 to 15 that are not empty and that the caller may read. */
 export async function keyCountsByDatabase(service: Service, timeoutMs: number): Promise<CountedKeys[]> {
-  const sizes = await service.execute(plainCall(databaseSizes.name, [], timeoutMs)).catch(error => {
-    // A node of an earlier release is a member, so only database 0 exists.
-    if (hasCode(error, 'UNKNOWN_COMMAND')) return null
-    throw error
-  })
-  if (sizes === null) return []
+  const sizes = await service.execute(plainCall(databaseSizes.name, [], timeoutMs))
   return [...sizesIn(sizes.reply)]
     .filter(([, keys]) => keys > 0)
     .map(([database, keys]) => ({ database, keys }))

@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { Server, ServerCredentials } from '@grpc/grpc-js'
-import { CommandService } from '../../../src/base/api/command-service.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { AtomicRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { toUtf8 } from '../../../src/base/lib/bytes.ts'
@@ -75,28 +73,5 @@ describe('transactions on streaming calls', () => {
     const next = [revisionOf(increment(link, '1')), revisionOf(increment(link, '2'))]
     blocked.resolve(resultAt(9))
     assert.deepEqual(await Promise.all(next), [1, 2])
-  })
-
-  it('uses the unary call at a node of an earlier release', async t => {
-    const server = new Server()
-    let calls = 0
-    server.addService(
-      { atomic: CommandService.atomic },
-      {
-        atomic: (_: unknown, respond: (error: null, response: object) => void) =>
-          respond(null, { responses: [], revision: BigInt(++calls) }),
-      },
-    )
-    const port = await new Promise<number>((resolve, reject) =>
-      server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, bound) =>
-        error ? reject(error) : resolve(bound),
-      ),
-    )
-    const old = new NodeLink(`127.0.0.1:${port}`, options)
-    t.after(() => {
-      old.close()
-      server.forceShutdown()
-    })
-    assert.deepEqual([await revisionOf(increment(old, 'a')), await revisionOf(increment(old, 'a'))], [1, 2])
   })
 })

@@ -46,7 +46,7 @@ describe('the brokers of a cluster', () => {
   })
 
   it('leave out a node that is down or whose release lacks the protocol', () => {
-    for (const change of [{ state: 'dead' }, { isUnreachable: true }, { level: 4 }] as const) {
+    for (const change of [{ state: 'dead' }, { isUnreachable: true }] as const) {
       const view = viewWith(change, 'node2')
       assert.deepEqual(
         view.live.map(({ nodeId }) => nodeId),

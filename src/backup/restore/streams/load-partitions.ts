@@ -66,7 +66,6 @@ export async function loadRows(
     for (const item of [...records, ...times, ...aborted])
       transfer.checksum = withItem(transfer.checksum, item)
     transfer.compactedRecords += records.length
-    // A cluster below feature level 11 does not know the last argument.
     const lists = aborted.length === 0 ? [records, times] : [records, times, aborted]
     if (transfer.isWanted)
       await run.target.run('STREAM.LOAD', [...argsOf(transfer.to), ...lists.map(items => pack(items).bytes)])

@@ -1,4 +1,4 @@
-/** What the restore of streams needs. It needs feature level 7. */
+/** What the restore of streams needs. */
 
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { StagedStream, StreamToPublish, StreamToStage } from '../../../core/metadata/staged-streams.ts'

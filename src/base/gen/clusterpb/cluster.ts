@@ -61,10 +61,7 @@ export interface CommandRequest {
   shard?:
     | number
     | undefined;
-  /**
-   * The database of the keys, from 0 to 15. A node of an earlier release ignores this field, so first run the
-   * command DATABASE.CHECK with it, which succeeds only if every node knows it.
-   */
+  /** The database of the keys, from 0 to 15. */
   database?:
     | number
     | undefined;
@@ -2089,8 +2086,7 @@ export const ClusterNodeService = {
   },
   /**
    * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
-   * keys and stream names must share a hash tag.
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error.
    */
   atomic: {
     path: "/clusterpb.ClusterNode/Atomic" as const,
@@ -2128,8 +2124,7 @@ export interface ClusterNodeServer extends UntypedServiceImplementation {
   streamCommand: handleBidiStreamingCall<CommandRequest, CommandResponse>;
   /**
    * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
-   * keys and stream names must share a hash tag.
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error.
    */
   atomic: handleUnaryCall<AtomicRequest, AtomicResponse>;
   /**
@@ -2184,8 +2179,7 @@ export interface ClusterNodeClient extends Client {
   ): ClientDuplexStream<CommandRequest, CommandResponse>;
   /**
    * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
-   * keys and stream names must share a hash tag.
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error.
    */
   atomic(
     request: AtomicRequest,

@@ -13,7 +13,6 @@ import {
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer } from '../peer-methods.ts'
-import { plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import {
@@ -150,9 +149,6 @@ export class Watches implements WatchService, WatchOwner {
     this.reserve(shards.length)
     this.opening++
     try {
-      // This read fails below feature level 4, where another node could respond with the changes of database 0.
-      if (isOneShard)
-        await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
       const positions =
         given === null
           ? await this.positions.current(shards, signal, isLenient, isOneShard ? null : target)

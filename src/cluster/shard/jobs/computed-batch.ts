@@ -19,8 +19,7 @@ export const batchedReplyBytesMax = 32 * 1024
 
 /** Whether only the leader runs the write, and the other replicas store its effects. */
 export function runsAtLeader(write: Write, table: CommandTable): boolean {
-  const { level = 1, operations } = write
-  if (level < featureLevels.effects) return false
+  const { operations } = write
   if (write.onComputed !== undefined && mayShareBatch(write, table)) return true
   return isUnbounded(operations, table) || (isHeavyWrite(operations, table) && mayShareBatch(write, table))
 }

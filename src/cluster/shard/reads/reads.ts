@@ -22,7 +22,6 @@ const followerPauseMs = 1_000
 
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
-  readonly level?: () => number
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }

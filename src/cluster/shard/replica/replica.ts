@@ -159,7 +159,6 @@ export class Replica {
       ...common,
     })
     this.reads = new Reads(this, {
-      level: options.level,
       proposeClock: stampMs => this.proposeClock(stampMs),
       ...common,
     })

@@ -10,7 +10,7 @@ const timeout = '3s'
 
 /**
  * Reports the outcome of a backup to the cluster's event log. The backup does not depend on it, so a cluster that is
- * unreachable or of an earlier release delays it only briefly, and never fails it.
+ * unreachable delays it only briefly, and never fails it.
  */
 export async function recordBackup(input: Input, shell: Shell, outcome: Manifest | Error): Promise<void> {
   const [path] = input.positionals as [string]

@@ -1,5 +1,4 @@
 import { lagByNode, lagText } from '../../../base/api/health/lag.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
@@ -107,8 +106,7 @@ export async function watchLeaving(
         if (!isJson) shell.stdout.write(`${node} has left\n`)
         return exitCodes.done
       }
-      const mayBeCanceled = status.featureLevel >= featureLevels.canceledLeaves && leaver.leaving !== true
-      if (mayBeCanceled && (await isCanceled(nodes, node))) {
+      if (leaver.leaving !== true && (await isCanceled(nodes, node))) {
         progress.stop()
         shell.stderr.write(`the removal of ${node} was canceled\n`)
         return exitCodes.failed

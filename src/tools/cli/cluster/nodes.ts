@@ -33,8 +33,7 @@ export const nodesSubcommand: Subcommand = {
       const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY', 'VERSION']
       const lines = all.map(({ node, stats }) => [
         ...nodeCells(colors, node),
-        // A node of an older release reports no level.
-        node.featureLevel === 0 ? '-' : node.featureLevel,
+        node.featureLevel,
         ...(stats === null
           ? ['-', '-', '-']
           : [

@@ -1,12 +1,5 @@
 import { slowLogJson } from '../../../base/api/json/slow-calls.ts'
-import {
-  filtersIgnored,
-  mainParts,
-  partsOf,
-  slowCallSorts,
-  slowCallsLimit,
-  wereFiltersIgnored,
-} from '../../../base/api/slow-calls.ts'
+import { mainParts, partsOf, slowCallSorts, slowCallsLimit } from '../../../base/api/slow-calls.ts'
 import type { SlowCall } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { parseDuration } from '../../../base/lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -61,7 +54,6 @@ export const slowlogSubcommand: Subcommand = {
     const request = { nodeId: String(of), limit, sinceMs, minUs, sort: String(sort) }
     return withNodes(input, shell, async nodes => {
       const log = await nodes.admin('slowLog', request)
-      if (wereFiltersIgnored(request, log)) throw new UsageError([filtersIgnored])
       const colors = colorsFor(shell.stdout, shell.env)
       const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))
       printResult(input, shell, slowLogJson(log), text)
@@ -71,7 +63,7 @@ export const slowlogSubcommand: Subcommand = {
 }
 
 export const missingCallsText = (node: string): string =>
-  `the calls of ${node} are missing: it did not respond, or runs an earlier release\n`
+  `the calls of ${node} are missing: it did not respond\n`
 
 function cellsOf(call: SlowCall): string[] {
   const { key, keyKind, shard } = call

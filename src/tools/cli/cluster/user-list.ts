@@ -23,9 +23,7 @@ export const userListSubcommand: Subcommand = {
       const text = rows.length === 0 ? 'no users' : table(colorsFor(shell.stdout, shell.env), head, rows)
       printResult(input, shell, snakeJson(users), text)
       for (const node of users.missingNodes)
-        shell.stderr.write(
-          `the logins at ${node} are missing: it did not respond, or runs an earlier release\n`,
-        )
+        shell.stderr.write(`the logins at ${node} are missing: it did not respond\n`)
     }),
 }
 

@@ -1,6 +1,6 @@
 import { jsonOf as jsonOfBytes } from '../../../base/api/json/bytes.ts'
 import { snakeJson } from '../../../base/api/json/snake.ts'
-import { hasCode, isTransient } from '../../../base/errors.ts'
+import { isTransient } from '../../../base/errors.ts'
 import type { VerifyResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { type Bytes, fromLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { CheckPage } from '../../../core/commands/server/check-shard.ts'
@@ -80,8 +80,7 @@ async function checkKeys(nodes: Nodes, shard: number): Promise<Pick<Verified, 'd
     return { damaged: shard === metaShard ? [] : await findDamage(read), unchecked: null }
   } catch (error) {
     if (isTransient(error)) return { damaged: [], unchecked: error as Error }
-    if (!hasCode(error, 'UNKNOWN_COMMAND')) throw error
-    return { damaged: [], unchecked: new Error('a node runs a release that cannot check them') }
+    throw error
   }
 }
 

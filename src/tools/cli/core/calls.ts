@@ -15,7 +15,7 @@ export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
   return nodes.admin('stats', {})
 }
 
-/** Rewrites an unknown-command error to point to the help. Nodes of older releases list every command in it. */
+/** Rewrites an unknown-command error to point to the help. */
 export function withSuggestion(error: unknown, command: string): unknown {
   if (!(error instanceof RemoteError) || error.code !== 'UNKNOWN_COMMAND') return error
   const suggestion = suggest(command, [...commands.keys()])

@@ -24,7 +24,6 @@ import { factsOf } from '../../../client/commands/method.ts'
 import { decodeBytes } from '../../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../../client/core/addresses.ts'
 import { agentOf } from '../../../client/core/agent.ts'
-import { checkDatabase } from '../../../client/core/check-database.ts'
 import { ClusterIdentity } from '../../../client/core/cluster-identity.ts'
 import { unreachableMsDefault } from '../../../client/core/discovery.ts'
 import { Engine } from '../../../client/core/engine.ts'
@@ -135,7 +134,7 @@ export class Nodes {
   readonly signal: AbortSignal
   /** Creates a connection to the same nodes for another database. */
   private readonly open: (database: number) => Nodes
-  private readonly others = new Map<number, Promise<Nodes>>()
+  private readonly others = new Map<number, Nodes>()
   private readonly opened: Nodes[] = []
 
   /** `tls` holds the client certificate and the CA, or is null for plaintext connections. */
@@ -211,10 +210,8 @@ export class Nodes {
     if (known !== undefined) return known
     const other = this.open(database)
     this.opened.push(other)
-    const checked = other.withShellErrors(() => checkDatabase(other.engine, other)).then(() => other)
-    this.others.set(database, checked)
-    checked.catch(() => this.others.delete(database))
-    return checked
+    this.others.set(database, other)
+    return other
   }
 
   /** Appends fallback addresses. A node that leaves the cluster cannot report that it has left, so others must. */

@@ -20,9 +20,7 @@ export function SlowCallsView() {
       {problem !== null && <ErrorMessage problem={problem} />}
       {log === null && problem === null && <p class="waiting">Loading…</p>}
       {log !== null && log.missing_nodes.length > 0 && (
-        <p class="error-message">
-          The calls of {log.missing_nodes.join(', ')} are missing: no response, or an earlier release.
-        </p>
+        <p class="error-message">The calls of {log.missing_nodes.join(', ')} are missing: no response.</p>
       )}
       {log?.calls.length === 0 && (
         <p class="empty">

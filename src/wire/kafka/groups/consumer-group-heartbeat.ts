@@ -4,8 +4,6 @@
  */
 import { randomUUID } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import { hasCode, isError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import {
   epochs,
   type MemberStatus,
@@ -49,18 +47,8 @@ export const consumerGroupHeartbeat = defineApi(consumerGroupHeartbeatSchema, {
   resource: 'group',
   async handle(request, context) {
     const heartbeat = new Heartbeat(request, context)
-    try {
-      if (request.memberEpoch === epochs.join) return await heartbeat.join()
-      return await (request.memberEpoch < 0 ? heartbeat.leave() : heartbeat.stay())
-    } catch (error) {
-      // Every node supports the level, so it is about to rise.
-      if (isError(error, 'LEVEL_TOO_LOW') && error.facts.behind === '')
-        throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', error.message)
-      if (!hasCode(error, 'LEVEL_TOO_LOW', 'UNKNOWN_COMMAND')) throw error
-      const reason = `group.protocol=consumer needs feature level ${featureLevels.kafkaConsumers}: finish the upgrade, or set group.protocol=classic`
-      context.connection.report('ConsumerGroupHeartbeat', reason)
-      throw new KafkaError('UNSUPPORTED_VERSION', reason)
-    }
+    if (request.memberEpoch === epochs.join) return await heartbeat.join()
+    return await (request.memberEpoch < 0 ? heartbeat.leave() : heartbeat.stay())
   },
   reject: (_, failure) => failure,
 })

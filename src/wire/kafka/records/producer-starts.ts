@@ -61,7 +61,7 @@ export class ProducerStarts {
         return await resumed
       } catch (cause) {
         this.noteFailure(name, sequence)
-        throw hasCode(cause, 'LEVEL_TOO_LOW') ? new KafkaError('UNKNOWN_PRODUCER_ID', error.message) : cause
+        throw cause
       } finally {
         this.resuming.delete(name)
       }

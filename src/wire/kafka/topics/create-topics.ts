@@ -1,6 +1,4 @@
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
-import { usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { BrokerView } from '../brokers.ts'
@@ -98,10 +96,7 @@ async function create(
   checkPlacement(topic, brokers)
   const partitions =
     numPartitions === -1 ? (context.options.kafka ?? kafkaSettings).defaultPartitions : numPartitions
-  const { configs = {}, ...rest } = settingsOf(parseConfigs(topic.configs))
-  // Until the cluster can store configs, only their retention and compaction apply.
-  const isStored = brokers.status.level >= featureLevels.streamAlteration || usesAppendTime({ configs })
-  const settings = isStored ? { ...rest, configs } : rest
+  const settings = { configs: {}, ...settingsOf(parseConfigs(topic.configs)) }
   const { voters } = brokers
   const result = {
     numPartitions: partitions,

@@ -332,10 +332,8 @@ describe('the batches of a connection', () => {
       assert.rejects(send(5), { code: 'NO_LEADER' }),
       assert.rejects(send(6), failure('NOT_LEADER_OR_FOLLOWER')),
     ])
-    resumeError = new RoundhouseError('LEVEL_TOO_LOW', { command: '', needed: 7, level: 6, behind: '' })
-    await assert.rejects(send(5), failure('UNKNOWN_PRODUCER_ID'))
     resumeError = null
-    await assert.rejects(send(7), failure('OUT_OF_ORDER_SEQUENCE_NUMBER'))
+    await assert.rejects(send(7), failure('NOT_LEADER_OR_FOLLOWER'))
     for (const sequence of [5, 6]) await send(sequence)
     assert.deepEqual(stored, [5, 6])
   })

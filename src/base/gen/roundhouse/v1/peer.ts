@@ -39,7 +39,7 @@ export interface Handshake {
 export interface Frame {
   handshake: Handshake | undefined;
   messages: GroupMessage[];
-  /** Alone in its frame, and sent only from feature level 4 on. */
+  /** Alone in its frame. */
   round: Round | undefined;
 }
 

@@ -1,0 +1,57 @@
+/**
+ * A rolling upgrade starts from the previous release. An older node could misread this one's calls and entries, so the two are
+ * kept apart, as by a network partition, which Raft tolerates. Nothing is lost, and the old node returns once it is upgraded.
+ *
+ *   from it   Its Raft frames and heartbeats are rejected. Unlike those of later releases, they name no addressee.
+ *   to it     Once it has responded to a heartbeat with its version, it gets nothing but further heartbeats.
+ */
+import { RoundhouseError } from '../../base/errors.ts'
+import type { Logger } from '../../base/lib/logger.ts'
+import type { MemberRecord } from '../../core/gossip/member.ts'
+
+/** The release of `levelMin`. */
+const peerVersionMin = '0.13.0'
+
+export const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
+const framesPath = '/roundhouse.v1.Peer/Frames'
+
+/** Throws UNSUPPORTED_RELEASE. Other calls may lack an addressee in any release, if the caller is unsure who has the address. */
+export function rejectOldCaller(path: string, addressee: string | undefined): void {
+  if (addressee === undefined && (path === framesPath || path === heartbeatPath))
+    throw new RoundhouseError('UNSUPPORTED_RELEASE', {
+      what: `the caller runs a release before ${peerVersionMin}`,
+    })
+}
+
+export class OldReleases {
+  private readonly log: Pick<Logger, 'error'>
+  /** By address. */
+  private readonly reasons = new Map<string, string>()
+
+  constructor(log: Pick<Logger, 'error'>) {
+    this.log = log
+  }
+
+  /** Takes the record of the node that has responded at the address. */
+  note(address: string, { nodeId, version }: Pick<MemberRecord, 'nodeId' | 'version'>): void {
+    // Releases before 0.5 report no version.
+    if (version !== undefined && version.localeCompare(peerVersionMin, 'en', { numeric: true }) >= 0) {
+      this.reasons.delete(address)
+      return
+    }
+    const what = `${nodeId} runs ${version === undefined ? `a release before ${peerVersionMin}` : `release ${version}`}`
+    const { message } = new RoundhouseError('UNSUPPORTED_RELEASE', { what })
+    if (this.reasons.get(address) !== message) this.log.error(message, { address })
+    this.reasons.set(address, message)
+  }
+
+  /** The error of a call to the address, or null if it may be sent. */
+  errorAt(address: string): RoundhouseError | null {
+    const why = this.reasons.get(address)
+    return why === undefined ? null : new RoundhouseError('UNREACHABLE', { address, why })
+  }
+
+  has(address: string): boolean {
+    return this.reasons.has(address)
+  }
+}
