@@ -5,8 +5,8 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { describe, it } from 'node:test'
+import { dirname, join } from 'node:path'
+import { describe, it, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { parse, stringify } from 'yaml'
 import { readSettings } from '../../src/server/config/settings.ts'
@@ -61,6 +61,59 @@ function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Recor
     ),
     ...(text.includes('# NODE_ID from field path metadata.name\n') && { NODE_ID: id }),
   }
+}
+
+/** Renders an upgrade, with a fake API server that has these objects. Returns the data of the generated secret. */
+async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: string[]): Promise<unknown> {
+  const kinds = {
+    v1: ['Pod', 'Secret', 'Service'],
+    'apps/v1': ['StatefulSet'],
+    'policy/v1': ['PodDisruptionBudget'],
+    'networking.k8s.io/v1': ['NetworkPolicy'],
+  }
+  const rootOf = (version: string) => `/${version === 'v1' ? 'api' : 'apis'}/${version}`
+  const resourceOf = (kind: string) => ({
+    name: `${kind.toLowerCase()}s`,
+    kind,
+    namespaced: true,
+    verbs: ['get'],
+  })
+  const groupOf = (groupVersion: string) => ({
+    name: dirname(groupVersion),
+    versions: [{ groupVersion, version: 'v1' }],
+  })
+  const bodies = new Map<string, unknown>([
+    ['/version', { major: '1', minor: '35', gitVersion: 'v1.35.0' }],
+    ['/api', { versions: ['v1'] }],
+    ['/apis', { groups: Object.keys(kinds).slice(1).map(groupOf) }],
+  ])
+  for (const [groupVersion, names] of Object.entries(kinds))
+    bodies.set(rootOf(groupVersion), { groupVersion, resources: names.map(resourceOf) })
+  for (const each of existing)
+    bodies.set(
+      `${rootOf(each.apiVersion)}/namespaces/default/${resourceOf(each.kind).name}/${each.metadata.name}`,
+      each,
+    )
+  const api = createServer((request, response) => {
+    const body = bodies.get(request.url!.split('?')[0]!)
+    response.writeHead(body === undefined ? 404 : 200, { 'content-type': 'application/json' })
+    response.end(JSON.stringify(body))
+  }).listen(0, '127.0.0.1')
+  t.after(() => api.close())
+  await once(api, 'listening')
+  const server = `--kube-apiserver=http://127.0.0.1:${(api.address() as AddressInfo).port}`
+  const mode = ['--is-upgrade', '--dry-run=server', '--disable-openapi-validation', '--kube-version=1.35']
+  const args = [
+    'template',
+    'store',
+    chart,
+    server,
+    ...mode,
+    '--show-only=templates/credentials.yaml',
+    ...flags,
+  ]
+  const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null' }
+  return parse((await promisify(execFile)('helm', args, { env })).stdout).data
 }
 
 /** Returns the paths in `written` that are missing or different in `retained`. */
@@ -159,6 +212,23 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
   it('generates nothing if it is given credentials', () => {
     for (const values of ['tls: { secretName: certs }', 'access: { secretName: users }'])
       assert.equal(render(values).has(credentials), false)
+  })
+
+  it('keeps the generated credentials in an upgrade', async t => {
+    const objects = render()
+    const existing = [credentials, 'StatefulSet store-roundhouse'].map(name => read(objects.get(name)))
+    assert.deepEqual(await upgrade(t, existing), parse(objects.get(credentials)!).data)
+  })
+
+  it('upgrades a cluster without credentials only with trusted networks, which replace the password', async t => {
+    const open = render()
+      .get('StatefulSet store-roundhouse')!
+      .replace(/^.*name: (PEER_SECRET|USERS)_FILE.*$/gm, '')
+    await assert.rejects(upgrade(t, [read(open)]), /set settings.TRUSTED_NETWORKS/)
+    await upgrade(t, [read(open)], '--set=settings.TRUSTED_NETWORKS=10.244.0.0/16')
+    const env = environmentOf(render('settings: { TRUSTED_NETWORKS: 10.244.0.0/16 }'), 0)
+    const { usersFile, peerSecretFile } = readSettings({}, env)
+    assert.deepEqual([usersFile, peerSecretFile], ['', '/access/peer-secret'])
   })
 
   it('admits only its own namespace, unless more is configured', () => {
