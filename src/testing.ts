@@ -100,7 +100,7 @@ export class Cluster {
   async add(): Promise<ClusterNode> {
     const id = `node${this.members.length + 1}`
     const seed = this.members.find(each => each.isRunning)?.address
-    const joinFlags = seed === undefined ? { bootstrap: 'true' } : { seed }
+    const joinFlags = seed === undefined ? { bootstrap: 'true', bootstrap_wait: '0' } : { seed }
     for (let attempt = 1; ; attempt++) {
       const member = new Member(id, (await freePort())!, join(this.directory, id), joinFlags, this.options)
       try {

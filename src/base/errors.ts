@@ -379,6 +379,13 @@ const definitions = {
       `node ${f.node} is registered with store ${f.registered}, not ${f.offered}: its volume was lost or swapped; ` +
       `to rebuild it from the other nodes, run "roundhouse replace ${f.node} ${f.node}", then restart it with an empty data directory`,
   ),
+  FORMER_CLUSTER: define<{ node: string; address: string }>(
+    'precondition',
+    f =>
+      `node ${f.node} belongs to a new cluster, but the node at ${f.address} still lists it as a member of an earlier one: its volume was probably lost; ` +
+      `to return it to that cluster, run "roundhouse replace ${f.node} ${f.node} --node ${f.address}", then restart it with an empty data directory; ` +
+      'to keep the new cluster, stop the nodes of the earlier one, then start this node once with --start-empty',
+  ),
   DUPLICATE_NODE: define<{ node: string; address: string }>(
     'precondition',
     f =>

@@ -223,4 +223,6 @@ export const featureLevels = {
 
   /** A node without users or rules sends its peer secret, so the others can require it. */
   peerSecretAlone: 14,
+  /** Nodes register their machines, and no machine holds a majority of a group's voters. */
+  machines: 14,
 } as const

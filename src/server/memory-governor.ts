@@ -62,12 +62,16 @@ export const governorLimits = {
   /** Pages that V8 holds are purged after this long without load, or this long above `collectAbove`. */
   idlePurgeMs: 120_000,
   limitedPurgeMs: 30_000,
+  /** After this long under pressure, the node is no longer healthy. */
+  lastingMs: 60_000,
   warningIntervalMs: 60_000,
 } as const
 
 export class MemoryGovernor {
   /** True while memory stays near the limit even after a collection. */
   isUnderPressure = false
+  /** When the memory was last found below the level that slows clients. */
+  private unpressedMs = Number.POSITIVE_INFINITY
   private readonly plan: MemoryPlan
   private readonly memory: ProcessMemory
   private readonly clock: Clock
@@ -134,6 +138,12 @@ export class MemoryGovernor {
     this.clock.after(isLimited ? limitedCheckMs : idleCheckMs, () => this.check())
   }
 
+  /** A clause for the status once clients have been slowed for long, and otherwise null. */
+  get failure(): string | null {
+    const isLasting = this.isUnderPressure && this.clock.now() - this.unpressedMs > governorLimits.lastingMs
+    return isLasting ? 'stays near its memory limit (--memory), and slows its clients down' : null
+  }
+
   private enforceLimit(): void {
     const { memory, clock, plan } = this
     const { collectAbove, throttleAbove, warningIntervalMs } = governorLimits
@@ -147,6 +157,7 @@ export class MemoryGovernor {
     else if (startMs >= this.nextCollectionMs && !this.wasPostponed) this.collect(youngBytes)
     const bytes = memory.privateBytes()
     this.isUnderPressure = bytes > throttleAbove * plan.limitBytes
+    if (!this.isUnderPressure || startMs < this.unpressedMs) this.unpressedMs = startMs
     if (!this.isUnderPressure || startMs < this.nextWarningMs) return
     this.nextWarningMs = startMs + warningIntervalMs
     this.log.warn('memory is near its limit, so clients are slowed down; consider raising --memory', {

@@ -3,6 +3,7 @@ import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { RoundhouseError } from '../base/errors.ts'
 import { systemClock } from '../base/lib/clock.ts'
+import { fileBytesMax } from '../base/lib/open-files.ts'
 import { systemRandom } from '../base/lib/prng.ts'
 import { FileLoader } from '../base/system/file-loader.ts'
 import { isBtrfs, totalBytes } from '../base/system/free-bytes.ts'
@@ -22,7 +23,9 @@ import type { Startup } from './startup.ts'
 export type Storage = Awaited<ReturnType<typeof openStorage>>
 export type Upkeep = ReturnType<typeof createUpkeep>
 
-export async function openStorage({ settings, log, memory: { plan }, directory: { path }, opened }: Startup) {
+export async function openStorage({ settings, log, memory: { plan }, directory, opened, failures }: Startup) {
+  const { path } = directory
+  failures.push(() => (directory.isDeleted ? `has lost the files in ${path}, and cannot restart` : null))
   if (isBtrfs(path))
     log.warn(
       'the data directory is on btrfs: a damaged block or a full disk can crash the node, unless the directory was created with chattr +C',
@@ -46,14 +49,17 @@ export async function openStorage({ settings, log, memory: { plan }, directory: 
     dataBytes: () => storedBytes() + usage.journalBytes(),
     reusableBytes: () => usage.reusableBytes(),
     pendingBytes: () => usage.pendingBytes(),
+    fileBytesMax,
   })
   opened.push(() => space.close())
   const loader = new FileLoader()
-  loader.onFailure = error =>
+  loader.onFailure = error => {
+    failures.push(() => 'cannot prefetch data until it is restarted')
     log.error(
       'prefetching has stopped: until a restart, the main thread waits for data that is not in memory',
       { error },
     )
+  }
   const { journal, recovered, damage, torn } = await openJournal({
     disk,
     directory: 'journal',
@@ -63,7 +69,7 @@ export async function openStorage({ settings, log, memory: { plan }, directory: 
     volumeBytes: diskBytes,
     cacheBytes: plan.journalCacheBytes,
     load: loader.filesIn(path),
-    onNoSpace: () => space.noteNoSpace(),
+    onNoSpace: error => space.noteNoSpace(`the journal: ${error.message}`),
   })
   opened.push(
     () =>
@@ -151,6 +157,10 @@ export function createUpkeep(startup: Startup, { space, usage, journal, state }:
     await scrubber.close()
     trust.isVerified ||= scrubber.counters.rounds > 0
   })
+  startup.failures.push(
+    () => reclaimer.failure,
+    () => scrubber.failure,
+  )
   return { reclaimer, scrubber }
 }
 

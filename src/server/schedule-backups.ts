@@ -1,6 +1,7 @@
 /** Connects scheduled and continuous backups (archive/backup-service.ts) to a node. */
 
 import { resolve } from 'node:path'
+import { findAnyBackup } from '../backup/archive/backup-list.ts'
 import { BackupService } from '../backup/archive/backup-service.ts'
 import type { ArchiveSource } from '../backup/archive/ports.ts'
 import type { BackupSource } from '../backup/dump/backup.ts'
@@ -21,6 +22,7 @@ import { plainCall } from '../cluster/node/ports.ts'
 import { sizesIn } from '../core/commands/server/databases.ts'
 import { metaGroup } from '../core/metadata/metadata.ts'
 import type { Settings } from './config/table.ts'
+import type { Startup } from './startup.ts'
 
 /** The archive that the nodes write themselves. Whichever has the duty continues it. */
 const archiveId = 'nodes'
@@ -43,12 +45,21 @@ export function backupSettingsOf(settings: Settings, keys: Keys) {
   })
 }
 
+/** Has a thread of its own, because storage that hangs must not block the one that syncs the journal. */
+export async function findBackupIn(location: string, keys: Keys): Promise<string | null> {
+  const files = new OwnThread()
+  try {
+    return await findAnyBackup(await openStorage(location, { keys, files }))
+  } finally {
+    files.close()
+  }
+}
+
 /** The node must be a member of its cluster. Returns a function that stops the backups. */
 export function scheduleBackups(
-  settings: Settings,
+  { settings, log, failures }: Startup,
   keys: Keys,
   node: Node,
-  log: Logger,
 ): () => Promise<void> {
   const stopped = new AbortController()
   const threads = [new OwnThread(), new OwnThread()] as const
@@ -61,9 +72,10 @@ export function scheduleBackups(
     service.start()
     return service
   }
-  const started = start().catch(({ message }: Error) =>
-    log.error('cannot start the backups', { why: message }),
-  )
+  const started = start().catch(({ message }: Error) => {
+    log.error('cannot start the backups', { why: message })
+    failures.push(() => `takes no backups until it is restarted: ${message}`)
+  })
   const stopWatching = watchDuty(settings.nodeId, node, log)
   return async () => {
     stopWatching()

@@ -1,4 +1,4 @@
-import { availableParallelism, totalmem } from 'node:os'
+import { availableParallelism, hostname, totalmem } from 'node:os'
 import xxhash from 'xxhash-wasm'
 import { readKeys } from '../backup/objects/keys.ts'
 import { loadAdapterFor } from '../backup/objects/storage.ts'
@@ -19,6 +19,7 @@ import { threadCursors } from '../core/commands/shared/numeric-cursors.ts'
 import type { ClusterSettings } from '../core/metadata/metadata.ts'
 import { ClockFile } from '../storage/clock-file.ts'
 import { openDataDirectory, setAside } from '../storage/data-directory.ts'
+import { formerPeerFile } from '../storage/former-peer-file.ts'
 import { isNoSpace } from '../storage/no-space.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
 import { BacklogFile } from './backlog-file.ts'
@@ -32,7 +33,7 @@ import { createUpkeep, openStorage, type Storage, storageStats } from './open-st
 import type { NodeExit, RunningNode, StartNode } from './ports.ts'
 import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
-import { backupSettingsOf, scheduleBackups } from './schedule-backups.ts'
+import { backupSettingsOf, findBackupIn, scheduleBackups } from './schedule-backups.ts'
 import type { Closer, Memory, Startup } from './startup.ts'
 import { inlineGlobals, keepCallsInYoungGeneration } from './v8-settings.ts'
 
@@ -59,7 +60,12 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
       programCacheBytes: plan.compiledScriptsBytes,
       onGarbage: bytes => governor.noteScriptGarbage(bytes),
     })
-    ownMemory = { plan, isUnderPressure: () => governor.isUnderPressure, privateBytes: measured.privateBytes }
+    ownMemory = {
+      plan,
+      isUnderPressure: () => governor.isUnderPressure,
+      privateBytes: measured.privateBytes,
+      failure: () => governor.failure,
+    }
   }
   return start(settings, log, ownMemory)
 }
@@ -94,7 +100,10 @@ async function start(settings: Settings, log: Logger, memory: Memory): Promise<R
     }
   }
   try {
-    return await bind({ settings, log, memory, directory, trust, opened }, close)
+    return await bind(
+      { settings, log, memory, directory, trust, opened, failures: [() => memory.failure?.() ?? null] },
+      close,
+    )
   } catch (error) {
     const rejection = isNoSpace(error) ? directory.noSpaceToStart(error as Error) : error
     await close()
@@ -119,7 +128,10 @@ async function bind(startup: Startup, close: () => Promise<void>): Promise<Runni
   const backupKeys = readKeys(settings.backupKeyFile)
   node = createNode({
     ...nodeOptionsOf(startup, security, storage),
-    ...(settings.backupDir !== '' && { backups: backupSettingsOf(settings, backupKeys) }),
+    ...(settings.backupDir !== '' && {
+      backups: backupSettingsOf(settings, backupKeys),
+      findBackup: () => findBackupIn(settings.backupDir, backupKeys),
+    }),
     peers,
     hash64: text => h64(text),
     hasQuietClients: () => server.hasQuietClients(),
@@ -147,14 +159,14 @@ async function bind(startup: Startup, close: () => Promise<void>): Promise<Runni
     upkeep.scrubber.start()
     upkeep.reclaimer.start()
     storage.space.checkWith(node.intervals)
-    if (settings.backupDir !== '') opened.push(scheduleBackups(settings, backupKeys, node, log))
+    if (settings.backupDir !== '') opened.push(scheduleBackups(startup, backupKeys, node))
     if (settings.balancerPort !== 0)
       await server.balancerPort.openWhenReady(settings.host, settings.balancerPort)
   })
 }
 
 function nodeOptionsOf(
-  { settings, log, memory, directory, opened }: Startup,
+  { settings, log, memory, directory, opened, failures }: Startup,
   { tls, access, discoverSeeds }: Security,
   { disk, space, usage, journal, recovered, state, scriptThreads }: Storage,
 ): Omit<NodeOptions, 'peers' | 'hash64' | 'processStats'> {
@@ -169,15 +181,19 @@ function nodeOptionsOf(
     ...directory.identity,
     peerAddress: settings.advertiseAddr,
     clientAddress: settings.advertiseClientAddr,
+    machine: settings.machine || hostname(),
     version: programVersion,
     rules: () => access.digest(),
     failedReloads: () => [...access.failedReloads(), ...(tls?.server.hasFailed ? ['TLS certificates'] : [])],
+    failures: () => failures.map(each => each()),
     passwordUse: () => access.control?.passwordUse() ?? [],
     ...(tls === null ? {} : { certificateExpiresMs: () => firstExpiryMs(tls.server.current) }),
     seeds: settings.seed,
     ...(discoverSeeds === null ? {} : { discoverSeeds }),
     isBootstrap: settings.bootstrap === true || settings.bootstrap === settings.nodeId,
     awaitsRestore: settings.awaitRestore,
+    startsEmpty: settings.startEmpty,
+    formerPeer: formerPeerFile(path),
     cluster: {
       shardCount: settings.shardCount,
       replicationFactor: settings.replicationFactor,

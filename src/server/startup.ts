@@ -8,6 +8,7 @@ export interface Memory {
   readonly plan: MemoryPlan
   readonly isUnderPressure: () => boolean
   readonly privateBytes?: () => number
+  readonly failure?: () => string | null
 }
 
 export type Closer = () => Promise<void> | void
@@ -20,6 +21,8 @@ export interface Startup {
   readonly directory: DataDirectory
   /** Each step adds what closes its resources. They are closed in reverse order, also if a later step fails. */
   readonly opened: Closer[]
+  /** Each step adds a function for work that can keep failing. It returns a clause for the status, or null while all is well. */
+  readonly failures: (() => string | null)[]
   /** After an unclean shutdown, the data stays suspect until a scrub completes, however this process exits. */
   readonly trust: { isVerified: boolean; hadErrors: boolean }
 }

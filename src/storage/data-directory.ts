@@ -206,6 +206,11 @@ export class DataDirectory {
     this.current = next
   }
 
+  /** Open files keep working after they were deleted, so nothing else notices until the next start. */
+  get isDeleted(): boolean {
+    return !existsSync(join(this.path, fileName))
+  }
+
   /** Builds the DATA_DIR error for a full disk at startup, and releases the reserve for the next start. */
   noSpaceToStart(error: Error): RoundhouseError {
     const advice = releaseReserve(this.path)

@@ -2,6 +2,7 @@ import { randomFillSync } from 'node:crypto'
 import type { Clock } from '../base/lib/clock.ts'
 import type { Intervals } from '../base/lib/intervals.ts'
 import type { Logger } from '../base/lib/logger.ts'
+import { bytesText } from '../base/lib/units.ts'
 import type { Disk, File } from './log/ports.ts'
 
 /**
@@ -17,7 +18,7 @@ import type { Disk, File } from './log/ports.ts'
  * leaders reject user writes while no quorum has space. The reserve is sized so that writes accepted before the report
  * fit between "nearly full" and "full". A full node accepts new data only where a shard cannot do without it
  * (shard/loop/full-disk.ts). A write that fails for lack of space also sets "full", since a quota or file size limit does not show in
- * the free space.
+ * the free space. A failed checkpoint does so until it has succeeded, because further writes would pile up in memory.
  *
  * Reusable pages of the state file count as headroom too, so that deleting keys brings writes back. Only checkpoints can use
  * them, while the journal and streams need the file system, so they count for at most twice the real headroom. The reserve
@@ -37,6 +38,8 @@ export interface DiskSpaceOptions {
   readonly reusableBytes?: () => number
   /** What has been applied but is still in memory. It counts toward "nearly full", because its checkpoints must fit. */
   readonly pendingBytes?: () => number
+  /** The process's limit on the size of a file. A write that it cuts short reports no cause. */
+  readonly fileBytesMax?: () => number | null
 }
 
 export type SpaceState = 'ok' | 'nearly_full' | 'full'
@@ -53,11 +56,21 @@ const fillAgainMs = 60_000
 /** Enough for the votes and checkpoints of a node with little data. */
 const reserveBytesMin = 8 * 1024 * 1024
 
+/** A write that fails with this much to spare has met a limit other than the size of the file system. */
+const spareBytesMin = 1024 * 1024
+
 /** The most that reusable pages count for, as a multiple of the real headroom. */
 const reusableFactorMax = 2
 
 /** Caches leave a share of the volume spare, but no more than a few seconds of writes need. */
 const cacheMargin = { share: 1 / 16, bytes: 256 * 1024 * 1024 } as const
+
+/** A write that has failed for lack of space. */
+interface FailedWrite {
+  readonly why: string
+  /** Whether the file system had space for it. */
+  readonly isLimited: boolean
+}
 
 export class DiskSpace {
   private readonly options: DiskSpaceOptions
@@ -69,7 +82,8 @@ export class DiskSpace {
   private isFilling = false
   private isFileInUse = false
   private isClosed = false
-  private fullUntilMs = Number.NEGATIVE_INFINITY
+  private lastWrite: (FailedWrite & { readonly fullUntilMs: number }) | null = null
+  private checkpoint: FailedWrite | null = null
   private cancelCheck: () => void = () => {}
   private free = 0
   private fillAfterMs: number
@@ -96,14 +110,30 @@ export class DiskSpace {
     return this.real !== 'ok'
   }
 
-  /** As of the last check. */
+  /** As of the last check. Space that checkpoints cannot use is not free, so the node then takes no data at all. */
   get freeBytes(): number {
-    return this.free
+    return this.checkpoint?.isLimited === true ? 0 : this.free
+  }
+
+  /** Why writes fail although the file system has space, or null. */
+  get failure(): string | null {
+    const { failedWrite } = this
+    return failedWrite?.isLimited === true
+      ? `has reached a quota or a file size limit: ${failedWrite.why}`
+      : null
+  }
+
+  private get failedWrite(): FailedWrite | null {
+    const { lastWrite, options } = this
+    return (
+      this.checkpoint ??
+      (lastWrite !== null && options.clock.now() < lastWrite.fullUntilMs ? lastWrite : null)
+    )
   }
 
   /** Below this much free space, only deletions may use the rest. */
   get lastBytes(): number {
-    return this.options.reserveBytes / 2
+    return Math.max(1, this.options.reserveBytes / 2)
   }
 
   /** What can be written before the disk is nearly full. It is measured now, because a copy that does not fit fails other writes too. */
@@ -136,9 +166,24 @@ export class DiskSpace {
   }
 
   /** Reports that a write failed for lack of space. */
-  noteNoSpace(): void {
-    this.fullUntilMs = this.options.clock.now() + noSpaceHoldMs
+  noteNoSpace(why: string): void {
+    this.lastWrite = { ...this.classify(why), fullUntilMs: this.options.clock.now() + noSpaceHoldMs }
     this.updateState()
+  }
+
+  /** Reports that a checkpoint failed for lack of space, or with null that every failed one has been made up for. */
+  noteCheckpoint(why: string | null): void {
+    this.checkpoint = why === null ? null : this.classify(why)
+    this.updateState()
+  }
+
+  private classify(why: string): FailedWrite {
+    // Rows can take twice as much space in pages as in memory.
+    const neededBytes = 2 * (this.options.pendingBytes?.() ?? 0) + spareBytesMin
+    const bytesMax = this.options.fileBytesMax?.() ?? null
+    const cause = bytesMax === null ? why : `${why} (files are limited to ${bytesText(bytesMax)})`
+    // The first cause stays, so that the status does not change with every retry.
+    return { why: this.failedWrite?.why ?? cause, isLimited: this.spareBytes > neededBytes }
   }
 
   /** Stops checking. The reserve file remains. */
@@ -174,13 +219,16 @@ export class DiskSpace {
     this.real = this.stateAt(headroom, pendingBytes, this.real)
     const { log } = this.options
     if (next !== this.current) {
-      const facts = { free: this.free, reserve: this.heldBytes }
+      const { why, isLimited = false } = this.failedWrite ?? {}
+      const facts = { free: this.free, reserve: this.heldBytes, ...(why !== undefined && { why }) }
       if (next === 'ok') log.info('the disk has free space again', facts)
       else if (next === 'nearly_full')
         log.warn(
           'the disk is nearly full: writes are rejected for shards without a quorum that has space',
           facts,
         )
+      else if (isLimited)
+        log.error('a quota or a file size limit (ulimit -f) is reached, so the disk counts as full', facts)
       else log.error('the disk is full: this node falls behind in shards that continue without it', facts)
       this.current = next
     }
@@ -201,8 +249,8 @@ export class DiskSpace {
   }
 
   private stateAt(headroom: number, pendingBytes: number, current: SpaceState): SpaceState {
-    const { clock, reserveBytes } = this.options
-    if (clock.now() < this.fullUntilMs) return 'full'
+    const { reserveBytes } = this.options
+    if (this.failedWrite !== null) return 'full'
     if (headroom < reserveBytes * (current === 'full' ? 1.5 : 1.25)) return 'full'
     if (Math.max(0, headroom - pendingBytes) < reserveBytes * (current === 'ok' ? 2 : 2.25))
       return 'nearly_full'

@@ -61,8 +61,11 @@ export class Scrubber {
   private readonly abort = new AbortController()
   private running: Promise<void> = Promise.resolve()
   private cancelTimer: () => void = () => {}
+  private retryMs = retryMsMin
   private wakeUp: () => void = () => {}
   readonly counters = { rounds: 0, statesRead: 0, entriesBroken: 0, statesBroken: 0 }
+  /** Why the last round was aborted, as a clause for the status. Null if it was not. */
+  failure: string | null = null
 
   constructor(options: ScrubberOptions) {
     this.options = options
@@ -94,9 +97,21 @@ export class Scrubber {
   }
 
   private startOperation(bytesPerSecond: number | null): void {
-    this.running = this.round(bytesPerSecond)
-      .catch((error: Error) => this.options.log.warn('scrub aborted', { error: error.message }))
-      .finally(() => this.wait())
+    this.running = this.round(bytesPerSecond).then(
+      () => {
+        this.failure = null
+        this.retryMs = retryMsMin
+        this.wait()
+      },
+      ({ message }: Error) => {
+        const { clock, log } = this.options
+        log.warn('scrub aborted', { error: message })
+        if (this.isClosed) return
+        this.failure = `cannot check its data for corruption: ${message}`
+        this.cancelTimer = clock.after(this.retryMs, () => this.startOperation(bytesPerSecond))
+        this.retryMs = Math.min(2 * this.retryMs, retryMsMax)
+      },
+    )
   }
 
   private async round(bytesPerSecond: number | null): Promise<void> {
@@ -155,5 +170,8 @@ export class Scrubber {
   }
 }
 
+/** The pause after a round that was aborted. It doubles each time. */
+const retryMsMin = 60_000
+const retryMsMax = 3_600_000
 /** The longest that a timer can wait. */
 const timerMsMax = 2 ** 31 - 1

@@ -3,6 +3,7 @@
  * its mostly empty pages (state-repack.ts), and the journal that was retained for a much larger data set. It keeps nothing on
  * disk, so a restart simply measures again.
  */
+import { isError } from '../base/errors.ts'
 import type { Clock } from '../base/lib/clock.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import type { PunchResult, StateUsage } from './state/upkeep/state-space.ts'
@@ -56,6 +57,8 @@ export class SpaceReclaimer {
   private retryAtMs = 0
   private canPunch = true
   private lastError: string | null = null
+  /** Why free space is not being returned, as a clause for the status. The state of the disk covers a lack of space. */
+  failure: string | null = null
   private isClosed = false
   private wake: () => void = () => {}
   private running: Promise<void> = Promise.resolve()
@@ -99,6 +102,8 @@ export class SpaceReclaimer {
         if (message !== this.lastError)
           this.options.log.warn('cannot return free space to the file system; will retry', { error: message })
         this.lastError = message
+        if (!isError(error, 'NO_SPACE'))
+          this.failure = `cannot return free space to the file system: ${message}`
       }
       await this.pause(this.isUrgent ? urgentIntervalMs : checkIntervalMs)
     }
@@ -114,7 +119,10 @@ export class SpaceReclaimer {
     const worthBytes = isShort() ? slackBytesWhenShort : slackBytes + usedBytes * slackShare
     this.shrinkJournal(worthBytes)
     this.leftBytes = Math.min(this.leftBytes, reusableBytes)
-    if (!this.canPunch || reusableBytes < worthBytes) return
+    if (!this.canPunch || reusableBytes < worthBytes) {
+      this.failure = null
+      return
+    }
     if (reusableBytes < this.leftBytes + worthBytes && clock.now() < this.retryAtMs) return
     try {
       await this.pass()
@@ -143,7 +151,7 @@ export class SpaceReclaimer {
       return
     }
     this.usage = await state.measure()
-    this.lastError = null
+    this.lastError = this.failure = null
     const bytes = beforeBytes - this.usage.reusableBytes
     if (bytes > 0) log.info('returned free space to the file system', { bytes, used: this.usage.usedBytes })
   }

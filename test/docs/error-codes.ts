@@ -93,6 +93,8 @@ const descriptions: Record<ErrorCode, string> = {
   STALLED:
     'Long scripts or commands held up a shard of the transaction for too long, so nothing was applied.',
   STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
+  FORMER_CLUSTER:
+    'The node lost its data directory and is in a new cluster, but its earlier cluster still runs.',
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
   STREAMS_FULL: 'The cluster has reached its limit of streams or partitions.',
   STREAM_CHANGED: 'Other requests kept changing the stream while this one tried to.',

@@ -106,3 +106,39 @@ describe('a move whose snapshot cannot be made', () => {
     assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(3)))
   })
 })
+
+describe('nodes whose checkpoints fail although their volumes have space', () => {
+  for (const limited of [1, 3])
+    it(`report it, keep their memory bounded, and recover: ${limited} of 3`, async () => {
+      const cluster = new SimCluster(1, { shardCount: 2 })
+      const { machines } = cluster
+      assert.ok(await cluster.boot(3, machine => SimVolume.mount(machine, 2 ** 28, 2 ** 20)))
+      const victims = machines.slice(0, limited)
+      const last = machines[2]!
+      const failing = () =>
+        last.node!.status().nodes.filter(({ disk, failures }) => disk === 'full' && failures)
+      const write = async (from: number) => {
+        let count = 0
+        for (let key = from; key < from + 200; key++)
+          count += Number((await call(cluster, last, 'SET', `${key}`, 'v'.repeat(20_000))) === 'true')
+        return count
+      }
+      const unwritten = () =>
+        victims
+          .flatMap(each => [...each.node!.host.all()])
+          .reduce((sum, each) => sum + each.unwrittenBytes, 0)
+      for (const each of victims) each.isOverQuota = true
+      await write(0)
+      assert.ok(await wait(cluster, 120_000, () => failing().length === limited))
+      await wait(cluster, 10_000)
+      const before = unwritten()
+      assert.equal(await write(200), limited === 1 ? 200 : 0)
+      assert.ok(unwritten() < before + 20_000, `${unwritten() - before} more bytes are in memory`)
+      assert.equal(failing().length, limited)
+      for (const each of victims) each.isOverQuota = false
+      assert.ok(
+        await wait(cluster, 10_000, () => last.node!.status().nodes.every(({ disk }) => disk === 'ok')),
+      )
+      assert.equal(await write(400), 200)
+    })
+})

@@ -99,7 +99,12 @@ export const defaultSimSettings: SimSettings = {
 }
 
 /** The node options that a start may set. */
-export type StartOptions = Partial<Pick<NodeOptions, 'isBootstrap' | 'seeds' | 'discoverSeeds' | 'expected'>>
+export type StartOptions = Partial<
+  Pick<
+    NodeOptions,
+    'isBootstrap' | 'seeds' | 'discoverSeeds' | 'expected' | 'bootstrapWaitMs' | 'startsEmpty' | 'findBackup'
+  >
+>
 
 interface MachineImage {
   readonly disk: SimDisk
@@ -121,6 +126,9 @@ export class SimMachine {
   hasLeftSeal = false
   /** Whether its disk has lost or changed confirmed data. */
   isDamaged = false
+  /** Whether a quota keeps its checkpoints from being written. */
+  isOverQuota = false
+  private formerPeer: string | null = null
   node: Node | null = null
   clock: ProcessClock
   /** The reason that the process exited on its own, if it did. */
@@ -258,7 +266,7 @@ export class SimMachine {
       },
       cache,
       measuresRows: settings.sizedBytesMin !== null || this.volume !== null,
-      hasCapacity: () => this.volume === null || this.disk.freeBytes() > 0,
+      hasCapacity: () => !this.isOverQuota && (this.volume === null || this.disk.freeBytes() > 0),
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
@@ -312,10 +320,15 @@ export class SimMachine {
       peerAddress: this.address,
       clientAddress: this.address,
       zone: '',
-      seeds: options.seeds ?? [],
-      isBootstrap: options.isBootstrap ?? false,
-      ...(options.discoverSeeds === undefined ? {} : { discoverSeeds: options.discoverSeeds }),
-      ...(options.expected === undefined ? {} : { expected: options.expected }),
+      seeds: [],
+      isBootstrap: false,
+      ...options,
+      formerPeer: {
+        load: () => this.formerPeer,
+        keep: address => {
+          this.formerPeer = address
+        },
+      },
       cluster: {
         shardCount: settings.shardCount,
         replicationFactor: settings.replicationFactor,

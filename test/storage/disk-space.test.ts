@@ -105,12 +105,31 @@ describe('disk space', () => {
     const { open, run } = create(60 * mebibyte)
     const space = open()
     await run(60_000)
-    space.noteNoSpace()
+    space.noteNoSpace('EDQUOT')
+    assert.equal(space.failure, 'has reached a quota or a file size limit: EDQUOT')
     assert.equal(space.state, 'full')
     assert.equal(space.reservedBytes, 0)
     await run(1_000)
     assert.equal(space.state, 'full')
     assert.ok(await run(5_000, () => space.state === 'ok'))
+  })
+
+  it('is full, and offers no space, for as long as a checkpoint is missing', async () => {
+    const { open, run } = create(60 * mebibyte)
+    const space = open()
+    space.noteCheckpoint('EFBIG at page 7')
+    await run(60_000)
+    space.noteCheckpoint('EFBIG at page 8')
+    assert.deepEqual([space.state, space.freeBytes], ['full', 0])
+    assert.match(space.failure!, /file size limit: EFBIG at page 7$/)
+    space.noteCheckpoint(null)
+    assert.deepEqual([space.state, space.freeBytes, space.failure], ['ok', 60 * mebibyte, null])
+  })
+
+  it('blames no quota if the file system has too little space', () => {
+    const space = create(12 * mebibyte).open()
+    space.noteCheckpoint('ENOSPC')
+    assert.deepEqual([space.state, space.freeBytes, space.failure], ['full', 12 * mebibyte, null])
   })
 
   it('is full at the first check if the node starts on a full disk', () => {

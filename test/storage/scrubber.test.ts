@@ -175,18 +175,17 @@ describe('the scrub', () => {
     assert.ok(reported.length <= 3)
   })
 
-  it('continues after a failed round', async () => {
-    let failures = 0
+  it('reports a failed round, and retries it at growing intervals until one succeeds', async () => {
+    let attempts = 0
     const { scrubber, run } = create({
       isSuspect: true,
-      scrub: () => {
-        failures++
-        return Promise.reject(new Error('no memory'))
-      },
+      scrub: () => (++attempts > 3 ? Promise.resolve([]) : Promise.reject(new Error('no memory'))),
     })
     scrubber.start()
-    await run(2.5 * 3_600_000)
-    assert.equal(failures, 3)
+    await run(5 * 60_000)
+    assert.deepEqual([attempts, scrubber.failure], [3, 'cannot check its data for corruption: no memory'])
+    await run(5 * 60_000)
+    assert.deepEqual([attempts, scrubber.failure], [4, null])
     await scrubber.close()
   })
 })

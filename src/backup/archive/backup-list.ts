@@ -10,7 +10,7 @@
 
 import { isError } from '../../base/errors.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
-import { type Manifest, readManifest } from '../format/manifest.ts'
+import { type Manifest, manifestName, readManifest } from '../format/manifest.ts'
 import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
 
@@ -49,6 +49,33 @@ export const archivedClusters = async (backups: Storage) =>
 export const backupName = (startedMs: number) =>
   new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
 
+const isBackupName = (name: string) => /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/.test(name)
+
+/**
+ * The path of a backup or an archive of any cluster, or null if the directory has none. It reads only names, so a backup counts
+ * even if it is unfinished, damaged or under an unknown key: a cluster with data has existed in each case.
+ */
+export async function findAnyBackup(directory: Storage): Promise<string | null> {
+  const { objects, folders } = await directory.list()
+  const latest = folders.filter(isBackupName).sort().at(-1)
+  if (latest !== undefined) return directory.pathOf(latest)
+  const [clusterId] = await archivedClusters(directory)
+  if (clusterId !== undefined) return archiveIn(directory, clusterId).path
+  if (objects.some(({ name }) => name === manifestName)) return directory.path
+  // `roundhouse backup` accepts any name. A folder of another user, such as lost+found, is none of this node's.
+  for (const folder of folders) {
+    const names = await directory
+      .within(folder)
+      .names()
+      .catch((error: unknown): string[] => {
+        if (error instanceof StorageError && error.reason === 'EACCES') return []
+        throw error
+      })
+    if (names.includes(manifestName)) return directory.pathOf(folder)
+  }
+  return null
+}
+
 /** Throws the first failure of the storage. Call it before concluding that there are no other backups. */
 export function requireAllRead(unreadable: readonly UnreadableBackup[]): void {
   for (const { error } of unreadable) if (error instanceof StorageError) throw error
@@ -59,8 +86,7 @@ export async function listBackups(directory: Storage, clusterId: string): Promis
   const folders: BackupFolder[] = []
   for (const parent of [directory, archiveIn(directory, clusterId)])
     for (const name of (await parent.list()).folders)
-      if (/^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/.test(name))
-        folders.push({ name, path: parent.pathOf(name), storage: parent.within(name) })
+      if (isBackupName(name)) folders.push({ name, path: parent.pathOf(name), storage: parent.within(name) })
   folders.sort((a, b) => a.name.localeCompare(b.name))
   const found = await inParallel(folders, manifestsAtOnce, ({ storage }) =>
     readManifest(storage).catch((error: unknown) => {

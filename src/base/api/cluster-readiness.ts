@@ -2,9 +2,10 @@
  * When a cluster is ready: it must tolerate the failures that its replication factor promises. The verdict, `health --wait`,
  * `rebalance --watch`, `dev start`, benchmarks and `startCluster` share this rule.
  */
-import type { StatusResponse } from '../gen/roundhouse/v1/admin.ts'
+import type { NodeStatus, StatusResponse } from '../gen/roundhouse/v1/admin.ts'
 import { amount } from '../lib/plural.ts'
 import { isDown } from './health/availability.ts'
+import { votersOnMachines } from './voters.ts'
 
 const replicationFactorDefault = 3
 
@@ -14,13 +15,21 @@ export function expectedReplicas(nodes: number, factor = replicationFactorDefaul
   return { replicas, voters: replicas % 2 === 1 ? replicas : Math.max(0, replicas - 1) }
 }
 
+/** Like `expectedReplicas`, for members whose machines are known. */
+export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor?: number) {
+  const { replicas, voters } = expectedReplicas(nodes.length, factor)
+  const machines = nodes.map(({ machine = '' }) => machine)
+  return { replicas, voters: votersOnMachines(machines, voters) }
+}
+
 /**
  * Says which shards tolerate fewer failures than they could with the members that are up, or returns null if there are none.
  * It concerns the number of voters alone. Whether they are up and in sync is checked separately.
  */
 export function missingVoters({ nodes, shards, meta, replicationFactor }: StatusResponse): string | null {
   const up = nodes.filter(node => node.state === 'alive' && !isDown(node))
-  const promised = Math.floor(expectedReplicas(up.length, replicationFactor).voters / 2)
+  const votersOn = (some: typeof nodes) => expectedOn(some, replicationFactor).voters
+  const promised = Math.floor(Math.min(votersOn(up), votersOn(nodes)) / 2)
   // A node of an earlier release reports only the voters.
   const isShort = (
     { voters, failuresTolerated = Math.floor((voters.length - 1) / 2) }: Shard,
@@ -47,7 +56,7 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
     ({ leader }) => !running.includes(leader),
   )
   if (leaderless !== undefined) return `shard ${leaderless.shardId} has no leader`
-  const { replicas, voters } = expectedReplicas(nodes.length, replicationFactor)
+  const { replicas, voters } = expectedOn(nodes, replicationFactor)
   const short = shards.find(each => each.voters.length < voters || replicaCount(each) < replicas)
   return short === undefined ? missingVoters(status) : describe(short)
 }
@@ -67,7 +76,7 @@ export function unsettledReason(status: StatusResponse, running: readonly string
 export function movingReplicasReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
-  const { replicas, voters } = expectedReplicas(status.nodes.length, status.replicationFactor)
+  const { replicas, voters } = expectedOn(status.nodes, status.replicationFactor)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)
   if (moving !== undefined) return describe(moving)
   const lag = status.lagging.find(({ nodeId }) => running.includes(nodeId))

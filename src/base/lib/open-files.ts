@@ -20,3 +20,13 @@ export function parseLimits(text: string): number | null {
   const soft = /^Max open files\s+(\d+)/m.exec(text)?.[1]
   return soft === undefined ? null : Number(soft)
 }
+
+/** This process's limit on the size of a file (`ulimit -f`), or null if it is unknown or unlimited. It can change at any time. */
+export function fileBytesMax(): number | null {
+  try {
+    const soft = /^Max file size\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]
+    return soft === undefined ? null : Number(soft)
+  } catch {
+    return null
+  }
+}

@@ -53,6 +53,8 @@ export interface Activity {
   forwarded(): number
   otherUs(): number
   overdueLocks(): ReturnType<Resolver['overdueLocks']>
+  /** See `MemberDetails`. Null stands for work that succeeds. */
+  failures(): readonly (string | null)[]
 }
 
 export interface NodeHooks {
@@ -261,6 +263,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
         nodes.diskOf(node) === 'hung' ||
         later().controller.metadata?.shards.get(group)?.unfit.includes(replica) === true,
       isOfUsers: group => group !== metaGroup,
+      noteCheckpoint: why => options.disk?.noteCheckpoint?.(why),
     },
     archivedIndex: group => later().archives.archivedIndex(group),
     onFatal: error => hooks.fail(error),
@@ -402,6 +405,7 @@ function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeH
     loadMeter,
     stored: () => sizes.stored(),
     overdueLocks: () => hooks.activity().overdueLocks(),
+    failures: () => hooks.activity().failures(),
   })
   peers.onRefused(node => {
     host.elections.noteDead(node)

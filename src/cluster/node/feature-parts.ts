@@ -269,6 +269,12 @@ export function activityOf(parts: NodeParts): Activity {
     forwarded: () => router.counters.forwarded,
     operations: () => router.counters.calls - router.restoreCalls + streams.counters.reads,
     overdueLocks: () => router.transactions.resolver.overdueLocks(),
+    failures: () => [
+      parts.options.disk?.failure ?? null,
+      ...parts.host.replicas.failures,
+      streams.maintenance.failure,
+      ...(parts.options.failures?.() ?? []),
+    ],
   }
 }
 

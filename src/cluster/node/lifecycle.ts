@@ -42,6 +42,7 @@ export class Lifecycle {
   async start(): Promise<void> {
     const { parts } = this
     const { options, controller, membership } = parts
+    membership.rejectFormerMember()
     parts.host.recovery.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
     parts.ticker.start()

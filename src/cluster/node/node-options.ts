@@ -8,7 +8,7 @@ import type { Hash64 } from '../../core/ring/ring.ts'
 import type { HostLimits } from '../shard/loop/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica/replica-options.ts'
-import type { ClockMemory, NodeDisk, PasswordUse, QuarantineStore } from './control/ports.ts'
+import type { ClockMemory, FormerPeer, NodeDisk, PasswordUse, QuarantineStore } from './control/ports.ts'
 import type { BacklogStore } from './event-log/ports.ts'
 import type { Peers } from './ports.ts'
 import type { ScriptThreads } from './scripts/ports.ts'
@@ -24,6 +24,8 @@ export interface NodeOptions {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
+  /** If absent, only the host of `peerAddress` tells which nodes share a machine. */
+  readonly machine?: string
   /** The version of the program, for the cluster status. */
   readonly version?: string
   /** The Redis Cluster port. 0 or absent if disabled. */
@@ -34,6 +36,8 @@ export interface NodeOptions {
   readonly rules?: () => string
   /** The kinds of credential files that have changed and could not be reloaded. */
   readonly failedReloads?: () => readonly string[]
+  /** The lasting failures outside the node's own components (`MemberDetails`). Null stands for work that succeeds. */
+  readonly failures?: () => readonly (string | null)[]
   /** Absent without scheduled backups. */
   readonly backups?: BackupSettings
   readonly passwordUse?: () => readonly PasswordUse[]
@@ -48,6 +52,14 @@ export interface NodeOptions {
   readonly isBootstrap: boolean
   /** If this node bootstraps the cluster, clients are rejected until a restore has finished. */
   readonly awaitsRestore?: boolean
+  /** How long the node listens for its former cluster before it bootstraps one. Absent: it does not wait. */
+  readonly bootstrapWaitMs?: number
+  /** The operator wants an empty cluster, whatever heartbeats and backups say of an earlier one. */
+  readonly startsEmpty?: boolean
+  /** Resolves with the path of any backup in the node's backup directory, or null. Rejects if that cannot be read. */
+  readonly findBackup?: () => Promise<string | null>
+  /** If absent, a restart forgets that the node's former cluster has called. */
+  readonly formerPeer?: FormerPeer
   /** Resolves the discovery name to the current node addresses. Rejects if there are none. */
   readonly discoverSeeds?: () => Promise<readonly string[]>
   /** The settings to use if this node bootstraps a cluster. A joining node adopts the cluster's. */

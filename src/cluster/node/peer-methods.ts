@@ -207,6 +207,7 @@ const peerMethods = {
     peerAddress: isName,
     clientAddress: isName,
     zone: isName,
+    machine: optional(isName),
     level: checkedByHandler,
     expected: checkedByHandler,
   }),

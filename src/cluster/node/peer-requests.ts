@@ -2,6 +2,7 @@ import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { type JoinRequest, metaCommands } from '../../core/metadata/commands.ts'
 import { levelOfNode } from '../../core/metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../../core/metadata/metadata.ts'
+import { machineAt } from './control/membership.ts'
 import type { NodeParts } from './feature-parts.ts'
 import {
   type ClusterResponse,
@@ -151,7 +152,10 @@ export class PeerRequests {
     const expected = expectedOf(request.expected)
     const level = levelOfNode(request)
     const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
-    const node = await controller.execute<NodeRecord>('META.JOIN', joiner)
+    const node = await controller.execute<NodeRecord>('META.JOIN', {
+      ...joiner,
+      ...machineAt(controller.metadata?.level, request),
+    })
     const nodes = controller.metadata?.nodes.filter(each => each.state !== 'left') ?? []
     return { clusterId: membership.clusterId!, node, nodes }
   }

@@ -228,6 +228,8 @@ export interface FreeSpace {
   isAbsent(group: number, replica: number, node: string): boolean
   /** False for system groups. They keep running on a full disk: they write little, and may be needed to recover. */
   isOfUsers(group: number): boolean
+  /** Makes the local disk count as full for this reason, until it is called with null. */
+  noteCheckpoint?(why: string | null): void
 }
 
 // --- The peers ------------------------------------------------------------------------------------------------------

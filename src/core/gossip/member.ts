@@ -127,6 +127,11 @@ export interface MemberDetails {
   readonly rules?: string
   /** The kinds of credential files that it could not reload. Empty or absent if there are none, and before release 0.8. */
   readonly failedReloads?: string
+  /**
+   * The kinds of its work that keep failing. Each is a clause to follow the node's ID, and names the cause. Releases before 0.14
+   * neither send nor relay them.
+   */
+  readonly failures?: readonly string[]
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
   /** Its memory limit, or else the memory of its machine. Absent before release 0.11. */
@@ -169,6 +174,7 @@ export const lagsMax = 4096
 export const rulesCharsMax = 64
 export const versionCharsMax = 64
 export const keyIdsMax = 32
+export const failuresMax = 16
 /** Leaves enough safe integers for any realistic number of refutations. */
 export const incarnationMax = 2 ** 52
 
@@ -223,6 +229,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     isCount(record.divergedReplicas ?? 0) &&
     (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.failedReloads ?? '').length <= textCharsMax &&
+    isFailures(record.failures ?? []) &&
     (record.backups === undefined || isBackupSettings(record.backups)) &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.version ?? '').length <= versionCharsMax &&
@@ -244,6 +251,9 @@ export function isWellFormed(record: MemberRecord): boolean {
 
 const isText = (value: unknown) => typeof value === 'string' && value.length <= textCharsMax
 const isPositive = (value: unknown) => isCount(value) && value !== 0
+
+export const isFailures = (value: unknown): value is string[] =>
+  Array.isArray(value) && value.length <= failuresMax && value.every(isText)
 
 export const isBackupSettings = fits<BackupSettings>({
   location: isText,
@@ -305,6 +315,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     compareTexts(workCells(a).join(), workCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.failedReloads ?? '', b.failedReloads ?? '') ||
+    compareTexts(JSON.stringify(a.failures ?? []), JSON.stringify(b.failures ?? [])) ||
     compareTexts(backupsText(a), backupsText(b)) ||
     compareTexts(a.rules ?? '', b.rules ?? '') ||
     compareTexts(a.version ?? '', b.version ?? '')

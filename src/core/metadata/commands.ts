@@ -84,6 +84,8 @@ export interface JoinRequest {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
+  /** Must be absent below feature level 14. */
+  readonly machine?: string
   /** The feature level that the node supports. The default is 1. */
   readonly level?: number
   /** The settings that the operator gave the node explicitly. They must match the cluster's. */
@@ -151,6 +153,7 @@ const joiner: Shape<JoinRequest> = {
   peerAddress: text,
   clientAddress: text,
   zone: text,
+  machine: optional(text),
   level: optional(id),
   expected: optional(
     fits<Partial<ClusterSettings>>({

@@ -68,6 +68,8 @@ export interface NodeRecord {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
+  /** The name of its machine. Absent below feature level 14. */
+  readonly machine?: string
   readonly state: MembershipState
   /** The ID of the node's meta replica. */
   readonly metaReplica: number

@@ -28,12 +28,10 @@ import type { Overload } from './relief.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, ringOf, vNodeCountDefault } from './ring.ts'
 import { ByteLoads, type PlacementSizes } from './sizes.ts'
-import { zoneLimitsFor } from './zones.ts'
+import { type LocatedNode, layoutOf, zoneLimitsFor } from './zones.ts'
 
-export interface PlacementMember {
+export interface PlacementMember extends LocatedNode {
   readonly nodeId: string
-  /** Nodes in one zone may fail together. Nodes without a zone share the zone ''. */
-  readonly zone: string
   /** The node's relative share of the data. Positive, and usually 1. */
   readonly weight: number
   /** False for nodes that are leaving, drained or considered dead. They are assigned no replicas. */
@@ -52,7 +50,7 @@ export interface ShardPlacement {
 }
 
 export interface Placement {
-  /** Voters per shard: `votersFor(replicationFactor, eligible members)`. */
+  /** Voters per shard: `votersFor(replicationFactor, eligible members)`, or fewer if a machine would hold a majority. */
   readonly voterCount: number
   /** Indexed by shard. */
   readonly shards: readonly ShardPlacement[]
@@ -103,7 +101,7 @@ export function computePlacement(input: PlacementInput): Placement {
     nodes.every((node, i) => i === 0 || nodes[i - 1]!.nodeId !== node.nodeId),
     'duplicate node id among the members',
   )
-  const voterCount = votersFor(replicationFactor, nodes.length)
+  const { domains, zones, voterCount } = layoutOf(nodes, votersFor(replicationFactor, nodes.length))
   const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)
   if (nodes.length === 0) return { voterCount, shards: shardsToday }
 
@@ -113,9 +111,8 @@ export function computePlacement(input: PlacementInput): Placement {
     ...new Set(shard.replicas.flatMap(nodeId => indexOf.get(nodeId) ?? [])),
   ]
 
-  const zones = nodes.map(node => node.zone)
   const replicas = Math.min(replicationFactor, nodes.length)
-  const pinned = pinsInEffect(input.pins ?? [], { indexOf, zones, shardCount, replicas, voterCount })
+  const pinned = pinsInEffect(input.pins ?? [], { indexOf, zones: domains, shardCount, replicas, voterCount })
 
   const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
   assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
@@ -130,6 +127,7 @@ export function computePlacement(input: PlacementInput): Placement {
 
   const table = new ReplicaTable({
     zones,
+    domains,
     weights: loads?.weights ?? nodes.map(node => node.weight),
     loads,
     nodeLoads,
@@ -185,8 +183,8 @@ function loadsFor(
   sizes: PlacementSizes,
 ): ByteLoads {
   const replicas = Math.min(replicationFactor, nodes.length)
-  const zones = nodes.map(node => node.zone)
-  const limits = zoneLimitsFor(zones, sizes.shardBytes.length, replicas, votersFor(replicas, replicas))
+  const { domains, voterCount } = layoutOf(nodes, votersFor(replicas, replicas))
+  const limits = zoneLimitsFor(domains, sizes.shardBytes.length, replicas, voterCount)
   return new ByteLoads({ sizes, nodes, replicas, limits })
 }
 

@@ -4,7 +4,7 @@
  * path of moves does: u moves one replica to w, and w moves another to v. This is an augmenting path in a bipartite
  * flow. A fractional placement by weight exists, so an integral one within the bounds is always reached.
  *
- * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
+ * The zone rule (zones.ts) adds a capacity between each shard and each domain. No move breaks it, and the bounds are derived
  * from it, so the fractional placement still exists. Pinned replicas never move, and can put the bounds out of reach.
  * So can sizes: bytes take priority (relief.ts), and a move for the count needs a node that accepts its bytes.
  * Load (load-relief.ts) takes priority over the count, and over the bytes of a disk that is not filling up.
@@ -23,8 +23,9 @@ import { votersPerZoneMax, zoneLimitsFor } from './zones.ts'
 const spreadSweepsMax = 8
 
 export interface ReplicaTableInput {
-  /** One entry per node, in node id order. */
+  /** One entry per node, in node id order. See `Layout`. */
   readonly zones: readonly string[]
+  readonly domains: readonly string[]
   readonly weights: readonly number[]
   /** Replicas per shard, at most the number of nodes. */
   readonly replicas: number
@@ -61,15 +62,18 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
   private readonly shardsByNode: readonly Set<number>[]
   private readonly zoneOf: Int32Array
   private readonly zoneCount: number
-  /** The most voters of a shard in one zone; null if the zone rule does not apply. */
+  private readonly domainOf: Int32Array
+  private readonly domainCount: number
+  /** The most voters of a shard in one domain; null if the zone rule does not apply. */
   private readonly perZoneMax: number | null
   /** The number of replicas per shard that do not vote. They may exceed `perZoneMax`. */
   private readonly learnerCount: number
   /** 1 at shard × nodeCount + node if the node holds the shard. `heldToday` is the same for the current placement. */
   private readonly holds: Uint8Array
   private readonly heldToday: Uint8Array
-  /** Replicas of the shard in the zone, at shard × zoneCount + zone. */
+  /** Replicas of the shard in the zone, at shard × zoneCount + zone. `domainUse` is the same for domains. */
   private readonly zoneUse: Uint16Array
+  private readonly domainUse: Uint16Array
   /** Each shard's ring order and each node's rank in it. Computed lazily, since most shards never move. */
   private readonly walks: (Uint16Array | undefined)[]
   private readonly ranks: (Uint16Array | undefined)[]
@@ -81,10 +85,10 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
     this.shardCount = input.today.length
     this.ring = input.ring
     this.today = input.today
-    this.perZoneMax = votersPerZoneMax(input.zones, input.voterCount)
+    this.perZoneMax = votersPerZoneMax(input.domains, input.voterCount)
     this.learnerCount = input.replicas - input.voterCount
     const { shardCount } = this
-    const limits = zoneLimitsFor(input.zones, shardCount, input.replicas, input.voterCount)
+    const limits = zoneLimitsFor(input.domains, shardCount, input.replicas, input.voterCount)
     this.loads = input.loads
     this.relief = input.loads && new Relief(this, input.loads)
     this.nodeLoads = input.nodeLoads
@@ -99,9 +103,13 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
     const zones = [...new Set(input.zones)]
     this.zoneOf = Int32Array.from(input.zones, zone => zones.indexOf(zone))
     this.zoneCount = zones.length
+    const domains = [...new Set(input.domains)]
+    this.domainOf = Int32Array.from(input.domains, domain => domains.indexOf(domain))
+    this.domainCount = domains.length
     this.holds = new Uint8Array(this.shardCount * this.nodeCount)
     this.heldToday = new Uint8Array(this.shardCount * this.nodeCount)
     this.zoneUse = new Uint16Array(this.shardCount * this.zoneCount)
+    this.domainUse = new Uint16Array(this.shardCount * this.domainCount)
     this.walks = new Array(this.shardCount)
     this.ranks = new Array(this.shardCount)
     this.replicas = input.today.map(() => [])
@@ -127,7 +135,7 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
             .reduce((worst, node) => (this.dropsBefore(shard, node, worst) ? node : worst)),
         )
       while (this.zoneExcessOf(shard) > this.learnerCount)
-        dropOneOf(nodes.filter(node => this.zoneUseOf(shard, this.zoneOf[node]!) > this.perZoneMax!))
+        dropOneOf(nodes.filter(node => this.domainUseOf(shard, this.domainOf[node]!) > this.perZoneMax!))
       while (nodes.length > this.replicaCount) dropOneOf(nodes)
     })
   }
@@ -282,12 +290,14 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
       if (this.load[from]! <= lower[from]!) continue
       for (const to of unused) {
         if (this.load[to]! >= upper[to]! || !this.accepts(to, shard)) continue
+        if (!this.fitsZones(shard, from, to)) continue
         this.move(shard, from, to)
         return true
       }
     }
     for (const from of doubled) {
       for (const to of unused) {
+        if (!this.fitsZones(shard, from, to)) continue
         const other = this.shardToSwap(shard, from, to, isExhausted)
         if (other === -1) continue
         this.move(shard, from, to)
@@ -307,8 +317,10 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
     let hasCandidate = false
     for (const other of this.shardsOn(to)) {
       if (other === shard || this.zoneGain(other, to, from) < 0) continue
-      if (!this.fitsZones(other, to, from) || this.isPinned(other, to)) continue
+      if (this.isPinned(other, to)) continue
+      // Another node of the same zone may be in a domain that the shard fits.
       hasCandidate = true
+      if (!this.fitsZones(other, to, from)) continue
       if (this.has(other, from) || !this.accepts(to, shard, other) || !this.accepts(from, other, shard))
         continue
       const cost = this.moveCost(other, to, from) * this.shardCount + other
@@ -492,10 +504,10 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
   /** Whether the shard satisfies the zone rule after a replica moves between the nodes. `from` is -1 for a new replica. */
   private fitsZones(shard: number, from: number, to: number): boolean {
     const { perZoneMax } = this
-    const enters = this.zoneOf[to]!
-    if (perZoneMax === null || this.zoneUseOf(shard, enters) < perZoneMax) return true
-    const leaves = from === -1 ? null : this.zoneOf[from]!
-    if (leaves !== null && (leaves === enters || this.zoneUseOf(shard, leaves) > perZoneMax)) return true
+    const enters = this.domainOf[to]!
+    if (perZoneMax === null || this.domainUseOf(shard, enters) < perZoneMax) return true
+    const leaves = from === -1 ? null : this.domainOf[from]!
+    if (leaves !== null && (leaves === enters || this.domainUseOf(shard, leaves) > perZoneMax)) return true
     return this.zoneExcessOf(shard) < this.learnerCount
   }
 
@@ -503,8 +515,8 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
   private zoneExcessOf(shard: number): number {
     if (this.perZoneMax === null) return 0
     let excess = 0
-    for (let zone = 0; zone < this.zoneCount; zone++)
-      excess += Math.max(0, this.zoneUseOf(shard, zone) - this.perZoneMax)
+    for (let domain = 0; domain < this.domainCount; domain++)
+      excess += Math.max(0, this.domainUseOf(shard, domain) - this.perZoneMax)
     return excess
   }
 
@@ -538,6 +550,10 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
 
   private zoneUseOf(shard: number, zone: number): number {
     return this.zoneUse[shard * this.zoneCount + zone]!
+  }
+
+  private domainUseOf(shard: number, domain: number): number {
+    return this.domainUse[shard * this.domainCount + domain]!
   }
 
   private has(shard: number, node: number): boolean {
@@ -578,6 +594,7 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
     assert(this.holds[at] === 0, `node ${node} already holds shard ${shard}`)
     this.holds[at] = 1
     this.zoneUse[shard * this.zoneCount + this.zoneOf[node]!]! += 1
+    this.domainUse[shard * this.domainCount + this.domainOf[node]!]! += 1
     this.load[node]! += 1
     this.shardsByNode[node]!.add(shard)
     if (this.loads !== null) this.loads.bytes[node]! += this.loads.shardBytes[shard]!
@@ -590,6 +607,7 @@ export class ReplicaTable implements Replicas, LoadedReplicas {
     assert(this.holds[at] === 1, `node ${node} does not hold shard ${shard}`)
     this.holds[at] = 0
     this.zoneUse[shard * this.zoneCount + this.zoneOf[node]!]! -= 1
+    this.domainUse[shard * this.domainCount + this.domainOf[node]!]! -= 1
     this.load[node]! -= 1
     this.shardsByNode[node]!.delete(shard)
     if (this.loads !== null) this.loads.bytes[node]! -= this.loads.shardBytes[shard]!

@@ -287,6 +287,9 @@ function complete(settings: Settings): Settings {
     advertiseAddr,
     advertiseClientAddr: withPort(settings.advertiseClientAddr || advertiseAddr),
     seed: settings.seed.map(withPort),
+    bootstrapWaitMs: settings.given.has('bootstrapWaitMs')
+      ? settings.bootstrapWaitMs
+      : 3 * settings.heartbeatIntervalMs,
     clusterDns: settings.clusterDns === '' ? '' : withPort(settings.clusterDns),
     dataDir: settings.dataDir === '' ? join('data', settings.nodeId || 'NODE_ID') : settings.dataDir,
   }

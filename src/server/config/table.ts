@@ -102,13 +102,26 @@ export const table = {
     'bootstrap',
     bootstrapForm,
     false as boolean | string,
-    'Create a new cluster if the data directory is empty and no seed belongs to a cluster; otherwise this has no effect. If set to a node ID, only that node bootstraps.',
+    'Create a new cluster if the data directory is empty, no seed belongs to a cluster, and no cluster lists this node as a member. If set to a node ID, only that node bootstraps.',
+  ),
+  bootstrapWaitMs: setting(
+    'bootstrap_wait',
+    duration('1ms', '1h', 'no wait'),
+    3_000,
+    'How long a node listens for the heartbeats of a cluster that lists it as a member, before it creates a new one.',
+    { fallbackText: 'three heartbeat intervals' },
+  ),
+  startEmpty: setting(
+    'start_empty',
+    boolean,
+    false,
+    'Serve a new, empty cluster even if another cluster lists this node as a member, or backup_dir has backups. Use it for one start only.',
   ),
   awaitRestore: setting(
     'await_restore',
     boolean,
     false,
-    'When this node creates the cluster: reject clients and take no backup until a restore has finished. It has no effect on an existing cluster.',
+    'When this node creates the cluster: reject clients and take no backup until a restore has finished, as it does by itself if backup_dir has backups.',
   ),
   seed: setting<readonly string[]>(
     'seed',
@@ -130,7 +143,7 @@ export const table = {
     'after_leave',
     oneOf('exit', 'stay'),
     'exit',
-    'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `DIR.left` next to the data directory.',
+    'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `left/` in the data directory.',
   ),
   balancerPort: extraPort(
     'balancer_port',
@@ -221,7 +234,14 @@ export const table = {
     'zone',
     text('at most 64 letters, digits, dots, dashes or underscores', /^[A-Za-z0-9._-]{0,64}$/),
     '',
-    'Failure domain of this node, such as its machine or availability zone. Replicas of a shard are placed in different zones if there are enough.',
+    'Failure domain of this node, such as its rack or availability zone. Replicas of a shard are placed in different zones if there are enough.',
+  ),
+  machine: setting(
+    'machine',
+    text('at most 253 letters, digits, dots, dashes or underscores', /^[A-Za-z0-9._-]{0,253}$/),
+    '',
+    'Name of the machine that this node runs on. With three or more machines, none holds a majority of a shard’s voters.',
+    { fallbackText: 'the host name' },
   ),
   shardCount: setting(
     'shard_count',

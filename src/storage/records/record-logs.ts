@@ -187,12 +187,12 @@ export class RecordLogs implements RecordStore {
     if (found.unwrittenBytes < found.writeAt) return
     // At the descriptor limit, keep buffering. The buffer counts as memory, so a checkpoint will soon sync the logs.
     if (this.context.warm.isCrowded && found.segments?.needsSync !== true) return
-    if (!this.write(log, found)) found.writeAt = 2 * found.unwrittenBytes
+    if (this.write(log, found) !== null) found.writeAt = 2 * found.unwrittenBytes
   }
 
-  /** Returns false if the disk is full. The records stay buffered; the journal retains their entries and stops too. */
-  private write(name: string, log: OpenLog): boolean {
-    if (log.unwritten.length === 0) return true
+  /** Returns the error if the disk is full. The records stay buffered; the journal retains their entries and stops too. */
+  private write(name: string, log: OpenLog): Error | null {
+    if (log.unwritten.length === 0) return null
     try {
       log.segments ??= this.openSegments(name, log.base, log.base)
       while (log.unwritten.length > 0) {
@@ -201,11 +201,11 @@ export class RecordLogs implements RecordStore {
         this.took(log, block.width)
       }
     } catch (error) {
-      if (isNoSpace(error)) return false
-      throw error
+      if (!isNoSpace(error)) throw error
+      return error as Error
     }
     log.writeAt = unwrittenBytesMax
-    return true
+    return null
   }
 
   read(log: string, from: number, to: number, bytesMax: number): StoredRun {
@@ -372,9 +372,10 @@ export class RecordLogs implements RecordStore {
     const left = due.entries()
     const inTurn = async () => {
       for (const [name, log] of left) {
-        if (!this.write(name, log)) {
+        const error = this.write(name, log)
+        if (error !== null) {
           const what = `${this.directory}/${name}`
-          throw new RoundhouseError('NO_SPACE', { what, why: 'no disk space for its records' })
+          throw new RoundhouseError('NO_SPACE', { what: 'records', why: `${what}: ${error.message}` })
         }
         await settled(done => log.segments!.sync(done, directories))
       }

@@ -171,7 +171,8 @@ export class OwnCluster {
     const id = number === 1 && copyOf !== undefined ? await this.copyNode(copyOf) : `node${number}`
     const address = `127.0.0.1:${await ownPort()}`
     const seeds = this.running().map(each => each.address)
-    const location = seeds.length === 0 ? ['--bootstrap'] : ['--seed', seeds.join(',')]
+    const location =
+      seeds.length === 0 ? ['--bootstrap', '--bootstrap-wait', '0'] : ['--seed', seeds.join(',')]
     const node = { id, address, process: this.process(id, address, location) }
     this.members.push(node)
     return node

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { hasCode } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import type { NodeEnd } from '../../../src/cluster/node/node-options.ts'
 import type { Call, CallResult } from '../../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { SimCluster, SimMachine } from '../../sim/sim-cluster.ts'
@@ -145,6 +147,75 @@ describe('a bootstrapping node', () => {
     await until(created, 'it is not refused', () => started.code !== undefined)
     assert.equal(started.code, 'STORE_MISMATCH')
   })
+
+  const alone = { isBootstrap: true, bootstrapWaitMs: 3_000 }
+
+  for (const nodes of [3, 7])
+    it(`without seeds is found by its cluster of ${nodes}, and remembers that`, async () => {
+      const created = await cluster(nodes, nodes)
+      const first = withNewVolume(created, created.machines[0]!)
+      await run(created, 30_000)
+      const started = start(first, alone)
+      await until(created, 'it is not rejected', () => started.code !== undefined)
+      assert.equal(started.code, 'STORE_MISMATCH')
+      first.crash()
+      created.network.isolate(first.address)
+      const again = start(first, alone)
+      await run(created, 30_000)
+      assert.deepEqual([again.code, first.node!.status().clusterId], [undefined, ''])
+    })
+
+  /** The first node has lost its volume, and has created a cluster while the others could not reach it. */
+  async function besideFormerCluster(options: Parameters<SimMachine['start']>[0]) {
+    const created = await cluster(2, 3)
+    const first = withNewVolume(created, created.machines[0]!)
+    created.network.isolate(first.address)
+    const started = start(first, options)
+    await until(created, 'it creates no cluster', () => started.code === null)
+    let end: NodeEnd | undefined
+    void first.node!.ended.then(each => (end = each))
+    created.network.heal()
+    await run(created, 5_000)
+    return { created, first, end }
+  }
+
+  it('stops once its former cluster is back, and does not start again unless it is told to', async () => {
+    const { created, first, end } = await besideFormerCluster(alone)
+    assert.ok(end?.kind === 'failed' && hasCode(end.error, 'FORMER_CLUSTER'))
+    created.network.isolate(first.address)
+    for (const [startsEmpty, code] of [
+      [false, 'FORMER_CLUSTER'],
+      [true, null],
+      [false, null],
+    ] as const) {
+      first.crash()
+      const again = start(first, { ...alone, startsEmpty })
+      await until(created, 'its start does not end', () => again.code !== undefined)
+      assert.equal(again.code, code)
+    }
+  })
+
+  it('keeps running beside its former cluster if it has started empty on purpose', async () => {
+    assert.equal((await besideFormerCluster({ ...alone, startsEmpty: true })).end, undefined)
+  })
+
+  for (const [found, startsEmpty, awaits] of [
+    ['/backups/old', false, true],
+    ['/backups/old', true, false],
+    [null, false, false],
+  ] as const)
+    it(`${awaits ? 'awaits a restore' : 'serves'} with the backup ${found} and start_empty ${startsEmpty}`, async () => {
+      const cluster = new SimCluster(1, { shardCount: 2 })
+      const first = cluster.add()
+      let isReadable = startsEmpty
+      const findBackup = () => (isReadable ? Promise.resolve(found) : Promise.reject(new Error('EIO')))
+      const started = start(first, { isBootstrap: true, startsEmpty, findBackup })
+      await run(cluster, 30_000)
+      assert.equal(started.code, startsEmpty ? null : undefined)
+      isReadable = true
+      await until(cluster, 'it creates no cluster', () => started.code === null)
+      assert.equal(first.node!.status().awaitsRestore, awaits)
+    })
 
   it('resumes after a crash during bootstrap', async () => {
     for (const afterMs of [1, 3, 5, 10, 20, 1_000, 1_500, 1_700]) {

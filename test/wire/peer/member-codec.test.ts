@@ -42,6 +42,7 @@ describe('an encoded member', () => {
         divergedReplicas: 3,
         stuckGroups: [0, 4096],
         failedReloads: 'peer secrets',
+        failures: ['cannot read a replica: EIO'],
         backups: { location: 's3://a/b', keyIds: ['', '12'], keep: 7, intervalMs: 60_000 },
         version: '0.5.0-rc.1',
       },

@@ -46,12 +46,13 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   slowedWrites,
   lockedKeys,
   metaShard,
+  failingWork,
   disks,
   databases,
   missingReplicas,
   lostEntries,
   duplicates,
-  zones,
+  majorities,
   failedReloads,
   accessRules,
   certificates,
@@ -130,7 +131,7 @@ function lockedKeys(status: StatusResponse): Finding[] {
 }
 
 export const restoreTexts = {
-  awaited: 'client requests are rejected until a backup has been restored (await_restore)',
+  awaited: 'client requests are rejected until a backup has been restored',
   running: 'client requests are rejected while a backup is being restored',
 } as const
 
@@ -259,6 +260,19 @@ function metaShard(status: StatusResponse): Finding[] {
   ]
 }
 
+function failingWork(status: StatusResponse): Finding[] {
+  return liveNodes(status).flatMap(({ nodeId, failures }) =>
+    (failures?.messages ?? []).map(
+      (message): Finding => ({
+        code: 'work_failing',
+        severity: 'degraded',
+        message: `${nodeId} ${message}`,
+        actions: [{ text: `Fix the cause on ${nodeId}. Its log has the details.` }],
+      }),
+    ),
+  )
+}
+
 function disks(status: StatusResponse): Finding[] {
   const findings: Finding[] = []
   const full = new Set<string>()
@@ -361,35 +375,57 @@ function duplicates({ nodes }: StatusResponse): Finding[] {
     }))
 }
 
-/** The rebalancer spreads voters over zones. This reports the groups for which it cannot, or not yet. */
-function zones({ nodes, shards, meta, rebalance }: StatusResponse): Finding[] {
-  const zoneOf = new Map(nodes.map(({ nodeId, zone }) => [nodeId, zone]))
-  const all = [...new Set(zoneOf.values())].sort()
-  if (all.length < 2 || rebalance?.state === 'running') return []
+/** The rebalancer spreads voters over zones and machines. This reports the groups for which it cannot, or not yet. */
+function majorities(status: StatusResponse): Finding[] {
+  if (status.rebalance?.state === 'running') return []
   // A single voter is normal in a cluster of two nodes, but not in one that spans three zones.
-  const votersMin = all.length > 2 ? 1 : 2
-  return all.flatMap((zone): Finding[] => {
-    const inZone = new Set(nodes.filter(node => node.zone === zone).map(({ nodeId }) => nodeId))
-    const dependsOnZone = (shard: ShardStatus) =>
-      shard.voters.length >= votersMin && !hasQuorumWithout(shard, inZone)
-    const count = shards.filter(dependsOnZone).length
+  const votersMin = new Set(status.nodes.map(({ zone }) => zone)).size > 2 ? 1 : 2
+  const ofZones = majorityHolders(status, ({ zone }) => zone, votersMin).map(
+    ([zone, groups]): Finding => ({
+      code: 'zone_majority',
+      severity: 'warning',
+      message: `${zone === '' ? 'the nodes without a zone hold' : `zone ${zone} holds`} a majority of the voters of ${groups}`,
+      actions: [
+        {
+          text: 'To survive the loss of a zone, use three or more similar zones and a replication factor of at least 3.',
+        },
+      ],
+    }),
+  )
+  const ofMachines = majorityHolders(status, ({ machine = '' }) => machine, 2).map(
+    ([machine, groups]): Finding => ({
+      code: 'machine_majority',
+      severity: 'warning',
+      message: `machine ${machine} holds a majority of the voters of ${groups}`,
+      actions: [
+        {
+          text: 'To survive the loss of a machine, run nodes on at least three, and let rebalancing finish.',
+        },
+      ],
+    }),
+  )
+  const isZonePerMachine = status.nodes.every(({ zone, machine }) => zone === machine)
+  return isZonePerMachine ? ofZones : [...ofZones, ...ofMachines]
+}
+
+/** Each zone or machine that groups depend on, with a text that lists the groups. A cluster that has only one is not reported. */
+function majorityHolders(
+  { nodes, shards, meta }: StatusResponse,
+  labelOf: (node: NodeStatus) => string,
+  votersMin: number,
+): [label: string, groups: string][] {
+  const byLabel = groupBy(nodes, labelOf)
+  if (byLabel.size < 2) return []
+  return [...byLabel.keys()].sort().flatMap((label): [string, string][] => {
+    const inside = new Set(byLabel.get(label)!.map(({ nodeId }) => nodeId))
+    const depends = (shard: ShardStatus) =>
+      shard.voters.length >= votersMin && !hasQuorumWithout(shard, inside)
+    const count = shards.filter(depends).length
     const groups = [
       ...(count > 0 ? [amount(count, 'shard')] : []),
-      ...(meta !== undefined && dependsOnZone(meta) ? ['the meta shard'] : []),
+      ...(meta !== undefined && depends(meta) ? ['the meta shard'] : []),
     ]
-    if (groups.length === 0) return []
-    return [
-      {
-        code: 'zone_majority',
-        severity: 'warning',
-        message: `${zone === '' ? 'the nodes without a zone hold' : `zone ${zone} holds`} a majority of the voters of ${groups.join(' and ')}`,
-        actions: [
-          {
-            text: 'To survive the loss of a zone, use three or more similar zones and a replication factor of at least 3.',
-          },
-        ],
-      },
-    ]
+    return groups.length === 0 ? [] : [[label, groups.join(' and ')]]
   })
 }
 

@@ -1,5 +1,6 @@
 import type { Detector } from '../../../core/gossip/detector.ts'
 import {
+  failuresMax,
   isMissing,
   type Leadership,
   type Load,
@@ -7,6 +8,7 @@ import {
   leadsMax,
   type MemberDetails,
   type OverdueLocks,
+  textCharsMax,
 } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
@@ -49,6 +51,7 @@ interface HeartbeatsOptions {
   readonly stored: () => Pick<Load, 'replicas' | 'storedBytes'>
   readonly loadMeter: LoadMeter
   readonly overdueLocks: () => readonly OverdueLocks[]
+  readonly failures: () => readonly (string | null)[]
 }
 
 /**
@@ -88,6 +91,10 @@ export class Heartbeats {
         rules,
         hasQuietClients: node.hasQuietClients?.() ?? false,
         overdueLocks: this.options.overdueLocks(),
+        failures: this.options
+          .failures()
+          .flatMap(each => each?.slice(0, textCharsMax) ?? [])
+          .slice(0, failuresMax),
         stuckGroups: this.stuck.find(this.options.host.all(), node.clock.now()).slice(0, leadsMax),
         lags: this.options.host.catchUp.lags.slice(0, lagsMax),
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
@@ -235,9 +242,11 @@ export class Heartbeats {
     }
   }
 
-  receive({ clusterId, view, wallMs, clusterMs }: Heartbeat): void {
+  receive(heartbeat: Heartbeat): void {
+    const { clusterId, view, wallMs, clusterMs } = heartbeat
     const { node, detector, nodes, membership, clusterClock, processGuard, reachability } = this.options
     const sender = view[0]
+    membership.observe(heartbeat)
     processGuard.observe(view, clusterId === membership.clusterId)
     if (sender === undefined || clusterId === '' || clusterId !== membership.clusterId) return
     const known = detector.view.member(sender.nodeId)

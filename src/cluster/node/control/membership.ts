@@ -1,4 +1,5 @@
 import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { thisRelease } from '../../../core/commands/machine/release.ts'
 import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
@@ -8,7 +9,9 @@ import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { callPeer } from '../peer-methods.ts'
+import type { Heartbeat } from '../ports.ts'
 import type { Controller } from './controller.ts'
+import { FormerCluster } from './former-cluster.ts'
 
 /**
  * How a node enters a cluster (it bootstraps one, joins one, or is already a member) and how it learns of its removal.
@@ -18,6 +21,7 @@ import type { Controller } from './controller.ts'
 /** How often a member checks whether it was removed while it was down. A leaving node checks with every heartbeat. */
 const heartbeatsBetweenRemovalChecks = 10
 const joinPauseMs = 300
+const backupsPauseMs = 2_000
 const requestTimeoutMs = 3_000
 const firstMetaReplica = 1
 const firstShardReplica = 2
@@ -45,6 +49,7 @@ export class Membership {
   private readonly host: Host
   private readonly controller: Controller
   private readonly parent: MembershipOptions
+  private readonly former: FormerCluster
   private isAnnouncing = false
   /** The addresses from the last successful lookup of the cluster's DNS name. */
   private resolved: readonly string[] = []
@@ -60,6 +65,7 @@ export class Membership {
     this.host = options.host
     this.controller = options.controller
     this.clusterId = options.node.clusterId
+    this.former = new FormerCluster(options.node)
   }
 
   async enter(): Promise<void> {
@@ -67,9 +73,15 @@ export class Membership {
     // Only a directory without a cluster can be given an ID that it has used before.
     if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
     if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
-      await this.bootstrap()
-      return
+      const awaitsRestore = this.options.awaitsRestore === true || (await this.hasBackups())
+      if (this.parent.isStopping()) return
+      if (this.former.address === null) return await this.bootstrap(awaitsRestore)
     }
+    if (this.former.address !== null)
+      log.warn(
+        'another cluster lists this node as a member, so the node joins it and creates none; if that cluster is lost, stop its nodes and start this one once with --start-empty',
+        { address: this.former.address },
+      )
     const hadCluster = this.clusterId !== null
     // Replicas from an unfinished bootstrap have no place in the cluster that this node is about to join.
     if (!hadCluster) await this.discard(replica => replica.configuration.index > 0)
@@ -79,6 +91,21 @@ export class Membership {
       hadCluster && node.state !== 'joining' ? await this.usableMetaReplica(node) : node.metaReplica
     await this.host.replicas.create(metaGroup, metaReplica)
     log.info('joined', { cluster: this.clusterId, metaReplica })
+  }
+
+  /** Checks whether a heartbeat comes from a cluster that this node belonged to before it lost its directory. */
+  observe(heartbeat: Heartbeat): void {
+    const { metadata } = this.controller
+    if (this.clusterId === null) this.former.observeAsNew(heartbeat)
+    else if (metadata !== null) this.former.observeAsMember(heartbeat, metadata)
+    const { error } = this.former
+    if (this.clusterId !== null && error !== null) this.parent.onFatal(error)
+  }
+
+  /** Throws if an earlier process was stopped by such a heartbeat. */
+  rejectFormerMember(): void {
+    const { error } = this.former
+    if (this.clusterId !== null && error !== null) throw error
   }
 
   /** Destroys replicas that were created before the directory had a cluster. No other node has seen them. */
@@ -156,12 +183,14 @@ export class Membership {
   }
 
   /**
-   * Returns true once every seed has reported that it belongs to no cluster. The node waits for a silent seed, which
-   * may be a member of the cluster that this node belonged to before it lost its volume.
+   * Returns true once every seed has reported that it belongs to no cluster, and no former cluster has called in time. The node
+   * waits for a silent seed, which may be a member of the cluster that this node belonged to before it lost its volume.
    */
   private async mayBootstrap(): Promise<boolean> {
+    const { clock, bootstrapWaitMs = 0, startsEmpty } = this.options
+    const earliestMs = clock.now() + (startsEmpty === true ? 0 : bootstrapWaitMs)
     const withoutCluster = new Set<string>()
-    for (let round = 0; !this.parent.isStopping(); round++) {
+    for (let round = 0; !this.parent.isStopping() && this.former.address === null; round++) {
       const isResolved = await this.resolveName(round)
       const seeds = this.seeds()
       for (const seed of seeds) {
@@ -179,10 +208,36 @@ export class Membership {
         }
       }
       // A DNS name without addresses counts as a silent seed.
-      if (isResolved && seeds.every(seed => withoutCluster.has(seed))) return true
-      await sleep(this.options.clock, joinPauseMs)
+      const leftMs = earliestMs - clock.now()
+      if (isResolved && seeds.every(seed => withoutCluster.has(seed)) && leftMs <= 0) return true
+      await sleep(clock, leftMs > 0 ? Math.min(Math.ceil(leftMs), joinPauseMs) : joinPauseMs)
     }
-    return true
+    return false
+  }
+
+  /** Whether the backup directory shows that a cluster has existed. Storage that fails may hide one, so the node waits for it. */
+  private async hasBackups(): Promise<boolean> {
+    const { findBackup, startsEmpty, log, clock } = this.options
+    if (findBackup === undefined || startsEmpty === true) return false
+    for (let round = 0; !this.parent.isStopping() && this.former.address === null; round++) {
+      try {
+        const path = await findBackup()
+        if (path !== null)
+          log.warn(
+            'the backup directory has backups of another cluster, so the new one rejects clients until "roundhouse restore" has finished; to serve it empty, run "roundhouse restore --give-up"',
+            { path },
+          )
+        return path !== null
+      } catch (error) {
+        if (round % 10 === 0)
+          log.error(
+            'cannot create a cluster until the backup directory can be checked for backups of an earlier one; fix it, or start once with --start-empty',
+            { why: (error as Error).message },
+          )
+      }
+      await sleep(clock, backupsPauseMs)
+    }
+    return false
   }
 
   /** Resolves the cluster's DNS name. Returns false if it has no addresses. A failed lookup keeps the previous ones. */
@@ -204,7 +259,7 @@ export class Membership {
     return [...new Set([...seeds, ...this.resolved])].filter(seed => seed !== peerAddress)
   }
 
-  private async bootstrap(): Promise<void> {
+  private async bootstrap(awaitsRestore: boolean): Promise<void> {
     const { options, host } = this
     const clusterId = hex(options.random.bytes(16))
     const { shardCount } = options.cluster
@@ -227,8 +282,8 @@ export class Membership {
       clusterId,
       settings: options.cluster,
       firstReplica: firstShardReplica,
-      ...(options.awaitsRestore === true && { awaitsRestore: true }),
-      node: { ...this.self(), metaReplica: firstMetaReplica },
+      ...(awaitsRestore && { awaitsRestore }),
+      node: { ...this.self(), ...machineAt(this.allowedLevel, options), metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))
     while (this.controller.metadata === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
@@ -245,7 +300,8 @@ export class Membership {
     for (let round = 0; !this.parent.isStopping(); round++) {
       await this.resolveName(round)
       for (const seed of this.contacts()) {
-        const request = this.joinRequest()
+        // The receiver knows the cluster's level.
+        const request = { ...this.joinRequest(), ...machineAt(this.level, options) }
         try {
           const { clusterId, node, nodes } = await callPeer(
             options.peers,
@@ -279,7 +335,8 @@ export class Membership {
   /** The addresses to contact: the seeds and the nodes that have sent a heartbeat. */
   private contacts(): string[] {
     const known = this.parent.addresses().filter(address => address !== this.options.peerAddress)
-    return [...new Set([...this.seeds(), ...known])]
+    const { address } = this.former
+    return [...new Set([...this.seeds(), ...known, ...(address === null ? [] : [address])])]
   }
 
   private joinRequest(): JoinRequest {
@@ -367,12 +424,13 @@ export class Membership {
   }
 
   private setCluster(clusterId: string): void {
+    if (this.clusterId === null) this.former.forget()
     this.options.setClusterId(clusterId)
     this.clusterId = clusterId
   }
 
   /**
-   * Updates the metadata if it has outdated addresses, zone or feature level for this node. This runs after every
+   * Updates the metadata if it has outdated addresses, zone, machine or feature level for this node. This runs after every
    * metadata change, because the local copy may have been stale at startup.
    */
   async announce(): Promise<void> {
@@ -383,12 +441,13 @@ export class Membership {
       return
     }
     const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
-    const request = this.joinRequest()
+    const request = { ...this.joinRequest(), ...machineAt(this.controller.metadata?.level, this.options) }
     if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
     const isSame =
       own.peerAddress === request.peerAddress &&
       own.clientAddress === request.clientAddress &&
       own.zone === request.zone &&
+      own.machine === (request.machine ?? own.machine) &&
       levelOfNode(own) === request.level
     if (isSame) return
     this.isAnnouncing = true
@@ -429,6 +488,11 @@ export class Membership {
       },
     )
   }
+}
+
+/** The part of a registration that names the node's machine, if a cluster at this level may record it. */
+export function machineAt(level: number | undefined, { machine }: Pick<JoinRequest, 'machine'>) {
+  return machine === undefined || (level ?? 0) < featureLevels.machines ? {} : { machine }
 }
 
 function hex(bytes: Uint8Array): string {

@@ -6,7 +6,7 @@ import { pinnedNodes, pinsOf, rejection, type ShardPin } from '../../../core/met
 import type { Placement, ShardPlacement } from '../../../core/ring/placement.ts'
 import { requireShard } from '../require.ts'
 import type { MoveRequest, PinStatus } from './ports.ts'
-import { type RebalanceInput, targetPlacement } from './rebalancer.ts'
+import { placementMembers, type RebalanceInput, targetPlacement } from './rebalancer.ts'
 
 type Input = Omit<RebalanceInput, 'movesMax'>
 
@@ -66,9 +66,13 @@ export function pinsAfterMove(input: Input, request: MoveRequest): ShardPin[] {
   const wasIgnored = (pin: ShardPin) =>
     pin.nodeId !== to && pinned.includes(pin.nodeId) && !follows(target, pin)
   if (after.some(pin => !follows(result, pin) && !wasIgnored(pin))) {
-    const zoneOf = (node: string) => metadata.nodes.find(each => each.nodeId === node)?.zone || 'no zone'
-    const nodes = pinnedNodes(after).map(node => `${node} (${zoneOf(node)})`)
-    throw reject(`with ${listText(nodes, 7)}, one zone would hold a majority of its voters (rule zones)`)
+    const members = placementMembers(metadata, isLost)
+    const nodes = pinnedNodes(after).map(node => {
+      const { zone, machine } = members.find(({ nodeId }) => nodeId === node) ?? {}
+      return `${node} (${[zone, machine].filter(Boolean).join(', ') || 'no zone'})`
+    })
+    const domain = members[0]?.machine === undefined ? 'zone' : 'zone or machine'
+    throw reject(`with ${listText(nodes, 7)}, one ${domain} would hold a majority of its voters (rule zones)`)
   }
   if (from !== null && result.replicas.includes(from))
     throw reject(`no other node can take the place of ${from}`)

@@ -1,5 +1,6 @@
 /** The rules that every plan and every change of the placement is checked against. */
 import type { BrokenRule, PlacementRule, RebalancePlan } from '../../../base/api/placement.ts'
+import { machinesMin } from '../../../base/api/voters.ts'
 import { amount, listText } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
@@ -8,7 +9,7 @@ import { votersFor } from '../../../core/ring/placement.ts'
 import { useMax } from '../../../core/ring/sizes.ts'
 import { votersPerZoneMax } from '../../../core/ring/zones.ts'
 import type { Survey } from './next-sizes.ts'
-import type { RebalanceInput } from './rebalancer.ts'
+import { machinesByNode, type RebalanceInput } from './rebalancer.ts'
 
 export interface PlannedChange extends Pick<RebalanceInput, 'isDown' | 'isFull'> {
   readonly before: ClusterMetadata
@@ -36,7 +37,7 @@ export function brokenRules(change: PlannedChange): BrokenRule[] {
 const remedies: Readonly<Record<PlacementRule, string>> = {
   replication_factor: 'add nodes first',
   disk_space: 'free space or add a node first',
-  zones: 'add a node in another zone first',
+  zones: 'add a node in another zone or on another machine first',
   pins: 'unpin it first',
   nodes_up: 'restart or remove it first',
 }
@@ -99,9 +100,16 @@ function zones({ before, after, isDown }: PlannedChange): string[] {
     ({ nodeId }) => !isDown(nodeId) || remaining.some(node => node.nodeId === nodeId),
   )
   // A single voter is a matter of the replication factor.
-  if (voterCount(after, remaining.length) < 3 || holds(after, remaining) || !holds(before, protecting))
-    return []
-  return ['one zone would hold a majority of the voters, so shards would not survive its loss']
+  if (voterCount(after, remaining.length) < 3) return []
+  const broken = (what: string) => [
+    `one ${what} would hold a majority of the voters, so shards would not survive its loss`,
+  ]
+  if (holds(before, protecting) && !holds(after, remaining)) return broken('zone')
+  const hasMachines = (metadata: ClusterMetadata, nodes: ClusterMetadata['nodes']) => {
+    const machines = machinesByNode(metadata)
+    return new Set(nodes.map(({ nodeId }) => machines.get(nodeId))).size >= machinesMin
+  }
+  return hasMachines(before, protecting) && !hasMachines(after, remaining) ? broken('machine') : []
 }
 
 function pins({ before, after, isDown }: PlannedChange): string[] {

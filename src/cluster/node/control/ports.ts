@@ -95,6 +95,8 @@ export interface NodeStatus {
   readonly clientAddress: string
   readonly state: MemberRecord['state']
   readonly zone: string
+  /** Absent below feature level 14. */
+  readonly machine?: string
   readonly replicas: number
   readonly leaders: number
   /** Set while the node is being removed, whatever its state. */
@@ -125,6 +127,8 @@ export interface NodeStatus {
   readonly rules?: string
   /** The kinds of credential files that have changed and that the node could not reload. */
   readonly failedReloads?: string
+  /** See `MemberDetails`. */
+  readonly failures?: { readonly messages: string[] }
   /** How its backup settings differ from the cluster's. */
   readonly backupMismatch?: string
   /** Where a second process with a copy of the node's data directory was recently rejected. */
@@ -148,6 +152,12 @@ export interface ClockMemory {
   keep(clusterMs: number): void
 }
 
+/** Durably stores the address of a member of the node's former cluster (former-cluster.ts). */
+export interface FormerPeer {
+  load(): string | null
+  keep(address: string | null): void
+}
+
 /** The state of a node's disk. */
 export interface NodeDisk {
   readonly state: Exclude<DiskState, 'hung'>
@@ -155,6 +165,10 @@ export interface NodeDisk {
   readonly lastBytes?: number
   readonly freeBytes: number
   cacheSpace?(): CacheSpace
+  /** See `FreeSpace`. */
+  noteCheckpoint?(why: string | null): void
+  /** See `MemberDetails.failures`. */
+  readonly failure?: string | null
 }
 
 export interface CacheSpace {

@@ -9,6 +9,7 @@ import { sum } from '../../../base/lib/lists.ts'
 import type { ClusterMetadata, NodeRecord } from '../../../core/metadata/metadata.ts'
 import { checkFactor } from '../../../core/metadata/placement.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
+import { machinesOf } from '../../../core/ring/machines.ts'
 import { membersMax } from '../../../core/ring/placement.ts'
 import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
 import { nodeLoads, sampleOf } from './load-samples.ts'
@@ -136,7 +137,10 @@ function withChange(metadata: ClusterMetadata, change: ClusterChange): ClusterMe
     const isLeaving = node.state === 'leaving' || remove.includes(node.nodeId)
     return { ...node, state: isLeaving ? 'leaving' : 'member' }
   })
+  // A new node is assumed to get a machine of its own, unless the cluster runs on a single one. No real machine has a space in its name.
+  const neighbor = present.length > 1 && new Set(machinesOf(present)).size === 1 ? present[0] : undefined
   for (const { nodeId, zone } of add) {
+    const peerAddress = neighbor?.peerAddress ?? `machine of ${nodeId}`
     if (nodeId === '' || !namePattern.test(nodeId) || !namePattern.test(zone))
       throw invalid('node to add', 'an ID and an optional zone, as for --node-id and --zone')
     if (nodes.some(node => node.nodeId === nodeId))
@@ -146,7 +150,8 @@ function withChange(metadata: ClusterMetadata, change: ClusterChange): ClusterMe
       zone,
       state: 'member',
       storeId: '',
-      peerAddress: '',
+      peerAddress,
+      ...(neighbor?.machine !== undefined && { machine: neighbor.machine }),
       clientAddress: '',
       metaReplica: 0,
     })

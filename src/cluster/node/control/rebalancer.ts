@@ -1,3 +1,4 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
@@ -8,6 +9,7 @@ import {
   type ShardRecord,
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
+import { machinesOf } from '../../../core/ring/machines.ts'
 import {
   computePlacement,
   type PlacementMember,
@@ -15,7 +17,7 @@ import {
   votersFor,
 } from '../../../core/ring/placement.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
-import { votersAcrossZones } from '../../../core/ring/zones.ts'
+import { dependsOnMachines, layoutOf, votersAcrossZones } from '../../../core/ring/zones.ts'
 import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
 
 /**
@@ -92,9 +94,28 @@ export function placementMembers(
   isLost: (node: string) => boolean,
 ): PlacementMember[] {
   const held = holders(metadata, isLost)
-  return metadata.nodes
+  const machines = machinesByNode(metadata)
+  const members = metadata.nodes
     .filter(node => node.state === 'member' || node.state === 'leaving')
     .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
+  const located = members.map(each => ({ ...each, machine: machines.get(each.nodeId) ?? '' }))
+  // A recorded target depends on the members (sized-target.ts), and machines that restrict nothing must not outdate it.
+  return dependsOnMachines(located) ? located : members
+}
+
+/** Empty below feature level 14, because an earlier release ignores machines, and would undo the moves whenever it leads. */
+export function machinesByNode({ nodes, level }: ClusterMetadata): ReadonlyMap<string, string> {
+  const present = level < featureLevels.machines ? [] : nodes.filter(({ state }) => state !== 'left')
+  return new Map(machinesOf(present).map((machine, i) => [present[i]!.nodeId, machine]))
+}
+
+/** Returns what the zone rule counts a node under, in groups that would have this many voters. */
+function domainsFor(members: readonly PlacementMember[], voterCount: number): (node: string) => string {
+  const eligible = members.filter(({ isEligible }) => isEligible)
+  const { domains } = layoutOf(eligible, voterCount)
+  const byNode = new Map(eligible.map(({ nodeId }, i) => [nodeId, domains[i]!]))
+  // A shard may still depend on a node that leaves.
+  return node => byNode.get(node) ?? members.find(({ nodeId }) => nodeId === node)?.zone ?? ''
 }
 
 export function targetPlacement(
@@ -128,7 +149,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   )
   const target = targetPlacement({ ...metadata, pins }, isLost, hash64)
   const operations: OpenRequest[] = []
-  const meta = planMeta(metadata, held, isDown)
+  const members = placementMembers(metadata, isLost)
+  const meta = planMeta(metadata, held, isDown, domainsFor(members, metaVotersMin))
   if (meta !== null) operations.push(meta)
   const receiving = new Map<string, number>()
   let open = 0
@@ -148,8 +170,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     }
   }
   const { replicationFactor } = metadata.settings
-  const voterCount = votersFor(replicationFactor, held.size)
-  const zones = new Map(metadata.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
+  const { voterCount } = target
+  const domainOf = domainsFor(members, voterCount)
   const space = new SpaceLeft(metadata)
   const today = currentPlacement(metadata)
   // Shards that have lost a replica get the free slots first, and those that must wait for space last.
@@ -162,7 +184,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
-    const complete = difference(shard, record, wanted, voterCount, zones)
+    const complete = difference(shard, record, wanted, voterCount, domainOf)
     const current = record.operation
     if (current === null && complete !== null) {
       for (const { node } of addedBy(complete, record)) {
@@ -179,8 +201,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             shard,
             record,
             { ...wanted, replicas: interim },
-            votersFor(replicationFactor, interim.length),
-            zones,
+            Math.min(voterCount, votersFor(replicationFactor, interim.length)),
+            domainOf,
           )
     if (request === null) continue
     // Returning to the present members copies nothing, so it waits for no receiver and no pause. A later plan moves on from there.
@@ -271,7 +293,7 @@ function difference(
   record: ShardRecord,
   wanted: ShardPlacement,
   voterCount: number,
-  zones: ReadonlyMap<string, string>,
+  domainOf: (node: string) => string,
 ): OpenRequest | null {
   // A node keeps its replica as long as the record names it. A second one would hide it, even while it leads.
   const byNode = new Map<string, Member>()
@@ -284,8 +306,7 @@ function difference(
     wanted.isLeaderPinned && node === wanted.leader ? 2 : Number(votes.has(node))
   const nodes = [...wanted.replicas].sort((a, b) => claimOf(b) - claimOf(a))
   const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
-  const chosen =
-    votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)
+  const chosen = votersAcrossZones(nodes, domainOf, voterCount) ?? nodes.slice(0, voterCount)
   const voters = chosen.map(named)
   const learners = nodes.filter(node => !chosen.includes(node)).map(named)
   // Compare with the outcome of the open operation. Returning to the previous members also takes an operation.
@@ -305,6 +326,7 @@ function planMeta(
   metadata: ClusterMetadata,
   held: ReadonlySet<string>,
   isDown: (node: string) => boolean,
+  domainOf: (node: string) => string,
 ): OpenRequest | null {
   const record = metadata.shards.get(metaGroup)
   if (record === undefined) return null
@@ -319,7 +341,7 @@ function planMeta(
   )
   // Promoting a node that is down would stall the operation until that node returns.
   const available = ranked.filter(({ nodeId }) => votes.has(nodeId) || !isDown(nodeId))
-  const spread = (count: number) => votersAcrossZones(available, node => node.zone, count)
+  const spread = (count: number) => votersAcrossZones(available, node => domainOf(node.nodeId), count)
   // Three voters in three zones are safer than five of which one zone holds three.
   const elected =
     spread(voterCount) ?? spread(metaVotersUsual) ?? spread(metaVotersMin) ?? ranked.slice(0, voterCount)

@@ -21,6 +21,7 @@ import type { MovePace } from './move-pace.ts'
 import { pinStatus } from './pins.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
 import type { Reachability } from './reachability.ts'
+import { machinesByNode } from './rebalancer.ts'
 
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
@@ -245,6 +246,7 @@ export class ClusterView {
   private nodes(metadata: ClusterMetadata | null, shards: readonly ShardStatus[]): NodeStatus[] {
     const registered = metadata?.nodes.filter(node => node.state !== 'left') ?? []
     const mismatches = metadata && this.backupDuty(metadata).mismatches
+    const machines = metadata && machinesByNode(metadata)
     return registered.map(node => {
       const { nodeId, storeId, state } = node
       const member = this.detector.view.member(nodeId)
@@ -275,9 +277,11 @@ export class ClusterView {
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(state === 'leaving' && { leaving: true }),
+        ...(machines?.has(nodeId) && { machine: machines.get(nodeId)! }),
         ...(member?.version ? { version: member.version } : {}),
         ...(member && bytesOf(member, replicas)),
         ...(member && loadOf(member)),
+        ...(member?.failures?.length ? { failures: { messages: [...member.failures] } } : {}),
         ...(member?.failedReloads ? { failedReloads: member.failedReloads } : {}),
         ...(mismatches?.has(nodeId) && { backupMismatch: mismatches.get(nodeId)! }),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),

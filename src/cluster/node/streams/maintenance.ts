@@ -81,9 +81,15 @@ export class StreamMaintenance {
   private readonly trimOffsets = new Map<string, number>()
   /** The position among the led partitions at which the next round starts. */
   private readonly turns = { retention: 0, compaction: 0 }
+  private lastFailure: string | null = null
 
   constructor(options: MaintenanceOptions) {
     this.options = options
+  }
+
+  /** See `MemberDetails.failures`. */
+  get failure(): string | null {
+    return this.failing === 0 ? null : this.lastFailure
   }
 
   /** The number of tasks that keep failing. */
@@ -281,6 +287,7 @@ export class StreamMaintenance {
 
   private report(work: string, shard: number, { message: cause }: Error, stream?: string): void {
     const { nodeId, log, onEvent } = this.options
+    this.lastFailure = `keeps failing at the ${work}: ${cause}`
     log.warn('stream maintenance keeps failing', { work, error: cause })
     const message = `${work} keeps failing on ${nodeId}`
     onEvent({ kind: 'maintenance_failed', message, cause, nodes: [nodeId], shard, stream })

@@ -277,7 +277,7 @@ export class Images {
       else if (isError(error, 'CORRUPT')) replica.halt(error.message)
       else if (!isError(error, 'NO_SPACE')) onFatal(error)
       else {
-        log.warn('image load failed: the disk is full', { group: replica.group, error: error.message })
+        log.warn('image load failed for lack of space', { group: replica.group, error: error.message })
         this.shortOfSpace.set(replica, error)
         clock.after(noSpaceRetryMs, () => (isWanted() ? start() : this.shortOfSpace.delete(replica)))
       }

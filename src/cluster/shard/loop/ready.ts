@@ -101,13 +101,15 @@ export class ReadyHandler {
     const installed = (error: Error | null) => {
       if (replicas.get(replica.id) !== replica) return
       if (isError(error, 'NO_SPACE')) {
-        host.log.warn('snapshot install failed: the disk is full', {
-          group: replica.group,
-          error: error.message,
-        })
+        const { why } = error.facts
+        if (!replicas.uninstalled.has(replica)) {
+          host.log.warn('snapshot install failed for lack of space; retrying', { group: replica.group, why })
+          replicas.uninstalled.set(replica, why)
+        }
         host.clock.after(noSpaceRetryMs, install)
         return
       }
+      replicas.uninstalled.delete(replica)
       if (isError(error, 'CORRUPT')) {
         // Raft's log already starts after the snapshot, so the replica cannot continue without the rows.
         replica.halt(error.message)

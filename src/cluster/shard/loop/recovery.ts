@@ -103,7 +103,7 @@ export class Recovery {
     const isWaiting = () => !this.loop.isStopped && this.replicas.unreadable.has(id)
     log.error('a replica cannot be read; retrying', { replica: id, why })
     const group = configuration === null ? null : decodeConfiguration(configuration).group
-    this.replicas.unreadable.set(id, { group, recovery })
+    this.replicas.unreadable.set(id, { group, recovery, why })
     const retry = () => {
       if (!isWaiting()) return
       this.guard(recovery, () => {

@@ -28,6 +28,7 @@ export interface Quarantined {
 export interface Unreadable {
   readonly group: number | null
   readonly recovery: ReplicaRecovery
+  readonly why: string
 }
 
 interface ReplicasOptions extends Pick<ReplicaOptions<Replica>, 'prefetcher' | 'snapshotFor' | 'loadImage'> {
@@ -49,6 +50,8 @@ export class Replicas {
   readonly quarantined = new Map<number, Quarantined>()
   /** Replicas whose files were unreadable at startup. They are retried (recovery.ts). */
   readonly unreadable = new Map<number, Unreadable>()
+  /** The replicas whose snapshot install has run out of space and is being retried, with the first cause. */
+  readonly uninstalled = new WeakMap<Replica, string>()
 
   constructor(options: ReplicasOptions) {
     this.options = options
@@ -169,6 +172,16 @@ export class Replicas {
     const { log, onNotice } = this.options.host
     log.error('replica is quarantined', { group, replica, why })
     onNotice?.({ kind: 'quarantine', group, replica, why })
+  }
+
+  /** See `MemberDetails`. */
+  get failures(): string[] {
+    const [unreadable] = this.unreadable.values()
+    const [uninstalled] = [...this.all()].flatMap(replica => this.uninstalled.get(replica) ?? [])
+    return [
+      ...(unreadable === undefined ? [] : [`cannot read a replica: ${unreadable.why}`]),
+      ...(uninstalled === undefined ? [] : [`has no space to install a snapshot: ${uninstalled}`]),
+    ]
   }
 
   /** Destroys a replica that has left its group. A durable mark precedes the deletion, so a crash only delays it. */

@@ -30,6 +30,8 @@ export class Checkpointer {
   private readonly memtablesBytesMax: number
   /** Per replica, the highest applied entry that is unreadable in the journal. A checkpoint must cover it. */
   private readonly broken = new Map<number, number>()
+  /** The replicas whose last checkpoint ran out of space. The disk counts as full while there are any. */
+  private readonly failed = new Set<Replica>()
   isRunning = false
   /** True if a checkpoint has finished since the last scan of all replicas. */
   private hasEnded = false
@@ -70,6 +72,10 @@ export class Checkpointer {
   startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
+    // A replica may have moved away or halted, or a snapshot may have replaced its rows.
+    for (const each of this.failed)
+      if (this.replicas.get(each.id) !== each || each.halted !== null || !each.isAheadOfCheckpoint)
+        this.forgetFailure(each)
     const isWanted = (replica: Replica) => replica.marks.pausedAt !== null || this.isDue(replica, nowMs)
     // Checkpoints start at half of the limit, so that applying rarely has to wait for them.
     const isCrowded = this.exceeds(0.5)
@@ -82,6 +88,10 @@ export class Checkpointer {
       return
     const replica = this.candidate() ?? (isCrowded ? this.largest() : null)
     if (replica !== null) void this.checkpoint(replica)
+  }
+
+  private forgetFailure(replica: Replica): void {
+    if (this.failed.delete(replica) && this.failed.size === 0) this.options.freeSpace?.noteCheckpoint?.(null)
   }
 
   /**
@@ -173,7 +183,7 @@ export class Checkpointer {
     const { checkpointAgeMsMax } = this.limits
     if (!this.isBehind(replica) || this.isRetained(replica)) return false
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
-    if (replica.checkpointedAtMs < this.dueBeforeMs) return true
+    if (replica.checkpointedAtMs < this.dueBeforeMs || this.failed.has(replica)) return true
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
@@ -308,7 +318,10 @@ export class Checkpointer {
         this.loop.complete(() => {
           replica.marks.written(null)
           this.isRunning = false
-          if (this.nextMs === 0) log.error('checkpoint failed: the disk is full', { error: error.message })
+          const { why } = error.facts
+          if (this.failed.size === 0) log.error('checkpoint failed for lack of space', { why })
+          this.failed.add(replica)
+          this.options.freeSpace?.noteCheckpoint?.(why)
           this.nextMs = clock.now() + noSpaceRetryMs
         })
       return
@@ -317,6 +330,7 @@ export class Checkpointer {
       this.isRunning = false
       this.hasEnded = true
       this.nextMs = 0
+      this.forgetFailure(replica)
       replica.marks.written(replica.state.checkpointDigest)
       this.count++
       const ms = clock.now() - started

@@ -1,4 +1,4 @@
-import { expectedReplicas } from '../../../base/api/cluster-readiness.ts'
+import { expectedOn } from '../../../base/api/cluster-readiness.ts'
 import { replicationFactorMax } from '../../../base/api/placement.ts'
 import type { StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { amount } from '../../../base/lib/plural.ts'
@@ -68,8 +68,8 @@ export const replicationFactorSubcommand: Subcommand = {
 }
 
 function expectedOf({ nodes }: StatusResponse, factor: number) {
-  return expectedReplicas(
-    nodes.filter(({ state }) => state !== 'joining' && state !== 'leaving').length,
+  return expectedOn(
+    nodes.filter(({ state }) => state !== 'joining' && state !== 'leaving'),
     factor,
   )
 }

@@ -248,7 +248,8 @@ export class DevCluster {
     const dir = join(this.options.dataDir, id)
     mkdirSync(dir, { recursive: true })
     const args = this.serveArguments(number, seeds)
-    if (isBootstrap) args.push('--bootstrap')
+    // Any former cluster of this node consists of its seeds, so it need not listen for another.
+    if (isBootstrap) args.push('--bootstrap', '--bootstrap-wait', '0')
     const env: Record<string, string | undefined> = { ...this.options.env }
     // An empty variable counts as unset and overrides .env.
     for (const name of ownVariables) env[name] = ''

@@ -41,6 +41,17 @@ describe('the verdict', () => {
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
   })
 
+  it('is degraded while some work of a node keeps failing', () => {
+    const { brief } = verdict([{}, { failures: { messages: ['cannot read a replica: EIO'] } }])
+    assert.deepEqual(brief, ['degraded', 'n2 cannot read a replica: EIO'])
+  })
+
+  it('names a machine that holds a majority, unless it is the only one', () => {
+    const on = (machines: string) => verdict([...machines].map(machine => ({ machine }))).brief
+    assert.deepEqual([on('abc'), on('aaa')], [['healthy'], ['healthy']])
+    assert.match(on('abb').join(), /^healthy,machine b holds a majority of the voters of 2 shards/)
+  })
+
   it('names a shard that alone overloads its node, and points to top', () => {
     const loaded = (loadPercent: number, shardPercent: number, limitPercent = 100) => ({
       loadPercent,

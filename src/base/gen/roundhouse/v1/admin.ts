@@ -188,7 +188,20 @@ export interface NodeStatus {
     | number
     | undefined;
   /** The shard that causes the largest part of that load. Absent on an idle node. */
-  busiestShard?: ShardLoad | undefined;
+  busiestShard?:
+    | ShardLoad
+    | undefined;
+  /** The same for all nodes that placement counts as one machine. Absent below feature level 14. */
+  machine?:
+    | string
+    | undefined;
+  /** Absent if the node can do all its work, and before release 0.14. */
+  failures?: NodeFailures | undefined;
+}
+
+export interface NodeFailures {
+  /** One clause for each kind of work that keeps failing, with its cause, such as "cannot write checkpoints: File too large". */
+  messages: string[];
 }
 
 export interface ShardLoad {
@@ -1797,6 +1810,8 @@ function createBaseNodeStatus(): NodeStatus {
     stuck: undefined,
     loadPercent: undefined,
     busiestShard: undefined,
+    machine: undefined,
+    failures: undefined,
   };
 }
 
@@ -1885,6 +1900,12 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.busiestShard !== undefined) {
       ShardLoad.encode(message.busiestShard, writer.uint32(650).fork()).join();
+    }
+    if (message.machine !== undefined) {
+      writer.uint32(722).string(message.machine);
+    }
+    if (message.failures !== undefined) {
+      NodeFailures.encode(message.failures, writer.uint32(730).fork()).join();
     }
     return writer;
   },
@@ -2102,6 +2123,22 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.busiestShard = ShardLoad.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
+          case 91: {
+            if (tag !== 730) {
+              break;
+            }
+
+            message.failures = NodeFailures.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2154,6 +2191,65 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.busiestShard = (object.busiestShard !== undefined && object.busiestShard !== null)
       ? ShardLoad.fromPartial(object.busiestShard)
       : undefined;
+    message.machine = object.machine ?? undefined;
+    message.failures = (object.failures !== undefined && object.failures !== null)
+      ? NodeFailures.fromPartial(object.failures)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseNodeFailures(): NodeFailures {
+  return { messages: [] };
+}
+
+export const NodeFailures: MessageFns<NodeFailures> = {
+  encode(message: NodeFailures, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.messages) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NodeFailures {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNodeFailures();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.messages.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NodeFailures>): NodeFailures {
+    return NodeFailures.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NodeFailures>): NodeFailures {
+    const message = createBaseNodeFailures();
+    message.messages = object.messages?.map((e) => e) || [];
     return message;
   },
 };
