@@ -19,7 +19,7 @@ const allowedImports: Record<string, readonly string[]> = {
   geometry: [],
   api: ['gen', 'lib', 'feature-levels.ts'],
   net: ['gen', ...base],
-  config: ['net', 'objects', ...base],
+  config: ['api', 'net', 'objects', ...base],
   raft: base,
   ring: ['api', ...base],
   gossip: base,

@@ -10,6 +10,7 @@ import { basename } from 'node:path'
 import { parseEnv } from 'node:util'
 import { parse as parseToml, TomlDate, TomlError } from 'smol-toml'
 import { isAlias, isMap, isScalar, isSeq, LineCounter, parseDocument } from 'yaml'
+import { isJsonObject, JsonError, numberText, parseJson } from '../../base/api/json/parse.ts'
 import { textOf, UnreadableText } from '../../base/lib/saved-text.ts'
 
 export type FileFormat = 'env' | 'yaml' | 'toml' | 'json'
@@ -111,13 +112,9 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
     if (error instanceof UnreadableText) return broken(path, error.message)
     throw error
   }
-  const zero = text.indexOf('\0')
-  if (zero !== -1)
-    return broken(
-      path,
-      `line ${text.slice(0, zero).split('\n').length} contains a NUL byte: expected a text file`,
-    )
-  if (format !== 'env' && isNested(text))
+  const zero = text.split('\n').findIndex(line => line.includes('\0'))
+  if (zero !== -1) return broken(path, `line ${zero + 1} contains a NUL byte: expected a text file`)
+  if (format === 'yaml' && isNested(text))
     return broken(path, 'nested too deeply: expected flat key-value pairs')
   const { entries, problems: found } = parsers[format](text)
   const space = text.split('\n').findIndex(line => line.includes(noBreakSpace) && !/^[ \t]*#/.test(line))
@@ -141,14 +138,13 @@ export function printable(text: string, charsMax = 200): string {
 function isNested(text: string): boolean {
   if ((text.match(/[[{]/g) ?? []).length > bracketsMax) return true
   return text
-    .split(/[\r\n]/)
+    .split('\n')
     .some(line => (line.replace(/(^|\s)#.*/, '').match(/[-?:](?=\s)/g) ?? []).length > levelsPerLineMax)
 }
 
 interface FileError {
   readonly line: number | null
   readonly reason: string
-  readonly isDuplicate?: boolean
   /** The text of the line, if the error affects no other line. */
   readonly written?: string
 }
@@ -162,7 +158,7 @@ const parsers: Readonly<Record<FileFormat, (text: string) => Parsed>> = {
   env: parseDotenv,
   yaml: parseYaml,
   toml: parseTomlText,
-  json: parseJson,
+  json: parseJsonText,
 }
 
 // --- .env -----------------------------------------------------------------------------------------------------------
@@ -224,11 +220,10 @@ function parseYaml(text: string): Parsed {
       logLevel: 'error',
       lineCounter,
     })
-    const problems = document.errors.map(({ pos, message, code }) =>
-      code === 'DUPLICATE_KEY'
-        ? { line: lineAt(pos[0]), reason: 'duplicate key', isDuplicate: true }
-        : { line: lineAt(pos[0]), reason: `invalid YAML: ${message}` },
-    )
+    const problems = document.errors.map(({ pos, message }) => ({
+      line: lineAt(pos[0]),
+      reason: `invalid YAML: ${message}`,
+    }))
     // After a syntax error the keys are unreliable. After a duplicate key they can still be checked.
     if (document.errors.some(error => error.code !== 'DUPLICATE_KEY')) return { entries: [], problems }
     const { contents } = document
@@ -274,71 +269,47 @@ function listOf(items: readonly FileValue[]): FileValue {
 
 // --- JSON and TOML --------------------------------------------------------------------------------------------------
 
-function parseJson(text: string): Parsed {
+function parseJsonText(text: string): Parsed {
   if (text.trim() === '') return { entries: [], problems: [] }
-  let root: unknown
-  try {
-    root = JSON.parse(text)
-  } catch (error) {
-    const { message } = error as Error
-    const position = /position (\d+)/.exec(message)?.[1]
-    const line = position === undefined ? null : text.slice(0, Number(position)).split('\n').length
-    return { entries: [], problems: [{ line, reason: `invalid JSON: ${message}` }] }
+  const lines = new Map<string, number>()
+  const problems: FileError[] = []
+  const onName = (key: string, line: number) => {
+    if (lines.has(key)) problems.push({ line, reason: 'duplicate key' })
+    lines.set(key, line)
   }
-  if (typeof root !== 'object' || root === null || Array.isArray(root))
+  try {
+    const root = parseJson(text, { onName })
+    if (isJsonObject(root)) return { entries: entriesOf(root, lines), problems }
     return { entries: [], problems: [{ line: null, reason: shape }] }
-  // JSON is valid YAML, and the YAML parser reports line numbers and duplicate keys.
-  const { entries, problems } = parseYaml(text)
-  const lines = new Map(entries.map(({ key, line }) => [key, line]))
-  return {
-    entries: Object.entries(root).map(([key, value]) => ({
-      key,
-      value: valueOfScript(value),
-      line: lines.get(key) ?? null,
-    })),
-    problems: problems.filter(({ isDuplicate }) => isDuplicate === true),
+  } catch (error) {
+    if (!(error instanceof JsonError)) throw error
+    return { entries: [], problems: [{ line: error.line, reason: error.message }] }
   }
 }
 
+/** The TOML parser reports the lines of errors, but not of keys. */
 function parseTomlText(text: string): Parsed {
   try {
     const root = parseToml(text, { maxDepth: tomlDepthMax, unsafeKeyBehaviour: 'keep' })
-    return {
-      entries: Object.entries(root).map(([key, value]) => ({
-        key,
-        value: valueOfScript(value),
-        line: tomlLineOf(text, key),
-      })),
-      problems: [],
-    }
+    return { entries: entriesOf(root), problems: [] }
   } catch (error) {
-    const reason = (error as Error).message.split('\n')[0]!.replace(/^Invalid TOML document: /, '')
     const line = error instanceof TomlError ? error.line : null
-    return { entries: [], problems: [{ line, reason: `invalid TOML: ${reason}` }] }
+    return { entries: [], problems: [{ line, reason: (error as Error).message.split('\n')[0]! }] }
   }
 }
 
-/** The TOML parser does not report the lines of keys. If exactly one line starts with the key, that line is used. */
-function tomlLineOf(text: string, key: string): number | null {
-  const starts = (line: string) => {
-    const match = /^\s*(?:\[+|(?=[^[]))\s*(?:"([^"]*)"|'([^']*)'|([A-Za-z0-9_-]+))\s*[=.\]]/.exec(line)
-    return (match?.[1] ?? match?.[2] ?? match?.[3]) === key
-  }
-  const lines = text.split('\n')
-  const first = lines.findIndex(starts)
-  return first === -1 || lines.findLastIndex(starts) !== first ? null : first + 1
-}
+const entriesOf = (root: object, lines?: ReadonlyMap<string, number>): FileEntry[] =>
+  Object.entries(root).map(([key, value]) => ({
+    key,
+    value: valueOfScript(value),
+    line: lines?.get(key) ?? null,
+  }))
 
 function valueOfScript(value: unknown): FileValue {
-  switch (typeof value) {
-    case 'string':
-      return textValue(value)
-    case 'number':
-    case 'bigint':
-      return { kind: 'number', text: String(value) }
-    case 'boolean':
-      return { kind: 'boolean', text: String(value) }
-  }
+  const digits = numberText(value)
+  if (digits !== null) return { kind: 'number', text: digits }
+  if (typeof value === 'string') return textValue(value)
+  if (typeof value === 'boolean') return { kind: 'boolean', text: String(value) }
   if (value === null || value === undefined) return { kind: 'nothing' }
   if (Array.isArray(value)) return listOf(value.map(valueOfScript))
   return { kind: 'other', description: value instanceof TomlDate ? 'a date' : 'a table' }

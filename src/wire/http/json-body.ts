@@ -1,12 +1,12 @@
 /** Reads JSON bodies, which are UTF-8 unless a byte order mark says otherwise. */
 import { isUtf8 } from 'node:buffer'
-import { parseJson } from '../../base/api/json/parse.ts'
+import { JsonError, parseJson } from '../../base/api/json/parse.ts'
 import { invalid } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { isUtf16, toUtf8Bytes } from '../../base/lib/saved-text.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { IncomingRequest } from './exchange.ts'
-import { parsingJson } from './long-json.ts'
+import { jsonLimits, parsingJson } from './long-json.ts'
 
 /** Reads and parses the body. `accepted` describes a valid one. Throws INVALID_ARGUMENT and TOO_LARGE. */
 export async function jsonOfBody(
@@ -30,7 +30,13 @@ export async function parsedJson(
   try {
     return await turnBudgetOf(clock).run('parsing a JSON body', parsingJson(text, { parse: parseJson }))
   } catch (error) {
-    throw invalid(`body (${(error as Error).message})`, accepted)
+    if (!(error instanceof JsonError)) throw invalid(`body (${(error as Error).message})`, accepted)
+    // A long body is parsed in parts, so the position is not that in the body.
+    const isWhole = text.length <= jsonLimits.windowBytes
+    throw invalid(
+      `body (${isWhole ? `line ${error.line}, ${error.message}` : `invalid JSON: ${error.reason}`})`,
+      accepted,
+    )
   }
 }
 

@@ -45,9 +45,9 @@ describe('a settings file', () => {
       flat(parse('a.toml', '# c\na = 1\n"b" = [\n"x",\n"y"]\nc = """\na = 2\n"""\n[d]\nx = 1\n')),
       [
         ['a', '1', null],
-        ['b', ['x', 'y'], 3],
-        ['c', 'a = 2\n', 6],
-        ['d', 'other', 9],
+        ['b', ['x', 'y'], null],
+        ['c', 'a = 2\n', null],
+        ['d', 'other', null],
       ],
     )
     assert.deepEqual(flat(parse('a.json', '{"a": 1,\r\n"b": ["x"],\r\n"c": null, "d": {"e": 1}}')), [
@@ -79,15 +79,15 @@ describe('a settings file', () => {
         /^a\.env:2: "what is this" is not NAME=value\na\.env:3: B: the quote " is not closed$/,
       ],
       ['a.yaml', 'a: 1\nb: [1\nc: 2\n', /^a\.yaml:\d: invalid YAML: /],
-      ['a.yaml', 'a: 1\na: 2\n', /^a\.yaml:2: duplicate key$/],
+      ['a.yaml', 'a: 1\na: 2\n', /^a\.yaml:2: invalid YAML: Map keys must be unique$/],
       ['a.yaml', 'a: 1\n---\nb: 2\n', /^a\.yaml:2: invalid YAML: .*multiple documents/],
       ['a.yaml', '- a\n- b\n', /^a\.yaml:1: the file must contain key-value pairs$/],
       ['a.json', '{"a": 1,\n "a": 2}', /^a\.json:2: duplicate key$/],
-      ['a.json', '{"a": 1,\n}', /^a\.json:2: invalid JSON: /],
+      ['a.json', '{"a": 1,\n}', /^a\.json:2: column 1: invalid JSON: trailing comma/],
       ['a.json', '[1]', /^a\.json: the file must contain key-value pairs/],
       ['a.yaml', 'a: 1\nb:\u00a02\nc: 3\n', /^a\.yaml:2: this line contains a no-break space \(U\+00A0\)$/m],
-      ['a.toml', 'a = 1\nb = = 2\n', /^a\.toml:2: invalid TOML: /],
-      ['a.toml', 'a = 1\na = 2\n', /^a\.toml:2: invalid TOML: /],
+      ['a.toml', 'a = 1\nb = = 2\n', /^a\.toml:2: Invalid TOML document: /],
+      ['a.toml', 'a = 1\na = 2\n', /^a\.toml:2: Invalid TOML document: /],
     ]
     for (const [path, text, expected] of cases)
       assert.match(parse(path, text).problems.join('\n'), expected, text)

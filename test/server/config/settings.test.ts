@@ -378,7 +378,9 @@ describe('settings from files', () => {
             `${path}\n${text}`,
           )
           assert.ok(
-            given.every(({ origin }) => origin?.kind === 'file' && origin.line !== null),
+            given.every(
+              ({ origin }) => origin?.kind === 'file' && (origin.line === null) === (path === 'n.toml'),
+            ),
             text,
           )
           assert.deepEqual(

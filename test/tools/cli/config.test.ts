@@ -42,8 +42,8 @@ describe('config check', () => {
     assert.deepEqual(await run(['config', 'check', bad]), {
       code: 78,
       out:
-        `${bad}:1: port: "http" is not an integer from 1 to 65535\n` +
-        `${bad}:2: unknown setting gosip_peer_count: did you mean gossip_peer_count?\n`,
+        `${bad}: port: "http" is not an integer from 1 to 65535\n` +
+        `${bad}: unknown setting gosip_peer_count: did you mean gossip_peer_count?\n`,
       err: '',
     })
     assert.equal((await run(['config', 'check', join(directory, 'none.json')])).code, 78)
@@ -173,8 +173,8 @@ describe('config show', () => {
       /--output: /,
       /--prot: did you mean --port/,
       /RAFT_TICK: /,
-      /:1: port: /,
-      /:2: unknown/,
+      /toml: port: /,
+      /toml: unknown/,
     ])
       assert.match(err, error)
   })

@@ -27,14 +27,18 @@ export const isJsonObject = (value: unknown): value is JsonObject =>
 export class JsonError extends Error {
   override readonly name = 'JsonError'
   readonly line: number
+  readonly reason: string
 
   constructor(line: number, column: number, reason: string) {
     super(`column ${column}: invalid JSON: ${reason}`)
     this.line = line
+    this.reason = reason
   }
 }
 
 export interface JsonListeners {
+  /** Receives the name of each field of the outermost object with its line, from 1. */
+  readonly onName?: (name: string, line: number) => void
   /** Receives the source text of each field of the outermost object. */
   readonly onField?: (name: string, source: string) => void
   /** Receives each object with the line of its opening brace, from 1. */
@@ -45,7 +49,7 @@ export interface JsonListeners {
 const depthMax = 500
 
 /** Throws JsonError. */
-export function parseJson(text: string, { onField, onObject }: JsonListeners = {}): unknown {
+export function parseJson(text: string, { onName, onField, onObject }: JsonListeners = {}): unknown {
   const root: unknown[] = []
   const open: (JsonObject | unknown[])[] = [root]
   let name = ''
@@ -78,7 +82,8 @@ export function parseJson(text: string, { onField, onObject }: JsonListeners = {
     onArrayBegin: (offset, _, line, column) => start([], offset, line, column),
     onObjectEnd: end,
     onArrayEnd: end,
-    onObjectProperty(property) {
+    onObjectProperty(property, _offset, _length, line) {
+      if (open.length === 2) onName?.(property, line + 1)
       name = property
     },
     onSeparator(character) {

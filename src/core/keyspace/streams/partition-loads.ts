@@ -59,7 +59,7 @@ export const abortedRangeOf = (item: Bytes): OffsetRange => ({
 export const withItem = (checksum: number, item: Bytes) => (checksum + crc32(item)) >>> 0
 
 export const withFile = (checksum: number, baseOffset: number, { bytes, crc }: Omit<Part, 'name'>) =>
-  (checksum + crc32(Buffer.from(`${baseOffset} ${bytes} ${crc}`))) >>> 0
+  (checksum + crc32(fromLatin1(`${baseOffset} ${bytes} ${crc}`))) >>> 0
 
 export class PartitionLoads {
   private readonly keys: Keys

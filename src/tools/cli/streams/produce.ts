@@ -63,7 +63,7 @@ export const produceSubcommand: Subcommand = {
     ['produce orders --json < records.jsonl', 'each record has its own key and headers'],
   ],
   notes:
-    'Input can be UTF-8 or UTF-16, with LF or CRLF line endings. An interrupted call is retried through another node, and no\n' +
+    'Input is UTF-8, or UTF-16 with a BOM, with LF or CRLF endings. An interrupted call is retried through another node, and no\n' +
     'record is appended twice. On any exit, the command reports how many records were acknowledged and how many have an\n' +
     'unknown outcome (records and unknown with -o json). In a compacted stream, a blank line deletes the --key, unless it\n' +
     'ends the input after a value. Deletions are counted on standard error.',
