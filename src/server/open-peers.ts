@@ -12,6 +12,7 @@ import type { Node } from '../cluster/node/node.ts'
 import { openAccess } from '../wire/auth/files.ts'
 import { Admission, type Verdict } from '../wire/peer/admission.ts'
 import { ClusterName } from '../wire/peer/cluster-name.ts'
+import { OldReleases } from '../wire/peer/old-releases.ts'
 import { type NodeCredentials, nodeCredentials } from '../wire/peer/tls.ts'
 import { GrpcPeers } from '../wire/peer/transport.ts'
 import { joinAddress, splitAddress } from './config/forms.ts'
@@ -75,6 +76,7 @@ export function openPeers(startup: Startup, { tls, access }: Security, node: () 
     queuedBytesMax: memory.plan.linkBytes,
     proofs: access.peerProofs,
     onVerdict,
+    oldReleases: new OldReleases(log),
     isUntrusted: async address => {
       const { host, port = settings.port } = splitAddress(address)!
       const nodes = node()?.nodes

@@ -4,7 +4,6 @@
  */
 
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { appendEvent } from './event-log/append.ts'
@@ -102,5 +101,4 @@ const remove = defineGuarded<{ id: string }>(
 
 export const archiveCommands: readonly Command[] = [open, gap, remove].map(command => ({
   ...command,
-  since: featureLevels.archives,
 }))

@@ -1,6 +1,5 @@
 /** Records where the cluster's scheduled backups go, and under which key (node/backup/duty.ts). */
 
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { BackupTarget } from './metadata.ts'
 import { define, id, json, loadCluster, storeCluster, text } from './rows.ts'
@@ -17,5 +16,4 @@ export const recordBackupTarget: Command = {
       return json({})
     },
   ),
-  since: featureLevels.backupTargets,
 }

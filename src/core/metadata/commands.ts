@@ -304,7 +304,6 @@ const stay: Command = {
     storeCluster(keyspace, loadCluster(keyspace))
     return json(node)
   }),
-  since: featureLevels.canceledLeaves,
 }
 
 /** Whether a late plan names a replica that has left its group. Its node would create it again, without its votes. */
@@ -510,7 +509,6 @@ const setSpeed: Command = {
       storeCluster(keyspace, { ...cluster, ...(isFullSpeed && { isFullSpeed }) })
     return json({})
   }),
-  since: featureLevels.fullSpeedMoves,
 }
 
 /**

@@ -6,7 +6,6 @@ import {
   isDatabase,
   noLimit,
 } from '../../base/api/databases.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import { define, id, json, loadCluster, optional, storeCluster } from './rows.ts'
 
@@ -40,5 +39,4 @@ export const changeDatabase: Command = {
       return json(limit)
     },
   ),
-  since: featureLevels.databaseLimits,
 }

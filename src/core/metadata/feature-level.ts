@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels, levelMin } from '../../base/feature-levels.ts'
+import { levelMin } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { CommandTable } from '../commands/command.ts'
 import { levelOf } from '../commands/machine/release.ts'
@@ -33,17 +33,8 @@ export function rejectAbove(
   const needed = levelOf(operations, table)
   const level = levelIn(metadata)
   if (needed <= level) return
-  const newest = operations.find(each => levelOf([each], table) === needed)
-  rejectLevel(metadata, newest?.command ?? `a transaction of ${operations.length} commands`, needed)
-}
-
-/** Throws LEVEL_TOO_LOW if the cluster has no databases other than 0 yet. */
-export function rejectEarlyDatabase(
-  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
-  database: number,
-): void {
-  if (database !== 0 && levelIn(metadata) < featureLevels.databases)
-    rejectLevel(metadata, `database ${database}`, featureLevels.databases)
+  const newest = operations.find(each => levelOf([each], table) === needed)!
+  rejectLevel(metadata, newest.command, needed)
 }
 
 /** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `description` is the subject of the message. */

@@ -15,7 +15,6 @@ import {
   list,
   load,
   loadCluster,
-  ofLevel3,
   type Shape,
   store,
   storeCluster,
@@ -135,4 +134,4 @@ const read = define<object>(
   'read',
 )
 
-export const fenceCommands: readonly Command[] = [...[create, remove].map(ofLevel3), read]
+export const fenceCommands: readonly Command[] = [create, remove, read]

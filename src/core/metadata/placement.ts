@@ -4,7 +4,6 @@
  */
 import { type PinRole, pinRoles, replicationFactorMax } from '../../base/api/placement.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import { amount } from '../../base/lib/plural.ts'
 import type { Command } from '../commands/command.ts'
 import { Withdrawal } from '../commands/machine/inner-calls.ts'
@@ -180,7 +179,4 @@ const findEpoch = define<object>(
   'read',
 )
 
-export const placementCommands: readonly Command[] = [
-  ...[setFactor, setPins, unpin].map(command => ({ ...command, since: featureLevels.placement })),
-  findEpoch,
-]
+export const placementCommands: readonly Command[] = [setFactor, setPins, unpin, findEpoch]

@@ -16,5 +16,4 @@ export const newProducerId: Command = {
     store(keyspace, lastIdKey, id)
     return json(id)
   }),
-  since: 5,
 }

@@ -1,6 +1,5 @@
 /** An administrative call that changes nothing still stores its outcome in its session, so that no late copy of it acts. */
 
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import { Withdrawal } from '../commands/machine/inner-calls.ts'
 import { define, fits, flag, json, optional, text } from './rows.ts'
@@ -25,5 +24,4 @@ export const settle: Command = {
       return json({ settled })
     },
   ),
-  since: featureLevels.metaSessions,
 }

@@ -7,7 +7,6 @@ import type { BusyShard, NodeLoad, PlacementLoads } from '../../base/api/loads.t
 import { replicationFactorMax } from '../../base/api/placement.ts'
 import { shardCountMax } from '../../base/api/slot.ts'
 import { invalid } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { SizesRecord, TargetMove, TargetRecord } from './metadata.ts'
 import {
@@ -109,8 +108,4 @@ const recordTarget = define<TargetRecord>(
   },
 )
 
-export const sizeCommands: readonly Command[] = [
-  { ...recordSizes, since: featureLevels.placement },
-  { ...recordTarget, since: featureLevels.placement },
-  { ...recordLoads, since: featureLevels.loads },
-]
+export const sizeCommands: readonly Command[] = [recordSizes, recordTarget, recordLoads]

@@ -11,7 +11,6 @@
  */
 import { isPartitioner, type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
@@ -189,5 +188,4 @@ function loadRestoring(keyspace: Keyspace, restoreId: string): ClusterRow {
 
 export const stagingCommands: readonly Command[] = [stage, publish].map(command => ({
   ...command,
-  since: featureLevels.stagedStreams,
 }))

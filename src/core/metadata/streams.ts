@@ -21,7 +21,6 @@ import {
   json,
   list,
   loadCluster,
-  ofLevel3,
   optional,
   type Shape,
   storeCluster,
@@ -380,7 +379,4 @@ export function nextStreamOf(cluster: ClusterRow): number {
   return cluster.nextStream ?? 1
 }
 
-export const streamCommands: readonly Command[] = [
-  ...[create, remove, change, find],
-  ...[place, extend].map(ofLevel3),
-]
+export const streamCommands: readonly Command[] = [...[create, remove, change, find], place, extend]

@@ -1,7 +1,7 @@
 /**
  * An address can lead to the wrong node: a restart can give a node another node's IP address, and DNS can be late. A request to a
- * member therefore names its addressee, and any other node rejects the request before it reads a message. Earlier releases
- * ignore the header, so the caller also checks who has responded to its heartbeats (transport.ts).
+ * member therefore names its addressee, and any other node rejects the request before it reads a message. The caller
+ * also checks who has responded to its heartbeats (transport.ts).
  *
  *   request    roundhouse-addressee: CLUSTER_ID/NODE_ID, or CLUSTER_ID/* in the search for members that have moved
  *   rejection  grpc-status: UNAVAILABLE, roundhouse-reached: NODE_ID, or "?" outside the caller's cluster

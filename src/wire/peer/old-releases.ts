@@ -8,11 +8,11 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
+import { heartbeatPath } from './addressee.ts'
 
 /** The release of `levelMin`. */
 const peerVersionMin = '0.13.0'
 
-export const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
 /** Throws UNSUPPORTED_RELEASE. Other calls may lack an addressee in any release, if the caller is unsure who has the address. */

@@ -46,6 +46,7 @@ import { Channels } from './channel.ts'
 import type { TrafficClass } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
 import { readMembers, writeMember } from './member-codec.ts'
+import type { OldReleases } from './old-releases.ts'
 
 export interface GrpcPeersOptions {
   /** Returns this node's identity. It is called on every dial, because a joining node learns its cluster ID late. */
@@ -68,6 +69,7 @@ export interface GrpcPeersOptions {
   readonly explain?: (address: string) => Promise<string | null>
   /** Whether the TLS handshake with an address fails because of its certificate. */
   readonly isUntrusted?: (address: string) => Promise<boolean>
+  readonly oldReleases?: OldReleases
   /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
   readonly onLost?: (node: string, address: string, reason: string) => void
 }
@@ -119,6 +121,8 @@ export class GrpcPeers implements Peers {
   }
 
   async request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
+    const outdated = this.options.oldReleases?.errorAt(address)
+    if (outdated) throw outdated
     const request = encodeMessage(AskRequest, {
       from: extended(this.options.identity(), { lane: '' }),
       method,
@@ -173,6 +177,10 @@ export class GrpcPeers implements Peers {
       }
     })
     checkSender(node === undefined ? this.addresseeAt(address) : addressee, received)
+    const [sender] = received.view
+    if (sender !== undefined) this.options.oldReleases?.note(address, sender)
+    const outdated = this.options.oldReleases?.errorAt(address)
+    if (outdated) throw outdated
     return received
   }
 
@@ -241,8 +249,8 @@ export class GrpcPeers implements Peers {
         return response
       } catch (error) {
         if (others.length > 0 && hasCode(error, 'NOT_A_PEER', 'DENIED')) continue
-        // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt. An earlier release
-        // checks no addressee, and neither does a node that is still opening its files.
+        // Nothing tells who has rejected the call, and the name may lead to a better node by the next attempt. A node that is
+        // still opening its files checks no addressee.
         if (
           (addressee === undefined || path === heartbeatPath) &&
           hasCode(error, 'NOT_READY', 'NOT_A_PEER', 'DENIED', 'UNAUTHENTICATED')
@@ -255,6 +263,8 @@ export class GrpcPeers implements Peers {
 
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
     if (this.isClosed) return this.executeAlone(address, call, 0)
+    const outdated = this.options.oldReleases?.errorAt(address)
+    if (outdated) return Promise.reject(outdated)
     const known = this.callStreams.get(address)
     return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call, graceMs)
   }
@@ -304,6 +314,8 @@ export class GrpcPeers implements Peers {
       return Promise.reject(
         new RoundhouseError('UNREACHABLE', { address, why: 'this node is shutting down' }),
       )
+    const outdated = this.options.oldReleases?.errorAt(address)
+    if (outdated) return Promise.reject(outdated)
     const { clock } = this.options
     const proof = this.proofFor(address)
     const { credentials } = this
@@ -351,10 +363,11 @@ export class GrpcPeers implements Peers {
   }
 
   private linkTo(node: string): Link | null {
-    const address = this.options.addressOf(node)
+    const given = this.options.addressOf(node)
+    const address = given !== null && this.options.oldReleases?.has(given) === true ? null : given
     const known = this.links.get(node)
     if (known !== undefined && known.address === address) return known
-    // The node changed its address or is no longer a member.
+    // The node has changed its address, is no longer a member, or runs an old release.
     known?.close()
     this.links.delete(node)
     if (address === null) return null

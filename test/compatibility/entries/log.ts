@@ -75,7 +75,7 @@ export class Log {
 
   write(operations: readonly Operation[], options: Options = {}): Applied | null {
     const { level, nowMs: timestampMs } = this
-    if (levelOf(operations, this.table) > level || (options.database !== undefined && level < 4)) return null
+    if (levelOf(operations, this.table) > level) return null
     return this.append(encodeEnvelope({ timestampMs, session: null, operations, level, ...options }))
   }
 

@@ -1,9 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { DescribedGroup } from '../../../src/core/commands/groups/group-describe.ts'
-import { levelOf } from '../../../src/core/commands/machine/release.ts'
-import { commands } from '../../../src/core/commands/table.ts'
 import type { Partition } from '../../../src/core/keyspace/groups/rows.ts'
 import { largeGroupLimits, limits } from '../../../src/core/keyspace/limits.ts'
 import { readMembership } from './membership.ts'
@@ -487,14 +484,6 @@ describe('limits of groups', () => {
     assert.deepEqual(shard.beat('b', 2), { generation: 3, assigned: '1', revoked: '' })
     shard.call('GROUP.LEAVE', 'billing', 'b')
     assert.equal(shard.beat('a', 3).assigned, '0 1')
-  })
-
-  it('need feature level 6 for a Kafka request with more streams than an earlier release accepts', () => {
-    const levelFor = (count: number) => {
-      const request = JSON.stringify({ streams: new Array(count).fill(1) })
-      return levelOf([{ command: 'GROUP.KAFKA.OFFSETS', args: ['g', request].map(fromUtf8) }], commands)
-    }
-    assert.deepEqual([levelFor(limits.kafkaStreamsMax), levelFor(limits.kafkaStreamsMax + 1)], [5, 6])
   })
 })
 

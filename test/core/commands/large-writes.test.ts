@@ -2,9 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
-import { levelOf } from '../../../src/core/commands/machine/release.ts'
-import { commands } from '../../../src/core/commands/table.ts'
-import { limits } from '../../../src/core/keyspace/limits.ts'
 import { Shard } from './shard.ts'
 
 const key = fromUtf8('k')
@@ -12,19 +9,6 @@ const mebibyte = new Uint8Array(2 ** 20)
 const repeated = <Item>(count: number, item: Item) => new Array<Item>(count).fill(item)
 
 describe('the limits of feature level 5', () => {
-  it('are needed by exactly the writes that level 4 rejects', () => {
-    const wrapper = { command: 'KEY.EXEC', args: [] }
-    const levels = (max: number, operationsOf: (count: number) => Parameters<typeof levelOf>[0]) =>
-      [max, max + 1].map(count => levelOf(operationsOf(count), commands) === 5)
-    const increments = (count: number) => [wrapper, ...repeated(count, { command: 'INCR', args: [key] })]
-    assert.deepEqual(levels(limits.operationsMax, increments), [false, true])
-    const pushes = (value: Uint8Array) => (count: number) => [
-      { command: 'RPUSH', args: [key, ...repeated(count, value)] },
-    ]
-    assert.deepEqual(levels(limits.argumentsMax - 1, pushes(key)), [false, true])
-    assert.deepEqual(levels(8, pushes(mebibyte)), [false, true])
-  })
-
   it('apply to the replies of an entry only from that level on', () => {
     const shard = new Shard()
     shard.call('SET', 'k', mebibyte)

@@ -3,8 +3,6 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { pack } from '../../../src/base/lib/packed.ts'
-import { levelOf } from '../../../src/core/commands/machine/release.ts'
-import { commands } from '../../../src/core/commands/table.ts'
 import { Keyspace } from '../../../src/core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import { Producers, producerIdsPerMs, producerLimits } from '../../../src/core/keyspace/streams/producers.ts'
@@ -215,23 +213,5 @@ describe('record extensions', () => {
       result.reply.items.map(({ key }) => toUtf8(key!)),
       ['0', '3'],
     )
-  })
-
-  it('need feature level 5 in every command that carries records', () => {
-    const levels = (record: Bytes) =>
-      Object.entries({
-        'STREAM.APPEND': [record],
-        'STREAM.BATCH': [pack([record]).bytes],
-        'STREAM.COPY': ['0', '0', record],
-        'STREAM.PLACE': ['0', '0', '0', record],
-        'STREAM.COMPACT': ['0', '1', '0', '0', keepRecord(record, recordStamp(1, 1))],
-      }).map(([command, rest]) => {
-        const args = [...partitionArgs, ...rest].map(each =>
-          typeof each === 'string' ? fromUtf8(each) : each,
-        )
-        return levelOf([{ command, args }], commands)
-      })
-    assert.deepEqual(levels(encodeRecord(body({ key: fromUtf8('k') }))), [1, 2, 1, 3, 3])
-    assert.deepEqual(levels(encodeRecord(body({ isNull: false }))), [5, 5, 5, 5, 5])
   })
 })

@@ -7,7 +7,6 @@
  */
 
 import { isError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { DatabaseSize } from '../../keyspace/eviction/size.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -21,10 +20,9 @@ import { count, done, nil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
-const since = featureLevels.databaseLimits
 // An operator must be able to shrink a cache when the disks are full.
-const ofLeader = { since, keys: 'none', isInternal: true, frees: true } as const
-const ofShards = { since, keys: 'every-shard', mayBeAtomic: false } as const
+const ofLeader = { keys: 'none', isInternal: true, frees: true } as const
+const ofShards = { keys: 'every-shard', mayBeAtomic: false } as const
 
 /** In the row of the limit, a byte after the revision says whether eviction is on. */
 const evictsAt = 8

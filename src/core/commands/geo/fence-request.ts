@@ -22,7 +22,6 @@ const nameBytesMax = 255
 /** The part of the definition that all fence commands share. */
 export const catalogCommand = {
   keys: 'catalogue',
-  since: 3,
   mayBeAtomic: false,
   run: (): never => {
     throw invalid('fence in an entry', 'a call of its own')

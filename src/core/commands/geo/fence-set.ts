@@ -13,7 +13,6 @@ export const fenceSet = write({
   usage: 'version fences',
   rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
-  since: 3,
   mayBeAtomic: false,
   check: args => void fencesOf(args),
   gather: parts =>

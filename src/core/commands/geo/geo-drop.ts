@@ -20,7 +20,6 @@ export const geoDrop = write({
   // Nodes pass each other two more arguments: the ID to continue after, and the index of the first step.
   arity: { min: 1, max: 3 },
   keys: 'shard-by-shard',
-  since: 3,
   frees: true,
   mayBeAtomic: false,
   check([namespace, after, revision]) {

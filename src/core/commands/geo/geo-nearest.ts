@@ -14,7 +14,6 @@ export const geoNearest = read({
   usage: 'namespace latitude longitude [COUNT count] [WITHIN meters]',
   arity: { min: 3, max: 7 },
   keys: 'every-shard',
-  since: 3,
   check: args => void parse(args),
   gather(parts, args) {
     const found = parts.flatMap(({ reply }) => {

@@ -15,7 +15,6 @@ export const geoSave = write({
     'namespace id latitude longitude [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds] [NX]',
   arity: { min: 4, max: 7 },
   keys: 'second',
-  since: 3,
   check(args) {
     checkNamespace(args[0]!)
     readPosition(args[2]!, args[3]!)

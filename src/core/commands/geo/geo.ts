@@ -1,6 +1,5 @@
 /** Commands on geo objects and geofences. */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { read, write } from '../command.ts'
@@ -24,8 +23,6 @@ const geoGet = read({
   usage: 'namespace id [WITHEXPIRY]',
   arity: { min: 2, max: 3 },
   keys: 'second',
-  since: 3,
-  sinceOf: args => (args.length > 2 ? featureLevels.geoReads : 3),
   check([namespace, , option]) {
     checkNamespace(namespace!)
     if (option !== undefined && !isWord(option, 'WITHEXPIRY')) rejectSyntax('the only option is WITHEXPIRY')
@@ -43,7 +40,6 @@ const geoDelete = write({
   summary: 'Deletes geo objects and returns how many existed',
   usage: 'namespace id [id …]',
   keys: 'behind-first',
-  since: 3,
   frees: true,
   gather: sumCounts,
   check: ([namespace]) => checkNamespace(namespace!),
@@ -59,7 +55,6 @@ const geoCount = read({
   summary: 'Returns the number of geo objects in a namespace',
   usage: 'namespace',
   keys: 'every-shard',
-  since: 3,
   gather: sumCounts,
   check: ([namespace]) => checkNamespace(namespace!),
   run: (keyspace, [namespace]) => count(keyspace.geoObjects.count(toLatin1(namespace!))),
@@ -72,7 +67,6 @@ const geoList = read({
   usage: '',
   rights: { kind: 'names', of: 'geo' },
   keys: 'every-shard',
-  since: 3,
   run: keyspace => ({
     kind: 'list',
     items: keyspace.geoObjects

@@ -1,5 +1,4 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { write } from '../command.ts'
@@ -11,7 +10,6 @@ export const groupLoad = write({
   name: 'GROUP.LOAD',
   summary: 'Restores the offsets of a consumer group, with their metadata, in partitions that have none',
   usage: 'group stream partition offset metadata epoch [stream partition offset metadata epoch …]',
-  since: featureLevels.stagedStreams,
   rights: args => groupStreams(args, 1, 5),
   mayBeAtomic: false,
   check([group, ...args]) {

@@ -68,7 +68,6 @@ const groupExtend = write({
   name: 'GROUP.EXTEND',
   summary: 'Reports that a stream has more partitions, which the group then assigns to its members',
   usage: 'group stream partitions',
-  since: 6,
   rights: args => groupStreams(args, 1, 2),
   frees: 'later',
   check([group, ...args]) {
@@ -113,7 +112,6 @@ const groupStart = write({
   name: 'GROUP.START',
   summary: 'Records where a consumer group starts in partitions that have no offset yet',
   usage: 'group stream partition offset [stream partition offset …]',
-  since: 5,
   rights: args => groupStreams(args, 1, 3),
   frees: 'later',
   check([group, ...offsets]) {

@@ -94,7 +94,6 @@ function expireCommand(name: string, unit: TimeUnit): Command {
     rights: writeOnly,
     events: (args, isGone) => expiryEvents(readAbsoluteMs(args[1]!), isGone),
     redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },
-    since: 4,
     isReplyLong: true,
     frees: 'later',
     check(args, _database, level) {
@@ -130,7 +129,6 @@ function expiryQuery(name: string, unit: TimeUnit): Command {
     usage: `key ${fieldsUsage}`,
     returns: 'integers',
     redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },
-    since: 4,
     check: args => void onlyFields(args),
     run(keyspace, args) {
       const fields = onlyFields(args)
@@ -156,7 +154,6 @@ const hpersist = write({
   returns: 'integers',
   rights: writeOnly,
   redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },
-  since: 4,
   isReplyLong: true,
   check: args => void onlyFields(args),
   run(keyspace, args) {
@@ -186,7 +183,6 @@ const hgetdel = write({
   returns: 'values',
   events: removes('hdel'),
   redis: { since: '8.0.0', group: 'hash', flags: 'fast', reply: 'array' },
-  since: 4,
   frees: true,
   takes: true,
   check: args => void onlyFields(args),
@@ -225,7 +221,6 @@ const hgetex = write({
     return ms === null ? 'hpersist' : expiryEvents(ms, isGone)
   },
   redis: { since: '8.0.0', group: 'hash', flags: 'fast', reply: 'array' },
-  since: 4,
   takes: true,
   check: args => void withAbsoluteExpiry('HGETEX', args, getForm, 0),
   prepare: (args, { wallMs }) => withAbsoluteExpiry('HGETEX', args, getForm, wallMs),
@@ -261,7 +256,6 @@ const hsetex = write({
     return ms === null ? 'hset' : `hset ${expiryEvents(ms, isGone)}`
   },
   redis: { since: '8.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
-  since: 4,
   check: args => void withAbsoluteExpiry('HSETEX', args, setForm, 0),
   prepare: (args, { wallMs }) => withAbsoluteExpiry('HSETEX', args, setForm, wallMs),
   run(keyspace, args) {

@@ -23,7 +23,6 @@ const hsetnx = write({
   rights: writeOnly,
   events: 'hset',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
-  names: args => args.slice(1, 2),
   run(keyspace, [key, field, value]) {
     if (keyspace.hashes.get(key!, [field!])[0] !== undefined) return count(0)
     return count(keyspace.hashes.put(key!, [[field!, value!]], null))
@@ -38,7 +37,6 @@ const hget = read({
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   returns: 'custom',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'bulk', arity: { min: 2, max: 2 } },
-  names: args => args.slice(1),
   run(keyspace, [key, ...fields]) {
     if (fields.length === 1) return valueOrNil(keyspace.hashes.get(key!, fields)[0])
     return listOf(
@@ -56,7 +54,6 @@ const hmget = read({
   usage: 'key field [field …]',
   returns: 'values',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
-  names: args => args.slice(1),
   run: (keyspace, [key, ...fields]) =>
     valueList(
       valuesFor(fields, keyspace.hashes.valuesIn(key!), keyspace.keys.limits),
@@ -82,7 +79,6 @@ const hdel = write({
     arity: { min: 2, max: Number.POSITIVE_INFINITY },
   },
   frees: true,
-  names: args => args.slice(1),
   elementList: countedElements,
   run(keyspace, [key, ...fields]) {
     if (fields.length === 0) return count(keyspace.hashes.deleteAll(key!) ? 1 : 0)
@@ -136,7 +132,6 @@ const hexists = read({
   usage: 'key field',
   returns: 'boolean',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
-  names: args => args.slice(1),
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0] === undefined ? 0 : 1),
 })
 
@@ -146,7 +141,6 @@ const hincrby = write({
   summary: 'Increments the integer in a field',
   usage: 'key field amount',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
-  names: args => args.slice(1, 2),
   check: args => void parseAmount(args[2]!),
   run(keyspace, [key, field, amount]) {
     const [text] = keyspace.hashes.get(key!, [field!])
@@ -167,7 +161,6 @@ const hmset = write({
   rights: writeOnly,
   events: 'hset',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'ok' },
-  since: 3,
   check(args) {
     if (args.length % 2 === 0) throw new RoundhouseError('WRONG_ARITY', { command: 'HMSET', usage })
   },
@@ -185,7 +178,6 @@ const hstrlen = read({
   summary: "Returns the length of a field's value in bytes, or 0 if the field is missing",
   usage: 'key field',
   redis: { since: '3.2.0', group: 'hash', flags: 'fast', reply: 'integer' },
-  since: 3,
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0]?.length ?? 0),
 })
 
@@ -195,7 +187,6 @@ const hincrbyfloat = write({
   usage: 'key field increment',
   returns: 'float',
   redis: { since: '2.6.0', group: 'hash', flags: 'denyoom fast', reply: 'bulk' },
-  since: 3,
   check([, , increment]) {
     if (readFloat(increment!) === 'infinite') rejectOptions('value is NaN or Infinity')
   },
@@ -218,7 +209,6 @@ const hrandfield = read({
     group: 'hash',
     reply: args => (args.length === 1 ? 'bulk' : args.length === 2 ? 'array' : 'field-pairs'),
   },
-  since: 3,
   check: args => checkChoice(args.slice(1), 'WITHVALUES'),
   ...drawing(function* (keyspace, [key, count, option]) {
     const choice =

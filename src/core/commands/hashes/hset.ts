@@ -20,7 +20,6 @@ export const hset = write({
   rights: writeOnly,
   arity: { min: 3, max: Number.POSITIVE_INFINITY },
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: rejectOdd },
-  names: args => args.filter((_, i) => i % 2 === 1 && i + 1 < args.length),
   check(args) {
     if (args.length === 4) parseTtl(args[3]!)
     else rejectOdd(args)

@@ -29,7 +29,6 @@ const pfadd = write({
   returns: 'boolean',
   rights: writeOnly,
   redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom fast', reply: 'integer' },
-  since: 3,
   run: (keyspace, [key, ...elements]) => count(add(keyspace, key!, elements.map(observationOf)) ? 1 : 0),
 })
 
@@ -82,7 +81,6 @@ const pfcount = read({
   usage: 'key [key …]',
   keys: 'all',
   redis: { since: '2.8.9', group: 'hyperloglog', reply: 'integer' },
-  since: 3,
   across: 'read',
   run: (keyspace, keys) =>
     count(keys.length === 1 ? countOf(keyspace, keys[0]!) : estimate(mergedRegisters(keyspace, keys))),
@@ -95,7 +93,6 @@ const pfmerge = write({
   events: 'pfadd',
   keys: 'all',
   redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom', reply: 'ok' },
-  since: 3,
   across: 'updated',
   run(keyspace, keys) {
     keyspace.putString(keys[0]!, encodeRegisters(mergedRegisters(keyspace, keys)), 'keep')

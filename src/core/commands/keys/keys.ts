@@ -39,7 +39,6 @@ const delex = write({
   usage: 'key [IFEQ value | IFREV revision]',
   returns: 'boolean',
   arity: { min: 1, max: 3 },
-  since: 3,
   frees: true,
   check: ([, condition, value]) => {
     if (condition === undefined) return
@@ -183,7 +182,6 @@ const raise = write({
   summary: 'Raises the revisions of all keys above the given one; used by restores',
   usage: 'revision',
   keys: 'every-shard',
-  since: 3,
   check: ([text]) => void parseRevision(text!),
   gather: () => done,
   run(keyspace, [text]) {
@@ -204,7 +202,6 @@ const unlink: Command = {
   ...del,
   name: 'UNLINK',
   redis: { ...del.redis!, since: '4.0.0', flags: 'fast' },
-  since: 3,
 }
 
 /** The same as EXISTS, because access times are not recorded. */
@@ -212,7 +209,6 @@ const touch: Command = {
   ...exists,
   name: 'TOUCH',
   redis: { ...exists.redis!, since: '3.2.1' },
-  since: 3,
 }
 
 const renamenx = write({
@@ -223,7 +219,6 @@ const renamenx = write({
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
-  since: 3,
   run(keyspace, [from, to]) {
     if (!keyspace.has(from!)) rejectNoSuchKey(from!)
     if (keyspace.has(to!)) return count(0)
@@ -237,7 +232,6 @@ const expiretime = read({
   summary: 'Returns the expiry as Unix time in seconds; -1 if the key has none, -2 if it is missing',
   usage: 'key',
   redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
-  since: 3,
   run: (keyspace, [key]) => expiryReply(keyspace, key!, { ...seconds, isRelative: false }),
 })
 
@@ -246,7 +240,6 @@ const pexpiretime = read({
   summary: 'Returns the expiry as Unix time in milliseconds; -1 if the key has none, -2 if it is missing',
   usage: 'key',
   redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
-  since: 3,
   run: (keyspace, [key]) => expiryReply(keyspace, key!, { ...milliseconds, isRelative: false }),
 })
 
@@ -268,7 +261,6 @@ const sort = write({
     flags: 'denyoom',
     reply: args => (parseSort(args, true).destination === undefined ? 'array' : 'integer'),
   },
-  since: 3,
   across: 'stored',
   check: (args, database) => checkSort(args, true, database),
   run(keyspace, args) {
@@ -289,7 +281,6 @@ const sortRo = read({
   rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
   mayBeLarge: true,
   redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
-  since: 3,
   check: (args, database) => checkSort(args, false, database),
   run: (keyspace, args) => sortReply(sorted(keyspace, args[0]!, parseSort(args, false))),
 })

@@ -5,7 +5,6 @@ import { unpack } from '../../../base/lib/packed.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { addItems, parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
-import { typeBytes } from '../../keyspace/rows/rows.ts'
 import { decodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
 import { write } from '../command.ts'
 import { readScore } from '../shared/score.ts'
@@ -21,8 +20,6 @@ export const load = write({
   usage: 'key value [key value …]',
   events: 'restore',
   keys: 'alternate',
-  since: 3,
-  sinceOf: args => (args.some((arg, i) => i % 2 === 1 && arg[0] === typeBytes.stream) ? 4 : 3),
   bundlesValues: true,
   carriesElements: true,
   check(args) {

@@ -31,7 +31,6 @@ export const keys = read({
   arity: { min: 1, max: 2 },
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'generic', reply: 'array', arity: { min: 1, max: 1 } },
-  since: 3,
   mayBeAtomic: false,
   check([pattern, cursor]) {
     checkPattern(pattern!)

@@ -20,7 +20,6 @@ export const memory = read({
   arity: { min: 2, max: 4 },
   keys: 'second',
   redis: { since: '4.0.0', group: 'server', reply: 'integer', subcommands: ['USAGE'] },
-  since: 3,
   check([description, , ...options]) {
     if (toLatin1(description!).toUpperCase() !== 'USAGE')
       rejectOptions(`unknown subcommand '${toLatin1(description!.subarray(0, 64))}'. Try MEMORY HELP.`)

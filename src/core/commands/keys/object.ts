@@ -19,7 +19,6 @@ export const object = read({
     subcommands: ['ENCODING', 'FREQ', 'IDLETIME', 'REFCOUNT'],
     reply: ([description]) => (nameOf(description!) === 'ENCODING' ? 'bulk' : 'integer'),
   },
-  since: 3,
   check([description]) {
     if (!['ENCODING', 'REFCOUNT', 'IDLETIME', 'FREQ'].includes(nameOf(description!)))
       rejectOptions(`unknown subcommand '${toLatin1(description!.subarray(0, 64))}'. Try OBJECT HELP.`)

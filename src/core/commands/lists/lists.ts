@@ -134,7 +134,6 @@ const linsert = write({
   usage: 'key BEFORE | AFTER pivot element',
   rights: writeOnly,
   redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   mayBeLarge: true,
   check: args => void sideOf(args),
   run: (keyspace, args) => count(keyspace.lists.insertBeside(args[0]!, args[2]!, args[3]!, sideOf(args))),
@@ -154,7 +153,6 @@ const lmove = write({
   keys: 'pair',
   takes: true,
   redis: { since: '6.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
-  since: 3,
   check([, , from, to]) {
     endOf(from!)
     endOf(to!)
@@ -185,7 +183,6 @@ const rpoplpush = write({
   keys: 'pair',
   takes: true,
   redis: { since: '1.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
-  since: 3,
   run: (keyspace, [source, destination]) => moveElement(keyspace, source!, destination!, 'tail', 'head'),
 })
 
@@ -198,7 +195,6 @@ const lmpop = write({
   keys: 'counted',
   takes: true,
   redis: { since: '7.0.0', group: 'list', reply: 'popped' },
-  since: 3,
   across: 'pop',
   elementsOf: countOption(1),
   frees: true,

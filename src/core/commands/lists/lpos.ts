@@ -12,7 +12,6 @@ export const lpos = read({
   usage: 'key element [RANK rank] [COUNT count] [MAXLEN length]',
   returns: { default: 'maybeInteger', COUNT: 'integers' },
   redis: { since: '6.0.6', group: 'list', reply: args => (parse(args).isList ? 'integers' : 'integer') },
-  since: 3,
   mayBeLarge: true,
   check: args => void parse(args),
   run(keyspace, args) {

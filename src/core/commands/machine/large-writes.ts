@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { write } from '../command.ts'
@@ -12,7 +11,6 @@ export const packedWrite = write({
   name: 'KEY.PACKED',
   summary: 'Runs a large write whose arguments are packed into one',
   usage: 'key command arguments',
-  since: featureLevels.largestLimits,
   isInternal: true,
   isRouted: true,
   bundlesValues: true,

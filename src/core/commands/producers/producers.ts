@@ -64,7 +64,6 @@ function define<Request extends object, Result = void>({
   const command = (access === 'read' ? read : write)({
     ...about,
     usage: 'key json',
-    since: featureLevels.kafkaTransactions,
     isInternal: true,
     isRouted: true,
     isIdempotent: true,

@@ -20,7 +20,6 @@ export const xack = write({
   usage: 'key group id [id …]',
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'integer' },
-  since: 4,
   frees: true,
   run({ keys }, [key, name, ...ids]) {
     const stream = Stream.find(keys, key!)
@@ -39,7 +38,6 @@ export const xpending = read({
   usage: 'key group [[IDLE milliseconds] start end count [consumer]]',
   returns: 'custom',
   redis: { since: '5.0.0', group: 'stream', reply: 'array' },
-  since: 4,
   check: args => void parsePending(args),
   run({ keys }, args) {
     const query = parsePending(args)

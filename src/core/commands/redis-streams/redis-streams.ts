@@ -25,7 +25,6 @@ const xlen = read({
   summary: 'Returns the number of entries in a stream key',
   usage: 'key',
   redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'integer' },
-  since: 4,
   run: ({ keys }, [key]) => count(Stream.find(keys, key!)?.header.length ?? 0),
 })
 
@@ -47,7 +46,6 @@ function rangeCommand(name: string, isReversed: boolean): Command {
     usage: `key ${isReversed ? 'end start' : 'start end'} [COUNT count]`,
     returns: 'custom',
     redis: { since: '5.0.0', group: 'stream', reply: 'array' },
-    since: 4,
     check: args => void parse(args),
     run({ keys }, args) {
       const { start, end, max } = parse(args)
@@ -69,7 +67,6 @@ const xdel = write({
   usage: 'key id [id …]',
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'integer' },
-  since: 4,
   frees: true,
   run({ keys }, [key, ...ids]) {
     const stream = Stream.find(keys, key!)
@@ -87,7 +84,6 @@ const xtrim = write({
   returns: 'custom',
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', reply: 'integer' },
-  since: 4,
   frees: true,
   check: args => void parseTrim(args),
   run({ keys }, args) {
@@ -114,7 +110,6 @@ const xsetid = write({
   usage: 'key id [ENTRIESADDED count] [MAXDELETEDID id]',
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', flags: 'denyoom fast', reply: 'ok' },
-  since: 4,
   check: args => void parseSetId(args),
   run({ keys }, args) {
     const { id, entriesAdded, maxDeletedId } = parseSetId(args)

@@ -31,7 +31,6 @@ export const xadd = write({
   arity: { min: 4, max: Number.POSITIVE_INFINITY },
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', flags: 'denyoom fast', reply: 'bulk' },
-  since: 4,
   check: args => void parseAdd(args),
   run({ keys }, args) {
     const { mayCreate, trim, wanted, fields } = parseAdd(args)

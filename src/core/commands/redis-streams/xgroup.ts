@@ -44,7 +44,6 @@ export const xgroup = write({
     subcommands: Object.keys(xgroupSubcommands),
     check: args => void readSubcommand('XGROUP', xgroupSubcommands, args),
   },
-  since: 4,
   mayBeLarge: true,
   frees: 'later',
   check: args => void parseGroupCall(args),

@@ -38,7 +38,6 @@ export const xinfo = read({
     subcommands: Object.keys(xinfoSubcommands),
     check: args => void readSubcommand('XINFO', xinfoSubcommands, args),
   },
-  since: 4,
   check: args => void readSubcommand('XINFO', xinfoSubcommands, args),
   run({ keys }, args) {
     const subcommand = readSubcommand('XINFO', xinfoSubcommands, args)

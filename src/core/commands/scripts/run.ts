@@ -28,7 +28,7 @@ export const internalNames = {
 export const runsScript = ({ command }: { readonly command: string }): boolean =>
   command === internalNames.run
 
-const internal = { since: 4, isInternal: true, isRouted: true } as const
+const internal = { isInternal: true, isRouted: true } as const
 
 export function internalCommands(commands: Commands): Command[] {
   const running = {

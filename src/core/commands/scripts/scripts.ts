@@ -63,7 +63,6 @@ function evaluating(name: string, summary: string): Command {
     usage: `${isBySha ? 'sha1' : 'script'} numkeys [key [key …]] [arg [arg …]]`,
     keys: 'script',
     returns: 'custom',
-    since: 4,
     rights: scriptRights,
     touchesAnyKey: true,
     redis: {
@@ -164,7 +163,6 @@ const script: Command = write({
   arity: { min: 1, max: Number.POSITIVE_INFINITY },
   keys: 'shard-by-shard',
   returns: 'custom',
-  since: 4,
   mayBeAtomic: false,
   // FLUSH and KILL affect every application, so they need the rights on all keys.
   rights: args => (isScriptFlush(script, args) || isScriptKill(script, args) ? readWrite : scriptRights),

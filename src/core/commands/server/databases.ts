@@ -14,7 +14,6 @@ export const databaseCheck = read({
   summary: 'Succeeds if every node supports the database of the call',
   usage: '',
   keys: 'none',
-  since: 4,
   run: () => done,
 })
 
@@ -26,7 +25,6 @@ export const databaseSizes = read({
   keys: 'shard-by-shard',
   rights: { kind: 'names', of: 'database' },
   mayBeAtomic: false,
-  since: 4,
   plan(_args, shardCount) {
     const shards = new Set(singleShardDatabases.map(database => shardOfDatabase(database, shardCount)))
     return {

@@ -16,7 +16,6 @@ export const exec: Command = {
   ...atomic,
   name: 'KEY.EXEC',
   summary: 'Runs commands as one transaction: each succeeds or fails independently',
-  since: 3,
   isIndependent: true,
 }
 

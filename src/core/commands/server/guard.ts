@@ -21,7 +21,6 @@ export const revision = read({
   summary: 'Returns the revision of the last change to a key, or 0 if the key is missing',
   usage: 'key',
   returns: 'integer',
-  since: 3,
   run: (keyspace, [key]) => count(keyspace.revisionOf(key!) ?? 0),
 })
 
@@ -31,7 +30,6 @@ export const watch = write({
     'Returns the revision of a key or, for a missing key, a negative token with which KEY.GUARD detects any later write',
   usage: 'key',
   rights: readOnly,
-  since: 4,
   frees: 'later',
   run(keyspace, [key]) {
     const current = keyspace.revisionOf(key!)
@@ -49,7 +47,6 @@ export const guard = write({
   summary: 'Fails its whole entry unless a key still has the given revision',
   usage: 'key revision',
   rights: readOnly,
-  since: 3,
   isGuard: true,
   frees: true,
   check: ([, text]) => void (parseSafeInteger(text!) ?? rejectSyntax('the revision must be an integer')),
@@ -67,7 +64,6 @@ export const match = write({
     'Lets the other commands of its entry be applied only if the revision of a key is in the first list and not in the second. Lists are comma-separated; `*` is any revision and 0 is a missing key',
   usage: 'key allowed forbidden',
   rights: readOnly,
-  since: 4,
   isGuard: true,
   frees: true,
   check: args => void args.slice(1).map(revisionList),

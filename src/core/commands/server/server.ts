@@ -65,7 +65,6 @@ export const expiring = read({
   usage: 'rows',
   keys: 'every-shard',
   mayBeAtomic: false,
-  since: 4,
   check: ([rows]) => void rowsOf(rows!),
   gather: parts => (parts.some(({ reply }) => reply.kind === 'nil') ? nil : sumCounts(parts)),
   run(keyspace, [rows]) {
@@ -145,7 +144,6 @@ const flushall = write({
   arity: { min: 0, max: 1 },
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'server', reply: 'ok', arity: { min: 0, max: Number.POSITIVE_INFINITY } },
-  since: 3,
   frees: true,
   destroys: true,
   mayBeAtomic: false,

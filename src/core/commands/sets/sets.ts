@@ -21,7 +21,6 @@ const sadd = write({
   usage: 'key member [member …]',
   rights: writeOnly,
   redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', reply: 'integer' },
-  names: args => args.slice(1),
   elementList: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sets.add(key!, members)),
 })
@@ -34,7 +33,6 @@ const srem = write({
   events: removes('srem'),
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
   frees: true,
-  names: args => args.slice(1),
   elementList: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sets.remove(key!, members)),
 })
@@ -54,7 +52,6 @@ const sismember = read({
   usage: 'key member',
   returns: 'boolean',
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
-  names: args => args.slice(1),
   run: (keyspace, [key, member]) => count(keyspace.sets.has(key!, member!) ? 1 : 0),
 })
 
@@ -72,7 +69,6 @@ const smismember = read({
   usage: 'key member [member …]',
   returns: 'booleans',
   redis: { since: '6.2.0', group: 'set', flags: 'fast', reply: 'integers' },
-  since: 3,
   run: (keyspace, [key, ...members]) => ({
     kind: 'list',
     items: members.map(member => ({ value: integerBytes(keyspace.sets.has(key!, member) ? 1 : 0) })),
@@ -87,7 +83,6 @@ const smove = write({
   events: ([source], isGone, row) => (isRowOf(row, source!) ? removal('srem', isGone) : 'sadd'),
   keys: 'pair',
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
-  since: 3,
   run(keyspace, [source, destination, member]) {
     const { sets } = keyspace
     if (!keyspace.has(source!)) return count(0)
@@ -128,7 +123,6 @@ const spop = write({
     reply: args => (args.length === 1 ? 'bulk' : 'set'),
     check: checkRedisCount,
   },
-  since: 3,
   frees: true,
   check: ([, count]) => void (count === undefined || parseCount(count)),
   ...drawing(function* (keyspace, [key, countText]) {
@@ -152,7 +146,6 @@ const srandmember = read({
   returns: { default: 'value', count: 'list' },
   arity: { min: 1, max: 2 },
   redis: { since: '1.0.0', group: 'set', reply: args => (args.length === 1 ? 'bulk' : 'array') },
-  since: 3,
   check: ([, count]) => void (count === undefined || readChoice(count)),
   ...drawing(function* (keyspace, [key, count]) {
     if (count === undefined)
@@ -180,7 +173,6 @@ const sintercard = read({
   usage: 'numkeys key [key …] [LIMIT limit]',
   keys: 'counted',
   redis: { since: '7.0.0', group: 'set', reply: 'integer' },
-  since: 3,
   mayBeLarge: true,
   across: 'read',
   excerpt: args => countingExcerpt(parseSintercard(args)),

@@ -31,7 +31,6 @@ export function pushIfExistsCommand(name: string, end: End): Command {
     events: end === 'head' ? 'lpush' : 'rpush',
     rights: writeOnly,
     redis: { since: '2.2.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
-    since: 3,
     elementList: pushedElements,
     run: ({ lists }, [key, ...elements]) =>
       count(lists.count(key!) === 0 ? 0 : lists.push(key!, elements, end)),

@@ -22,7 +22,6 @@ export function removeRange(
     redis: { since: redisSince, group: 'sorted-set', reply: 'integer' },
     events: removes(name.toLowerCase()),
     rights: writeOnly,
-    since: 3,
     frees: true,
     check: ([, low, high]) => void rangeOf(low!, high!),
     run: (keyspace, [key, low, high]) =>

@@ -36,7 +36,6 @@ export function setAlgebra(name: string, { operation, description }: About): Com
     keys: 'all',
     mayBeLarge: true,
     redis: { since: '1.0.0', group: 'set', reply: 'set' },
-    since: 3,
     across: 'read',
     ...excerptOf(operation),
     run: (keyspace, keys) =>
@@ -58,7 +57,6 @@ export function storedSetAlgebra(name: string, { operation, description }: About
     keys: 'all',
     mayBeLarge: true,
     redis: { since: '1.0.0', group: 'set', flags: 'denyoom', reply: 'integer' },
-    since: 3,
     across: 'stored',
     ...excerptOf(operation),
     ...storing<Bytes>(

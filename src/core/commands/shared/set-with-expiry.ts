@@ -13,7 +13,6 @@ export function setWithExpiry(name: string, unit: TimeUnit, unitName: string): C
     redis: { since: unit.ms === 1n ? '2.6.0' : '2.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
     events: 'set expire',
     rights: writeOnly,
-    since: 3,
     check: args => void parseExpiry(name, args[1]!),
     prepare: ([key, amount, value], context) => [
       key!,

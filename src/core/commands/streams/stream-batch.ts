@@ -1,12 +1,10 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Packed, PackedWalk } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { asPackedRecords, batchAt, isBatchAt } from '../../keyspace/streams/compressed-batch.ts'
 import { checkChecksum } from '../../keyspace/streams/record.ts'
-import { hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { write } from '../command.ts'
 import { produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
@@ -18,8 +16,6 @@ export const streamBatch = write({
   summary: 'Appends packed records to a partition and returns the offset of the first',
   usage: `${partitionUsage} records [records …]`,
   rights: produces,
-  since: 2,
-  sinceOf: args => (args.some((arg, i) => i >= 3 && hasExtensions(arg)) ? featureLevels.recordExtensions : 1),
   mayBeAtomic: false,
   bundlesValues: true,
   check(args) {
@@ -38,7 +34,6 @@ export const streamCompressed = write({
   name: 'STREAM.COMPRESSED',
   summary: 'Appends packed records and compressed batches to a partition and returns the offset of the first',
   usage: `${partitionUsage} records`,
-  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
@@ -49,11 +44,6 @@ export const streamCompressed = write({
   },
   run: streamBatch.run,
 })
-
-function hasExtensions(packed: Bytes): boolean {
-  for (const walk = new PackedWalk(packed); walk.next(); ) if (hasExtensionsAt(packed, walk.from)) return true
-  return false
-}
 
 interface PackedRules {
   /** The records in the earlier arguments of the call. */

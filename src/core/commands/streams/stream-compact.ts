@@ -1,15 +1,12 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
-import { RecordPositions } from '../../keyspace/streams/record-positions.ts'
 import { type Reply, write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
 const usage = `${partitionUsage} from to milliseconds [offset record …]`
-const positions = new RecordPositions()
 
 /**
  * The entry contains the records to retain, as the leader read them. A replica does not read its log to apply the
@@ -20,11 +17,6 @@ export const streamCompact = write({
   summary:
     'Deletes the records in a range of offsets except those given, and tombstones older than a time; returns where compaction continues',
   usage,
-  since: 3,
-  sinceOf: args =>
-    args.some((arg, i) => i > 6 && i % 2 === 1 && positions.of(arg).hasExtensions)
-      ? featureLevels.recordExtensions
-      : 1,
   mayBeAtomic: false,
   frees: 'later',
   check: args => checkStep('STREAM.COMPACT', usage, args),

@@ -1,17 +1,10 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Packed, pack } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Command, write } from '../command.ts'
 import { count } from '../shared/replies.ts'
-import {
-  amountOf,
-  checkRecord,
-  levelOfRecords,
-  partitionOf,
-  partitionUsage,
-} from '../shared/stream-arguments.ts'
+import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 import { checkPacked, packedOf } from './stream-batch.ts'
 
 const usage = `${partitionUsage} offset time record [time record …]`
@@ -23,7 +16,6 @@ export const streamCopy = write({
     'Appends records of another partition with their offsets and timestamps, and returns the end offset',
   usage,
   rights: { kind: 'stream', action: 'admin', isAppend: true },
-  sinceOf: args => levelOfRecords(args, 5, 2),
   mayBeAtomic: false,
   ...copying('STREAM.COPY', checkRecord, record => pack([record])),
 })
@@ -33,7 +25,6 @@ export const streamCopyCompressed = write({
   name: 'STREAM.COPY.COMPRESSED',
   summary: 'Like STREAM.COPY, for records that are compressed',
   usage,
-  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,

@@ -3,7 +3,6 @@
  * so each missing offset gets a *filler*: an empty record that is aborted in the entry that appends it.
  */
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import { type Packed, pack } from '../../../base/lib/packed.ts'
 import type { OffsetRange } from '../../keyspace/streams/offset-ranges.ts'
@@ -26,7 +25,6 @@ export const streamFill = write({
   name: 'STREAM.FILL',
   summary: 'Like STREAM.COPY.COMPRESSED, with aborted records in front of each run',
   usage,
-  since: featureLevels.kafkaTransactions,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,

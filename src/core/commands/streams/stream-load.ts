@@ -1,6 +1,5 @@
 /** The commands with which a restore fills and checks the partitions of a staged stream (partition-loads.ts). */
 import { invalid } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import { unpack } from '../../../base/lib/packed.ts'
 import { readNumber } from '../../keyspace/rows/rows.ts'
@@ -20,8 +19,6 @@ export const streamLoad = write({
   summary:
     'Stores compacted records, producer timestamps and aborted ranges for a partition that is being restored',
   usage: `${partitionUsage} records times [aborted]`,
-  since: featureLevels.stagedStreams,
-  sinceOf: args => (args.length > 5 ? featureLevels.kafkaTransactions : featureLevels.stagedStreams),
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,
   bundlesValues: true,
@@ -65,7 +62,6 @@ export const streamLoaded = read({
   name: 'STREAM.LOADED',
   summary: "Returns a partition's start and end offsets, number of records and checksum",
   usage: partitionUsage,
-  since: featureLevels.stagedStreams,
   rights: administersStream,
   mayBeAtomic: false,
   check: args => void partitionOf(args),

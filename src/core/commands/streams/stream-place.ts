@@ -4,13 +4,7 @@ import type { CopiedRecord } from '../../keyspace/streams/partitions.ts'
 import { write } from '../command.ts'
 import { administersStream } from '../rights.ts'
 import { count } from '../shared/replies.ts'
-import {
-  amountOf,
-  checkRecord,
-  levelOfRecords,
-  partitionOf,
-  partitionUsage,
-} from '../shared/stream-arguments.ts'
+import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
 const usage = `${partitionUsage} from offset time record [offset time record …]`
 
@@ -21,8 +15,6 @@ export const streamPlace = write({
     'Appends records of a compacted partition with their offsets and timestamps, and returns the end offset',
   usage,
   rights: administersStream,
-  since: 3,
-  sinceOf: args => levelOfRecords(args, 6, 3),
   mayBeAtomic: false,
   check(args) {
     if (args.length % 3 !== 1) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.PLACE', usage })

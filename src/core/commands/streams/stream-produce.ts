@@ -7,7 +7,6 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { hasBatch } from '../../keyspace/streams/compressed-batch.ts'
 import { producerLock } from '../../keyspace/streams/producer-lock.ts'
 import type { BatchSequence } from '../../keyspace/streams/producers.ts'
 import {
@@ -22,8 +21,6 @@ import { checkPacked, packedOf } from './stream-batch.ts'
 export const producedRecordsMax = 200_000
 
 const shared = {
-  since: 5,
-  sinceOf: (args: readonly Bytes[]) => (hasBatch(args[3]!) ? featureLevels.compressedBatches : 1),
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
@@ -58,7 +55,6 @@ export const streamProduceResume = write({
     'Like STREAM.PRODUCE.ONCE, but a producer that the partition does not know may start at any sequence',
   usage: `${partitionUsage} records producer epoch sequence`,
   ...shared,
-  since: featureLevels.resumedProducers,
   isIdempotent: true,
   check(args) {
     check(args)
@@ -72,7 +68,6 @@ export const streamProduceTransactional = write({
   summary: 'Like STREAM.PRODUCE.ONCE, but the records are hidden until STREAM.END commits them',
   usage: `${partitionUsage} records producer epoch sequence resumes number deadline transactional-id`,
   ...shared,
-  since: featureLevels.kafkaTransactions,
   isIdempotent: true,
   lockOf: args => producerLock(amountOf(args[4]!, 'producer')),
   check(args) {

@@ -5,7 +5,6 @@
  * log decides: a deletion under the old settings is either applied before that, or rejected.
  */
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { write } from '../command.ts'
@@ -14,7 +13,6 @@ import { amountOf, partitionOf, partitionUsage } from '../shared/stream-argument
 import { checkStep, runStep } from './stream-compact.ts'
 
 const internal = {
-  since: featureLevels.settingsRevisions,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,

@@ -1,6 +1,5 @@
 /** A partition's part in Kafka transactions. Their appends are in stream-produce.ts. */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { producerLock } from '../../keyspace/streams/producer-lock.ts'
@@ -12,7 +11,7 @@ import { read, write } from '../command.ts'
 import { done } from '../shared/replies.ts'
 import { amountOf, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
-const shared = { since: featureLevels.kafkaTransactions, isInternal: true, isRouted: true } as const
+const shared = { isInternal: true, isRouted: true } as const
 
 /** Other producers append between PREPARE and FINISH, so the reply must not depend on the partition. */
 export const streamEnd = write({

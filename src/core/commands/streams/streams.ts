@@ -1,6 +1,5 @@
 /** Commands on one partition of a stream. */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromLatin1 } from '../../../base/lib/bytes.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -12,7 +11,6 @@ import { count } from '../shared/replies.ts'
 import {
   amountOf,
   checkRecord,
-  levelOfRecords,
   optionalAmountOf,
   partitionOf,
   partitionUsage,
@@ -39,7 +37,6 @@ const streamAppend = write({
   summary: 'Appends records to a partition and returns the offset of the first',
   usage: `${partitionUsage} record [record …]`,
   rights: produces,
-  sinceOf: args => levelOfRecords(args, 3, 1),
   check(args) {
     partitionOf(args)
     for (const record of args.slice(3)) checkRecord(record)
@@ -78,7 +75,6 @@ const streamRead = read({
 const streamFetch = read({
   name: 'STREAM.FETCH',
   summary: 'Like STREAM.READ, but returns compressed batches as they are stored',
-  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   ...reading(true),
@@ -88,7 +84,6 @@ const uncommittedReads = [streamRead, streamFetch].map(command =>
   read({
     name: `${command.name}.UNCOMMITTED`,
     summary: `Like ${command.name}, but includes the records of open transactions`,
-    since: featureLevels.kafkaTransactions,
     isInternal: true,
     isRouted: true,
     ...reading(command === streamFetch, 'uncommitted'),
@@ -114,7 +109,6 @@ const streamSearch = read({
   name: 'STREAM.SEARCH',
   summary: "Searches from an offset for the first record whose producer's timestamp is at or after a time",
   usage: `${partitionUsage} milliseconds offset`,
-  since: 5,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
@@ -231,7 +225,6 @@ const streamCompactable = read({
   summary:
     'Returns which records before the first time the next STREAM.COMPACT retains, and whether tombstones before the second time remain to be removed',
   usage: `${partitionUsage} milliseconds milliseconds`,
-  since: 3,
   mayBeAtomic: false,
   check(args) {
     partitionOf(args)

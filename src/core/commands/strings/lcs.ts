@@ -27,7 +27,6 @@ export const lcs = read({
     reply: args => (parse(args).kind === 'length' ? 'integer' : 'bulk'),
     value: redisValueOf,
   },
-  since: 3,
   across: 'read',
   check: args => void parse(args),
   run(keyspace, args) {

@@ -36,7 +36,6 @@ const getrev = read({
   summary: 'Returns the value of a key and the revision of its last change',
   usage: 'key',
   returns: 'versioned',
-  since: 3,
   run(keyspace, [key]) {
     const value = keyspace.getString(key!)
     if (value === undefined) return nil
@@ -164,7 +163,6 @@ const setnx = write({
   rights: writeOnly,
   events: 'set',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
-  since: 3,
   run(keyspace, [key, value]) {
     if (keyspace.has(key!)) return count(0)
     keyspace.putString(key!, value!, null)
@@ -183,7 +181,6 @@ const getset = write({
   events: 'set',
   takes: true,
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
-  since: 3,
   run(keyspace, [key, value]) {
     const old = keyspace.getString(key!)
     keyspace.putString(key!, value!, null)
@@ -202,7 +199,6 @@ const getex = write({
   events: (args, isGone) => (isGone ? 'del' : args.length === 2 ? 'persist' : 'expire'),
   arity: { min: 1, max: 3 },
   redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
-  since: 3,
   check(args) {
     const option = optionOf(args)
     if (option !== null && option !== 'PERSIST') parseExpiry('getex', args[2]!)
@@ -239,7 +235,6 @@ const getrange = read({
   usage: 'key start end',
   returns: 'data',
   redis: { since: '2.4.0', group: 'string', reply: 'bulk' },
-  since: 3,
   check(args) {
     parseIndex(args[1]!)
     parseIndex(args[2]!)
@@ -272,7 +267,6 @@ const setrange = write({
   usage: 'key offset value',
   rights: writeOnly,
   redis: { since: '2.2.0', group: 'string', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   check([, offset]) {
     if (parseAmount(offset!) < 0n) rejectOptions('offset is out of range')
   },
@@ -297,7 +291,6 @@ const incrbyfloat = write({
   usage: 'key increment',
   returns: 'float',
   redis: { since: '2.6.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
-  since: 3,
   check: ([, increment]) => void readFloat(increment!),
   run(keyspace, [key, increment]) {
     const value = addFloat(keyspace.getString(key!), increment!, rejectFloat)
@@ -315,7 +308,6 @@ const msetnx = write({
   events: 'set',
   keys: 'alternate',
   redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   run(keyspace, args) {
     for (let i = 0; i < args.length; i += 2) if (keyspace.has(args[i]!)) return count(0)
     for (let i = 0; i < args.length; i += 2) keyspace.putString(args[i]!, args[i + 1]!, null)

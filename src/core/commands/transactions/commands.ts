@@ -1,6 +1,5 @@
 /** The steps of transactions across shards. Only nodes send them; participant.ts implements them. */
 
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { runToEnd } from '../../../base/lib/pausable.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
@@ -22,7 +21,6 @@ import { dumpKey, putKey } from './transfer.ts'
 const step = {
   usage: 'request',
   keys: 'none',
-  since: featureLevels.transactions,
   isInternal: true,
   isIdempotent: true,
 } as const
@@ -82,7 +80,6 @@ export const draw = read({
   ...step,
   name: 'TXN.DRAW',
   summary: 'Chooses the random elements for a piece of a transaction',
-  since: featureLevels.givenDraws,
   mayBeAtomic: false,
   mayBeLarge: true,
   run: (keyspace, args) => participantOf(keyspace).draw(decodeDraw(args)),

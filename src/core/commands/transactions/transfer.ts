@@ -33,7 +33,6 @@ export const dumpKey = read({
   name: 'TXN.DUMP',
   summary: 'Returns the rows of a key',
   usage: 'key',
-  since: featureLevels.transactions,
   isInternal: true,
   run({ keys }, [key]) {
     const header = keys.find(toLatin1(key!))
@@ -46,7 +45,6 @@ export const putKey = write({
   summary: 'Replaces a key with dumped rows, or deletes it',
   usage: 'key event [rows]',
   events: args => toLatin1(args[1]!),
-  since: featureLevels.transactions,
   isInternal: true,
   run({ keys }, [key, , dumped]) {
     const name = toLatin1(key!)

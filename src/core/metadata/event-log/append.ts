@@ -135,5 +135,4 @@ export const reportEvents: Command = {
       return json({})
     },
   ),
-  since: featureLevels.eventLog,
 }

@@ -187,10 +187,9 @@ async function lookUp(
     )
   } catch (error) {
     if (hasCode(error, 'STREAMS_FULL')) context.connection.report('Metadata', error.message)
-    const isTemporary = isTransient(error) || hasCode(error, 'LEVEL_TOO_LOW')
     return {
       name,
-      errorCode: isTemporary ? errorCodes.LEADER_NOT_AVAILABLE : context.failureOf(error).errorCode,
+      errorCode: isTransient(error) ? errorCodes.LEADER_NOT_AVAILABLE : context.failureOf(error).errorCode,
     }
   }
 }

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { previewChange } from '../../../../src/cluster/node/control/preview.ts'
-import { metaCommands } from '../../../../src/core/metadata/commands.ts'
 import { loadPercent } from '../../../../src/core/ring/loads.ts'
 import { hash64, MetaShard } from '../meta-shard.ts'
 import { type Demand, LoadedCluster, on } from './loaded-cluster.ts'
@@ -209,7 +208,7 @@ describe('balancing by load', () => {
     }
   })
 
-  it('records only loads of existing shards, from level 11', () => {
+  it('records only loads of existing shards', () => {
     const meta = new MetaShard().found()
     meta.level = 11
     const loadsOf = (shard: number) => ({
@@ -220,6 +219,5 @@ describe('balancing by load', () => {
     assert.throws(() => meta.run('META.LOADS', { loads: loadsOf(8) }), { code: 'INVALID_ARGUMENT' })
     meta.run('META.LOADS', { loads: loadsOf(7) })
     assert.deepEqual(meta.metadata.loads, loadsOf(7))
-    assert.equal(metaCommands.get('META.LOADS')!.since, 11)
   })
 })

@@ -4,7 +4,6 @@ import { Prng } from '../../../../src/base/lib/prng.ts'
 import type { ClusterChange } from '../../../../src/cluster/node/control/ports.ts'
 import { previewChange } from '../../../../src/cluster/node/control/preview.ts'
 import { planRebalance } from '../../../../src/cluster/node/control/rebalancer.ts'
-import { metaCommands } from '../../../../src/core/metadata/commands.ts'
 import { membersOf, metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { zipfianBytes } from '../../../core/ring/cluster.ts'
 import { PlannedCluster, zoneOf } from './planned-cluster.ts'
@@ -101,13 +100,12 @@ describe('recorded sizes', () => {
     assert.equal(cluster.measure(), true)
   })
 
-  it('are rejected below feature level 6, or if they do not fit the shards', () => {
+  it('are rejected if they do not fit the shards', () => {
     const { meta } = skewed(1, 'n1')
     for (const shardBytes of [[1], new Array(32).fill(-1), new Array(32).fill(0.5)])
       assert.throws(() => meta.run('META.SIZES', { sizes: { shardBytes, capacities: [] } }), {
         code: 'INVALID_ARGUMENT',
       })
-    for (const command of ['META.SIZES', 'META.TARGET']) assert.equal(metaCommands.get(command)!.since, 6)
   })
 })
 

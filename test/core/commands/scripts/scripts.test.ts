@@ -98,15 +98,13 @@ describe('a script', () => {
     assert.equal(await sort(), 'ERR BY option of SORT denied in cluster mode')
   })
 
-  it('needs feature level 4, and clients cannot call its internal commands', async () => {
+  it('has internal commands that clients cannot call', async () => {
     const node = new ScriptedNode()
     assert.match(String(await node.call(['SCRIPT.CLEAR'])), /unknown command/)
     assert.match(
       String(await node.transaction('ATOMIC', ['SCRIPT.PUT', 'k', 'return 1', 'loaded'])),
       /unknown command/,
     )
-    node.level = 3
-    assert.match(String(await node.call(['EVAL_RO', 'return 1', '0'])), /feature level 4/)
   })
 })
 

@@ -332,8 +332,10 @@ describe('the batches of a connection', () => {
       assert.rejects(send(5), { code: 'NO_LEADER' }),
       assert.rejects(send(6), failure('NOT_LEADER_OR_FOLLOWER')),
     ])
+    resumeError = new RoundhouseError('NO_SUCH_STREAM', { stream: 's' })
+    await assert.rejects(send(5), { code: 'NO_SUCH_STREAM' })
     resumeError = null
-    await assert.rejects(send(7), failure('NOT_LEADER_OR_FOLLOWER'))
+    await assert.rejects(send(7), failure('OUT_OF_ORDER_SEQUENCE_NUMBER'))
     for (const sequence of [5, 6]) await send(sequence)
     assert.deepEqual(stored, [5, 6])
   })

@@ -3,7 +3,6 @@
  * (keyspace/groups/kafka/messages.ts). The replies of writes are small, so that a session can store them.
  */
 import { invalid, RoundhouseError } from '../../../../base/errors.ts'
-import { featureLevels } from '../../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Shape } from '../../../../base/lib/shape.ts'
 import { epochs } from '../../../keyspace/groups/kafka/consumer-messages.ts'
@@ -20,7 +19,6 @@ import {
   inGenerationShape,
   joinShape,
   leaveShape,
-  levelOfRequest,
   memberShape,
   offsetsShape,
   parseRequest,
@@ -52,10 +50,8 @@ function define<Request extends object>({
     return rights === undefined || typeof request === 'string' ? groupMember : rights(request)
   }
   return (access === 'read' ? read : write)({
-    since: 5,
     ...about,
     usage: 'group json',
-    sinceOf: ([, request]) => levelOfRequest(request!),
     mayBeAtomic: false,
     rights: rights === undefined ? groupMember : rightsOf,
     check([group, request]) {
@@ -145,7 +141,6 @@ const reconcile = define({
   summary:
     'Applies a heartbeat of the Kafka consumer protocol that joins, leaves, subscribes or takes the next epoch',
   access: 'write',
-  since: featureLevels.kafkaConsumers,
   frees: 'later',
   shape: reconcileShape,
   rights: ({ subscription, allowed }) =>
@@ -161,7 +156,6 @@ const renew = define({
   name: 'GROUP.KAFKA.RENEW',
   summary: 'Renews the sessions of members of the Kafka consumer protocol',
   access: 'write',
-  since: featureLevels.kafkaConsumers,
   frees: true,
   isIdempotent: true,
   shape: renewShape,
@@ -172,7 +166,6 @@ const member = define({
   name: 'GROUP.KAFKA.MEMBER',
   summary: 'Returns the epoch, subscription and assignment of a member of the Kafka consumer protocol',
   access: 'read',
-  since: featureLevels.kafkaConsumers,
   shape: memberShape,
   run: (groups, group, request) => groups.consumerReads.member(group, request),
 })
@@ -191,7 +184,6 @@ const uncommit = define({
   name: 'GROUP.KAFKA.UNCOMMIT',
   summary: 'Deletes committed offsets of a stream, unless a member of the group reads it',
   access: 'write',
-  since: 6,
   frees: true,
   shape: deleteOffsetsShape,
   rights: ({ stream }) => consumes([stream]),
@@ -212,7 +204,6 @@ const describe = read({
   name: 'GROUP.KAFKA.DESCRIBE',
   summary: 'Returns the state and members of a Kafka group as JSON, or null for any other name',
   usage: 'group',
-  since: 5,
   check: ([group]) => checkGroup(describe, group!),
   run: ({ groups: { kafka } }, [group]) =>
     json(kafka.reads.describe(group!) ?? kafka.consumerReads.describe(group!) ?? null),
@@ -222,7 +213,6 @@ const list = groupList({
   name: 'GROUP.KAFKA.LIST',
   summary:
     'Lists consumer groups with their Kafka state and protocol type, optionally only those of one stream',
-  since: 5,
   textOf({ name, members }, keyspace) {
     const { reads, consumerReads } = keyspace.groups.kafka
     const row = reads.row(toLatin1(name))

@@ -1,6 +1,5 @@
 /** Validates the JSON requests of the GROUP.KAFKA commands. Any client can send them, so nothing in them is trusted. */
 import { invalid } from '../../../../base/errors.ts'
-import { featureLevels } from '../../../../base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../../base/lib/bytes.ts'
 import { fits, type Shape } from '../../../../base/lib/shape.ts'
 import {
@@ -164,20 +163,6 @@ export const memberShape: Shape<MemberRequest> = {
   ...identityShape,
   epoch: integer(1, 2 ** 31 - 1),
   showsAssignment: value => typeof value === 'boolean',
-}
-
-/** Returns the feature level that a request needs because of its long lists, which an earlier release would reject. */
-export function levelOfRequest(bytes: Bytes): number {
-  // An item takes at least two bytes.
-  const request = bytes.length <= 2 * limits.kafkaStreamsMax ? '' : readRequest<object>({}, bytes)
-  if (typeof request === 'string') return 1
-  const { reads, allowed, streams, assignments, offsets } = Object(request) as Record<string, unknown>
-  const isLong = (value: unknown, max: number) => Array.isArray(value) && value.length > max
-  const assigned = Array.isArray(assignments) ? assignments.map(each => each?.partitions) : []
-  const hasManyStreams = [reads, allowed, streams, ...assigned].some(each =>
-    isLong(each, limits.kafkaStreamsMax),
-  )
-  return hasManyStreams || isLong(offsets, limits.groupOffsetsMax) ? featureLevels.largeGroups : 1
 }
 
 /** Returns the request, or a description of what is wrong with it. */
