@@ -73,7 +73,7 @@ export class Scrubber {
 
   /** Must be called after the node has opened its replicas. */
   start(): void {
-    if (this.options.isSuspect) this.startOperation(null)
+    if (this.options.isSuspect) this.startRound(null)
     else this.wait()
   }
 
@@ -91,12 +91,10 @@ export class Scrubber {
   private wait(): void {
     const { clock, intervalMs, bytesPerSecond } = this.options
     if (intervalMs === 0 || this.isClosed) return
-    this.cancelTimer = clock.after(Math.min(intervalMs, timerMsMax), () =>
-      this.startOperation(bytesPerSecond),
-    )
+    this.cancelTimer = clock.after(Math.min(intervalMs, timerMsMax), () => this.startRound(bytesPerSecond))
   }
 
-  private startOperation(bytesPerSecond: number | null): void {
+  private startRound(bytesPerSecond: number | null): void {
     this.running = this.round(bytesPerSecond).then(
       () => {
         this.failure = null
@@ -108,7 +106,7 @@ export class Scrubber {
         log.warn('scrub aborted', { error: message })
         if (this.isClosed) return
         this.failure = `cannot check its data for corruption: ${message}`
-        this.cancelTimer = clock.after(this.retryMs, () => this.startOperation(bytesPerSecond))
+        this.cancelTimer = clock.after(this.retryMs, () => this.startRound(bytesPerSecond))
         this.retryMs = Math.min(2 * this.retryMs, retryMsMax)
       },
     )

@@ -171,9 +171,9 @@ export class OwnCluster {
     const id = number === 1 && copyOf !== undefined ? await this.copyNode(copyOf) : `node${number}`
     const address = `127.0.0.1:${await ownPort()}`
     const seeds = this.running().map(each => each.address)
-    const location =
+    const joinFlags =
       seeds.length === 0 ? ['--bootstrap', '--bootstrap-wait', '0'] : ['--seed', seeds.join(',')]
-    const node = { id, address, process: this.process(id, address, location) }
+    const node = { id, address, process: this.process(id, address, joinFlags) }
     this.members.push(node)
     return node
   }
@@ -186,7 +186,7 @@ export class OwnCluster {
     return nodeId
   }
 
-  private process(id: string, address: string, location: readonly string[]): OwnProcess {
+  private process(id: string, address: string, joinFlags: readonly string[]): OwnProcess {
     const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
     const [host, port] = address.split(':')
     const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', this.dataDirectory(id)]
@@ -200,7 +200,7 @@ export class OwnCluster {
     ]
     return new OwnProcess({
       name: id,
-      command: [...program, 'serve', ...own, ...settings, ...location],
+      command: [...program, 'serve', ...own, ...settings, ...joinFlags],
       env: { PATH: process.env.PATH ?? '' },
       // Run in the temporary directory, so that the node does not read the .env of the current one.
       directory: this.directory,

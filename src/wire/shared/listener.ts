@@ -118,7 +118,7 @@ export class Listener {
    * PORT_IN_USE, or with CONFIG if no address belongs to this machine or the port needs privileges.
    */
   async listen(host: string, port: number, protocols: readonly Protocol[]): Promise<number> {
-    const requested = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+    const hostAndPort = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
     const addresses = isIP(host) !== 0 ? [host] : await addressesOf(host)
     let bound = 0
     let reason = 'the name has no address'
@@ -127,12 +127,12 @@ export class Listener {
         bound = await this.bind(address, bound || port, protocols)
       } catch (error) {
         const { code, message } = error as NodeJS.ErrnoException
-        if (code === 'EADDRINUSE') throw new RoundhouseError('PORT_IN_USE', { address: requested })
+        if (code === 'EADDRINUSE') throw new RoundhouseError('PORT_IN_USE', { address: hostAndPort })
         reason = message
       }
     }
     if (bound === 0)
-      throw new RoundhouseError('CONFIG', { mistakes: [`can't listen on ${requested}: ${reason}`] })
+      throw new RoundhouseError('CONFIG', { mistakes: [`can't listen on ${hostAndPort}: ${reason}`] })
     return bound
   }
 

@@ -292,10 +292,10 @@ export class DevCluster {
     restart: readonly string[],
   ): Promise<void> {
     if (code === 0 && (await this.hasLeft(id))) {
-      const retained = `${dir}.left`
-      renameSync(dir, retained)
+      const oldDir = `${dir}.left`
+      renameSync(dir, oldDir)
       this.print(
-        `${id} has left the cluster; its data was moved to the other nodes, and its old files are in ${retained}`,
+        `${id} has left the cluster; its data was moved to the other nodes, and its old files are in ${oldDir}`,
       )
       return
     }
