@@ -57,7 +57,10 @@ export function openPeers(startup: Startup, { tls, access }: Security, node: () 
   const admission = new Admission(systemClock)
   const onVerdict = (address: string, verdict: Verdict, error: unknown) => {
     if (admission.note(address, verdict) && verdict === 'rejected')
-      log.error('a peer does not accept this node: compare their peer secrets and certificates', { address })
+      log.error('a peer does not accept this node: compare their security settings', {
+        address,
+        why: (error as Error).message,
+      })
     if (verdict === 'accepted') rejectingPeers.delete(address)
     if (access.control?.hasRules === true || !hasCode(error, 'NOT_A_PEER')) return
     rejectingPeers.add(address)

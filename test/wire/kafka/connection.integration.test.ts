@@ -132,7 +132,11 @@ describe('a Kafka connection to a node with users', () => {
   it('serves nothing before a login', async t => {
     const client = await (await startGuarded(t)).connect()
     assert.equal((await topicOf(client, 'own')).errorCode, errorCodes.TOPIC_AUTHORIZATION_FAILED)
-    await assert.rejects(client.call(metadataSchema, { topics: null }), /closed/)
+    const { topics } = await client.call(metadataSchema, { topics: null })
+    assert.deepEqual(
+      topics.map(({ errorCode, name }) => [errorCode, name?.slice(0, 6)]),
+      [[errorCodes.TOPIC_AUTHORIZATION_FAILED, 'NOAUTH']],
+    )
   })
 
   it('accepts a raw token after version 0 of the handshake', async t => {

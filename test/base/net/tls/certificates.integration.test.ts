@@ -88,9 +88,9 @@ describe('certificates of a node', () => {
       problems({ 'tls-key-path': key })[0],
       `TLS: ${key}: the key is configured without its certificate`,
     )
-    assert.deepEqual(
-      problems({ 'peer-tls-cert-file': cert, 'peer-tls-key-file': key }).map(each => each.slice(-39)),
-      ['TLS is configured, but the node has no server certificate'.slice(-39)],
+    assert.match(
+      problems({ 'peer-tls-cert-file': cert, 'peer-tls-key-file': key }).join('\n'),
+      /^peer_tls_cert_file has no effect.*\n.*TLS is configured, but the node has no server certificate$/,
     )
   })
 
