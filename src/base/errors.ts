@@ -220,6 +220,11 @@ const definitions = {
     'precondition',
     () => 'ERR this restore was abandoned or replaced by another: run it again to start over',
   ),
+  RESTORE_UNFINISHED: define<{ isRewind: boolean }>('precondition', f =>
+    f.isRewind
+      ? 'ERR a rewind is unfinished: "roundhouse status" shows how to complete or undo it'
+      : 'ERR a restore is unfinished or awaited: complete it, or run "roundhouse restore --give-up"',
+  ),
   UNREACHABLE: define<{ address: string; why: string }>(
     'unavailable',
     f => `cannot reach ${f.address}: ${f.why}`,

@@ -225,4 +225,6 @@ export const featureLevels = {
   peerSecretAlone: 14,
   /** Nodes register their machines, and no machine holds a majority of a group's voters. */
   machines: 14,
+  /** META.REWIND.*, SHARD.HOLD, SHARD.RELEASE and IMAGE.PRUNE. */
+  rewinds: 14,
 } as const

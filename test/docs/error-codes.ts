@@ -107,6 +107,7 @@ const descriptions: Record<ErrorCode, string> = {
   PRODUCER_UNKNOWN: "An idempotent Kafka producer's first batch to a partition does not start at sequence 0.",
   STREAM_RESTORING: 'A restore is writing a stream with this name.',
   ARCHIVE_TAKEN: 'Another process has taken over the archive of a continuous backup, or it was removed.',
+  RESTORE_UNFINISHED: 'A rewind cannot start during another restore, and no other restore during a rewind.',
   RESTORE_ENDED: 'The restore was abandoned, or another one has started.',
   OFFSET_TAKEN: 'Another client wrote to a stream that `import` or `restore` was filling with commands.',
   STREAM_IN_USE: 'A fence writes to the stream.',

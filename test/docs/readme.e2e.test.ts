@@ -34,7 +34,8 @@ const outputs: Readonly<Record<string, RegExp>> = {
   'node queue.mjs': /^Welcome, Ada\n/,
   'database list': /^2 .*10\.0 GiB +allkeys-lru/m,
   'kcat ': /^order 7 is paid\n/,
-  'roundhouse restore': /restored: 50,?0\d\d keys.*database 2: it was skipped/s,
+  'roundhouse restore':
+    /would:.*restored: 50,?\d{3} keys.*to undo it: roundhouse restore data\/backups --at /s,
 }
 
 /** Returns the commands in blocks and in the text, and the programs that the reader is told to save. */

@@ -138,6 +138,12 @@ async function roll(
       directory,
       why: `a transaction depends on entries that the archive lacks; the nearest time that can be restored is ${timeText(rolling.heldBackMs - 1)}`,
     })
+  const { undoMs = atMs } = rolling.metadata.restore?.rewind ?? {}
+  if (undoMs < atMs)
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: `a rewind was in progress at ${timeText(atMs)}; the last time before it is ${timeText(undoMs)}`,
+    })
   await rolling.complete()
   const { streams: catalog, level, databases } = rolling.metadata
   const streams = [...catalog.values()].map(streamEntryOf)

@@ -7,6 +7,7 @@ import { programVersion } from '../../base/lib/version.ts'
 import { idleMsDefault } from '../../base/transfer/leases.ts'
 import type { Part } from '../../base/transfer/parts.ts'
 import type { StateStore } from '../../cluster/shard/ports.ts'
+import { readHold } from '../../core/keyspace/hold.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { metaGroup } from '../../core/metadata/metadata.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
@@ -417,6 +418,8 @@ async function backUpShard(
     await source.drop(copy).catch(() => undefined)
   }
   const checkFacts = (rows: RowStore) => {
+    // The shard may have a mix of two states.
+    if (readHold(rows).isHeld) throw new RoundhouseError('RESTORING', {})
     if (!allowsSplit && maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
   const entryOf = (rows: RowStore) => ({ shard, index: copy.index, ...positionOf(rows) })

@@ -53,6 +53,10 @@ export class Filter {
     return this.prefixes.length > 0
   }
 
+  get hasStreams(): boolean {
+    return this.isAll || this.choice.streams.length > 0
+  }
+
   hasKeysIn(database: number): boolean {
     if (this.choice.skippedDatabases?.includes(database)) return false
     return this.hasKeys && (this.choice.database ?? database) === database
@@ -93,9 +97,11 @@ export class Filter {
     return this.choice.streams.includes(name) ? (this.choice.as ?? name) : null
   }
 
-  /** The prefixes of the restored keys. */
+  /** The prefixes of the restored keys. No key has two of them. */
   get newPrefixes(): readonly string[] {
-    return this.renamesKeys ? [this.choice.as!] : this.prefixes.map(String)
+    if (this.renamesKeys) return [this.choice.as!]
+    const all = [...new Set(this.prefixes.map(String))]
+    return all.filter(prefix => !all.some(other => other !== prefix && prefix.startsWith(other)))
   }
 }
 

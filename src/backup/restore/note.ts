@@ -36,12 +36,23 @@ export interface ImageProgress {
   areStreamsPublished: boolean
 }
 
-const digestOf = (value: unknown) =>
+export const digestOf = (value: unknown) =>
   createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
+
+interface NoteChoice extends Choice {
+  readonly isRewind?: boolean
+  readonly extendsTtl?: boolean
+}
+
+/** Whether the note is that of an earlier run of this restore. */
+export function isOf(note: Partial<Note> | null, manifest: Manifest, choice: NoteChoice): boolean {
+  const fresh = newNote(manifest, choice, choice.extendsTtl === true ? 0 : null)
+  return note?.backup === fresh.backup && note.choice === fresh.choice
+}
 
 export function newNote(
   manifest: Manifest,
-  { prefixes, streams, as, database, intoDatabase, hasKeys }: Choice,
+  { prefixes, streams, as, database, intoDatabase, hasKeys, isRewind }: NoteChoice,
   extendedToMs: number | null,
 ): Note {
   const rest: unknown[] = [
@@ -49,6 +60,7 @@ export function newNote(
     ...(intoDatabase === undefined ? [] : [`into ${intoDatabase}`]),
     ...(hasKeys === true ? ['keys'] : []),
     ...(extendedToMs === null ? [] : ['extended']),
+    ...(isRewind === true ? ['rewind'] : []),
   ]
   // What a run has restored without some damaged shards must not pass for complete in a run that has them.
   if (manifest.shards.length < manifest.shard_count) rest.push(manifest.shards.map(({ shard }) => shard))

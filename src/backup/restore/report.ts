@@ -15,6 +15,8 @@ export const emptyReport = () => ({
   expired: 0,
   kept: 0,
   replaced: 0,
+  /** Keys and geo objects that a rewind has deleted. */
+  deleted: 0,
   /** The shards that have taken their keys as a whole, and in batches. */
   loaded: 0,
   merged: 0,

@@ -19,10 +19,10 @@ import { fencesIn, restoreFences } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
 import { KeptKeys } from './kept-keys.ts'
-import { restoreKeys } from './keys/restore-keys.ts'
+import { type KeyHold, restoreKeys } from './keys/restore-keys.ts'
 import { type Compress, withLinesAsRows } from './line-source.ts'
-import type { Rule } from './note.ts'
-import { bitmapOf, newNote, parseNote, shardsIn } from './note.ts'
+import type { Note, Rule } from './note.ts'
+import { bitmapOf, isOf, newNote, parseNote, shardsIn } from './note.ts'
 import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
@@ -42,7 +42,8 @@ export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
   /** The number of keys in all databases. */
   keyCount(): Promise<number>
   hasGeoObjects(): Promise<boolean>
-  hasKeysWith(prefix: string, database: number): Promise<boolean>
+  keysWith(prefix: string, database: number): AsyncIterable<Buffer>
+  keyCountOf(database: number): Promise<number>
   /** Whether no record was ever appended to the stream. */
   isUnwritten(stream: string): Promise<boolean>
   /** The text last passed to `writeNote`. Empty if no restore is in progress. */
@@ -61,7 +62,9 @@ export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
   }): Promise<void>
 }
 
-export interface RestoreOptions extends Pick<Run, 'endsAtStable'>, Choice {
+export interface RestoreOptions extends Pick<Run, 'endsAtStable' | 'onKeys'>, Choice {
+  /** Set by a rewind (rewind/), which starts and ends the restore itself, and by the dry run that previews one. */
+  readonly rewind?: (KeyHold & { readonly note: Note }) | 'preview'
   readonly rule: Rule
   readonly isDryRun: boolean
   readonly skipsDamaged?: boolean
@@ -72,8 +75,7 @@ export interface RestoreOptions extends Pick<Run, 'endsAtStable'>, Choice {
   readonly onProgress: (bytes: number) => void
 }
 
-export interface Restored extends Report {
-  readonly keptKeys: KeptKeys
+export interface Restored extends Report, Pick<Run, 'keptKeys' | 'recordsByStream' | 'keepsRetention'> {
   readonly skippedDatabases: readonly number[]
 }
 
@@ -85,7 +87,8 @@ const entriesASecondMax = 100_000
 const clocksApartS = 86_400
 /** Each save is a change of the cluster metadata. A resumed restore merges the shards that were finished since the last. */
 const saveIntervalMs = 1_000
-const advice = '--overwrite replaces data that is also in the backup, --keep-existing keeps it'
+const advice =
+  '--overwrite replaces data that is also in the backup, --keep-existing keeps it, --rewind also deletes the rest'
 
 export async function restore(
   storage: Storage,
@@ -93,7 +96,8 @@ export async function restore(
   target: RestoreTarget,
   options: RestoreOptions,
 ): Promise<Restored> {
-  const { rule, isDryRun, extendsTtl } = options
+  const { rule, isDryRun, extendsTtl, rewind } = options
+  const hold = rewind === 'preview' ? undefined : rewind
   const level = await target.featureLevel()
   const auditStream = await target.auditStream()
   const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
@@ -102,10 +106,12 @@ export async function restore(
     throw rejection(
       `it needs feature level ${manifest.feature_level}, and the cluster has ${level}; finish the cluster's upgrade, or use export --from and import`,
     )
-  for (const name of options.streams)
+  for (const name of rewind === undefined ? options.streams : [])
     if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
   const choice = { ...options, auditStream }
-  const skippedDatabases = await databasesToSkip(manifest, choice, target.evictionsOf)
+  // A held shard evicts nothing, and a cache must not keep entries from the state that a rewind discards.
+  const skippedDatabases =
+    rewind !== undefined ? [] : await databasesToSkip(manifest, choice, target.evictionsOf)
   const filter = new Filter({ ...choice, skippedDatabases })
   const databases = [0, ...databasesOf(manifest.shards)]
     .filter(database => filter.hasKeysIn(database))
@@ -117,12 +123,12 @@ export async function restore(
     extendsTtl ? (await target.images.describe()).timeMs || Date.now() : null,
   )
   const earlier = parseNote(await target.readNote())
-  const isResumed = earlier?.backup === fresh.backup && earlier.choice === fresh.choice
+  const isResumed = isOf(earlier, manifest, options)
   if (earlier !== null && !isResumed && rule !== 'overwrite')
     throw rejection(
       `a restore of another backup or selection (${earlier.backup ?? 'unknown'}) is unfinished on this cluster; --overwrite starts this one instead, and --give-up abandons that one`,
     )
-  const note = { ...fresh, ...(isResumed ? earlier : {}) }
+  const note: Note = hold?.note ?? { ...fresh, ...(isResumed ? earlier : {}) }
   // What commands have written for an unfinished restore may be incomplete, and must not be kept.
   const hasRemains = note.hasStreams === true
   const conflict =
@@ -138,7 +144,7 @@ export async function restore(
   note.skippedDatabases = skippedDatabases
   note.evictions ??= {}
   const evictions = new EvictionGuard(target.evictionsOf, note.evictions)
-  for (const database of databases) await evictions.admit(database)
+  for (const database of rewind === undefined ? databases : []) await evictions.admit(database)
 
   // JSON lines become a physical backup. The size of a selection is not known.
   if (!isPhysical(manifest.format) && filter.isAll) requireTemporarySpace(bytesOf(manifest.shards))
@@ -150,7 +156,7 @@ export async function restore(
       target.writeNote({
         text: JSON.stringify(note),
         restoreId: note.nonce,
-        continues: saves++ > 0,
+        continues: saves++ > 0 || hold !== undefined,
         holdsClients: filter.isAll,
         replaced,
       })
@@ -192,12 +198,16 @@ export async function restore(
     filter,
     note,
     report,
+    hold,
     keptKeys: new KeptKeys(),
+    recordsByStream: new Map<string, number>(),
     save,
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
     restoreId: note.nonce,
-    keepsRetention: (stream: StreamEntry) => filter.isAll && regainsRetention(stream, manifest),
+    keepsRetention: (stream: StreamEntry) =>
+      (rewind !== undefined || (filter.isAll && hasRetentionConfig(stream))) &&
+      outlastsRetention(stream, manifest),
   }
   const run: Run = { ...given, streams: await chooseStreams({ ...given, rule: streamRule }, target) }
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
@@ -215,8 +225,9 @@ export async function restore(
     await save()
     throw error
   })
-  if (!isDryRun) await endRestore(target, note.nonce)
-  return { ...report, keptKeys: run.keptKeys, skippedDatabases }
+  if (!isDryRun && hold === undefined) await endRestore(target, note.nonce)
+  const { keptKeys, recordsByStream, keepsRetention } = run
+  return { ...report, keptKeys, recordsByStream, keepsRetention, skippedDatabases }
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>
@@ -261,7 +272,7 @@ async function restoreImages(
   const onDone = async (shard: number, part: Partial<Report>) => {
     addToReport(report, part)
     // Unless clients are held, they may flush a finished shard before the next run. That run also lists what is skipped.
-    if (!filter.isAll || part.skipped!.length > 0) return
+    if (!(filter.isAll || run.hold !== undefined) || part.skipped!.length > 0) return
     addToReport(stored, part)
     Object.assign(progress, { shards: bitmapOf(done.add(shard)), counts: stored })
     if (performance.now() - savedMs < saveIntervalMs) return
@@ -277,7 +288,10 @@ async function restoreImages(
   for (const { namespace, fence, events } of fences)
     if (report.replacedStreams.includes(events))
       await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
-  addToReport(report, await restoreStreams(source, target.staged, { ...run, onProgress }))
+  addToReport(
+    report,
+    await restoreStreams(source, target.staged, { ...run, onProgress }, run.recordsByStream),
+  )
   if (!filter.isAll || isDryRun) return
   progress.areStreamsPublished = true
   await run.save()
@@ -286,15 +300,12 @@ async function restoreImages(
   })
 }
 
-/**
- * Whether the restore of a whole cluster turns the stream's retention back on. A topic's configs must read back as they were
- * set. That deletes only what the original cluster would have deleted by now, unless that is every record of the backup.
- */
-export function regainsRetention(
-  { kafka_configs: configs = {}, retention_ms, retention_bytes }: StreamEntry,
-  { started }: Manifest,
-): boolean {
-  if (!('retention.ms' in configs || 'retention.bytes' in configs)) return false
+/** The restore of a whole cluster turns such a retention back on, because a topic's configs must read back as they were set. */
+const hasRetentionConfig = ({ kafka_configs: configs = {} }: StreamEntry) =>
+  'retention.ms' in configs || 'retention.bytes' in configs
+
+/** A retention deletes only what the original cluster would have deleted by now, but that must not be every record of the backup. */
+function outlastsRetention({ retention_ms, retention_bytes }: StreamEntry, { started }: Manifest): boolean {
   return retention_ms === null ? retention_bytes !== null : Date.now() < Date.parse(started) + retention_ms
 }
 
@@ -338,6 +349,11 @@ async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): 
   return chosen
 }
 
+export async function hasKeysWith(target: RestoreTarget, prefix: string, database: number): Promise<boolean> {
+  for await (const _ of target.keysWith(prefix, database)) return true
+  return false
+}
+
 /** Existing data is overwritten or kept only on request. */
 async function findConflict(
   manifest: Manifest,
@@ -362,7 +378,7 @@ async function findConflict(
       return `the stream ${name} exists; ${advice}, and --as restores under another name`
   for (const database of filter.hasAllKeys ? [] : databases)
     for (const prefix of filter.newPrefixes) {
-      if (!(await target.hasKeysWith(prefix, database))) continue
+      if (!(await hasKeysWith(target, prefix, database))) continue
       const where = database === 0 ? '' : ` in database ${database}`
       return `keys with the prefix ${JSON.stringify(prefix)} exist${where}; ${advice}, and --as or --into-database restores beside it`
     }

@@ -3,6 +3,7 @@
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
 import { levelIn } from '../../core/metadata/feature-level.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
+import { Rewinds } from './backup/rewinds.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import type { Activity, ClusterParts } from './cluster-parts.ts'
 import { Administration } from './control/administration.ts'
@@ -204,7 +205,11 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
 }
 
 /** The components behind the administrative calls and backups. */
-function createAdminParts(cluster: ClusterParts, { router, evictor }: DataParts, hooks: FeatureHooks) {
+function createAdminParts(
+  cluster: ClusterParts,
+  { router, evictor, streams }: DataParts,
+  hooks: FeatureHooks,
+) {
   const { options, context, nodes, view, detector, clusterClock, sizes } = cluster
   const { clock, peers, nodeId } = options
   const others = () => nodes.liveAddresses
@@ -216,6 +221,7 @@ function createAdminParts(cluster: ClusterParts, { router, evictor }: DataParts,
   })
   const copies = new ShardCopies(context, router.transactions.coordinator.admission)
   const images = new ImageInstalls(context)
+  const rewinds = new Rewinds({ ...context, router, catchUp: () => streams.catchUp() })
   const metrics = new MetricsSampler({
     ...context,
     router,
@@ -244,6 +250,7 @@ function createAdminParts(cluster: ClusterParts, { router, evictor }: DataParts,
     stopCheck,
     copies,
     images,
+    rewinds,
     metrics,
     placement,
     databases,

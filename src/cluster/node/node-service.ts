@@ -1,5 +1,6 @@
 import type { Archives } from './archive/archives.ts'
 import type { CopyService, ImageService } from './backup/ports.ts'
+import type { Rewinds } from './backup/rewinds.ts'
 import type { Administration } from './control/administration.ts'
 import type { MetricsSampler } from './control/metrics.ts'
 import type { ClusterPasswordUse } from './control/password-use.ts'
@@ -23,6 +24,7 @@ export interface NodeService extends Service {
   readonly copies: CopyService
   readonly archives: Pick<Archives, 'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'>
   readonly images: ImageService
+  readonly rewinds: Pick<Rewinds, keyof Rewinds>
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
   readonly scripts: Pick<Scripts, 'modeOf'>
   /** Throws UNKNOWN_NODE. */

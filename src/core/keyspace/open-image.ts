@@ -11,6 +11,7 @@
  * The elements of a collection arrive before its header. Until then they are marked as garbage, which the sweep spares
  * while the image is open. Whatever an interrupted restore leaves is therefore removed like a deleted collection.
  */
+import { RoundhouseError } from '../../base/errors.ts'
 import type { ImageDigest } from './rows/image.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { readNumber, systemRows, writeNumber } from './rows/rows.ts'
@@ -45,6 +46,13 @@ export function findOpenImage(rows: RowStore, nowMs: number): OpenImage | null {
   if (bytes === undefined) return null
   const image = Object.fromEntries(fields.map((field, i) => [field, readNumber(bytes, 8 * i)]))
   return image.dueMs! > nowMs ? (image as Record<keyof OpenImage, number>) : null
+}
+
+/** Throws NO_SUCH_TRANSFER unless the image with this revision is open. */
+export function requireOpenImage(rows: RowStore, nowMs: number, revision: number): OpenImage {
+  const image = findOpenImage(rows, nowMs)
+  if (image?.revision === revision) return image
+  throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `image ${revision}` })
 }
 
 export function storeOpenImage(rows: RowStore, image: OpenImage): void {

@@ -8,7 +8,9 @@ import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
-import type { BackupRecord, ClusterMetadata, RestoreRecord } from './metadata.ts'
+import type { BackupRecord, ClusterMetadata } from './metadata.ts'
+import { isNote, removeRestore } from './restore-record.ts'
+import { rewindCommands } from './rewinds.ts'
 import {
   type ClusterRow,
   define,
@@ -26,7 +28,6 @@ import {
 import { StreamCatalog } from './stream-catalog.ts'
 
 const limits = {
-  noteMax: 16 * 1024,
   /** The number of backups to record. The oldest are dropped first, but the latest successful one is always kept. */
   backupsMax: 10,
 } as const
@@ -47,7 +48,7 @@ const restore = defineGuarded<RestoreRequest>(
   'META.RESTORE',
   () => 'restore',
   {
-    note: value => value === null || (typeof value === 'string' && value.length <= limits.noteMax),
+    note: value => value === null || isNote(value),
     holdsClients: flag,
     replacedStreams: list(text),
     id: optional(text),
@@ -60,6 +61,14 @@ const restore = defineGuarded<RestoreRequest>(
     const hasEnded = before === undefined ? note !== null : (before.id ?? id) !== id
     if (keyspace.level >= featureLevels.stagedStreams && continues && hasEnded)
       throw new RoundhouseError('RESTORE_ENDED', {})
+    if (before?.rewind !== undefined) {
+      // Only rewinds.ts ends or replaces a rewind, because the shards must be released first.
+      if (note === null || id !== before.id)
+        throw new RoundhouseError('RESTORE_UNFINISHED', { isRewind: true })
+      const rewind = { ...before.rewind, seenMs: keyspace.nowMs }
+      storeCluster(keyspace, { ...cluster, restore: { ...before, note, rewind } })
+      return json({})
+    }
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })
@@ -71,19 +80,10 @@ const restore = defineGuarded<RestoreRequest>(
       // JSON omits an undefined ID.
       const restore = { ...given, id: keepsId ? id : undefined }
       storeCluster(keyspace, { ...cluster, restore })
-    } else if (keyspace.level >= featureLevels.awaitedRestores && outdatesBackup(before, cluster))
-      storeCluster(keyspace, { ...cluster, restoresEnded: (cluster.restoresEnded ?? 0) + 1 })
-    else storeCluster(keyspace, cluster)
+    } else removeRestore(keyspace)
     return json({})
   },
 )
-
-/** A backup is costly, so a series of small restores must not cause one each. */
-function outdatesBackup(ended: RestoreRecord | undefined, { backups = [] }: ClusterRow): boolean {
-  if (ended === undefined || ended.note === '') return false
-  const latest = backups.find(({ error }) => error === '')
-  return ended.holdsClients || (latest !== undefined && latest.keys + latest.records === 0)
-}
 
 /** Whether the cluster is waiting for a restore that has not started. */
 export const awaitsRestore = (metadata: Pick<ClusterMetadata, 'restore'> | null) =>
@@ -109,6 +109,7 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'KEY.RAISE',
   'IMAGE.OPEN',
   'IMAGE.MERGE',
+  'IMAGE.PRUNE',
   'IMAGE.CLOSE',
   'IMAGE.EXISTING',
   'GEO.LIST',
@@ -117,6 +118,10 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'GEO.LIST',
   'GEO.FENCE.CREATE',
   'GEO.FENCE.DELETE',
+  'GEO.FENCE.LIST',
+  'GEO.FENCE.NAMESPACES',
+  'GROUP.LIST',
+  'GROUP.DELETE',
   'GROUP.LOAD',
   'GROUP.RESET',
   'STREAM.LOAD',
@@ -168,4 +173,5 @@ export const backupCommands: readonly Command[] = [
   ...[restore, recordBackup].map(ofLevel3),
   findRestore,
   recordBackupTarget,
+  ...rewindCommands,
 ]

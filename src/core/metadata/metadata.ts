@@ -309,6 +309,24 @@ export interface RestoreRecord {
   readonly isAwaited?: true
   /** Absent below feature level 7, and for a client of an earlier release. */
   readonly id?: string | undefined
+  readonly rewind?: RewindRecord
+}
+
+/** A restore that holds the shards (rewinds.ts). */
+export interface RewindRecord {
+  /** Above that of every earlier rewind. The shards store it. */
+  readonly number: number
+  /** No data has changed while it is `holding`, and none will once it is `releasing`. */
+  readonly phase: 'holding' | 'changing' | 'releasing'
+  /** Identifies the data that it changes. */
+  readonly selection: string
+  /** The arguments of the `roundhouse` commands that `status` suggests. Without an archive, none undoes it. */
+  readonly resumeCommand: readonly string[]
+  readonly undoCommand?: readonly string[] | undefined
+  /** A time after the last write of a client and before the first change. Absent if it has changed nothing. */
+  readonly undoMs?: number
+  /** When its command last reported, by the log clock of the meta shard. */
+  readonly seenMs: number
 }
 
 /**

@@ -37,6 +37,8 @@ export interface ClusterRow {
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
   readonly restoresEnded?: number
+  /** The number of the latest rewind. */
+  readonly rewinds?: number
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
   readonly backupTarget?: BackupTarget

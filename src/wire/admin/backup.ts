@@ -2,14 +2,14 @@
 
 import { invalid } from '../../base/errors.ts'
 import { dispose } from '../../base/lib/disposable.ts'
-import type { NodeService } from '../../cluster/node/node-service.ts'
 import { metaGroup } from '../../core/metadata/metadata.ts'
 import { checkedPartitioner } from '../../core/metadata/streams.ts'
 import type { Checks } from '../auth/checks.ts'
 import { usedDatabasesOf } from '../auth/databases.ts'
-import type { Administrator } from '../auth/operation.ts'
 import { keyObject, objectOf } from '../auth/rules/rights.ts'
 import type { AdminCalls } from './call.ts'
+import { checkReplacing } from './replaced-streams.ts'
+import { rewindMessage } from './rewinds.ts'
 
 const jobIdMax = 64
 
@@ -24,26 +24,6 @@ function administersStreams(
   { streams }: { streams: readonly { name: string }[] },
 ): void {
   for (const { name } of streams) authorizeAppend('admin', objectOf('stream', name))
-}
-
-/**
- * Replacing a stream deletes it. One that this restore has published is its own, and is not replaced again. One that has
- * never had a record is no loss, and a reconnecting client that creates its topic must not block the restore.
- */
-async function checkReplacing(
-  names: readonly string[],
-  restoreId: string,
-  { streams }: NodeService,
-  { restrictions }: Administrator,
-): Promise<void> {
-  if (names.length === 0 || !restrictions.has('delete-stream')) return
-  await streams.catchUp()
-  for (const stream of names.flatMap(name => streams.known(name) ?? [])) {
-    if (stream.restoreId === restoreId) continue
-    const { partitions } = await streams.describe(stream.name)
-    if (partitions.some(({ end, hidden, error }) => end > 0 || hidden !== undefined || error !== null))
-      throw restrictions.denial('delete-stream')
-  }
 }
 
 const namesOf = (streams: readonly { name: string }[]) =>
@@ -122,7 +102,7 @@ export const backupCalls = {
       // A restore saves its progress many times.
       if (note === '' && node.status().awaitsRestore)
         return { kind: 'restore', message: 'the wait for a restore was abandoned' }
-      if (note === undefined || ((await node.copies.restore(null)) === '') === (note === '')) return null
+      if (note === undefined || !(await node.copies.restore(null))?.note === (note === '')) return null
       const holds = holdsClients ? ', and client requests are rejected until it ends' : ''
       return { kind: 'restore', message: note === '' ? 'the restore ended' : `a restore started${holds}` }
     },
@@ -133,7 +113,8 @@ export const backupCalls = {
       const id = restoreId || undefined
       const request =
         note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id, continues }
-      return { note: await node.copies.restore(request, caller.session) }
+      const current = await node.copies.restore(request, caller.session)
+      return { note: current?.note ?? '', rewind: rewindMessage(current ?? {}) }
     },
   },
   writeImage: {

@@ -5,6 +5,7 @@ import { clusterCalls } from './cluster.ts'
 import { databaseCalls } from './databases.ts'
 import { eventLogCalls } from './event-log.ts'
 import { placementCalls } from './placement.ts'
+import { rewindCalls } from './rewinds.ts'
 import { slowLogCalls } from './slow-log.ts'
 import { streamCalls } from './streams.ts'
 import { topCalls } from './top.ts'
@@ -20,6 +21,7 @@ const calls: AdminCalls = {
   ...topCalls,
   ...eventLogCalls,
   ...backupCalls,
+  ...rewindCalls,
   ...archiveCalls,
   ...userCalls,
 }

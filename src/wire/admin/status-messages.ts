@@ -1,4 +1,5 @@
 /** Converts the cluster's status to its protobuf messages. */
+
 import { missingVoters } from '../../base/api/cluster-readiness.ts'
 import type {
   MapResponse,
@@ -16,6 +17,7 @@ import type {
   ShardStatus,
   StopBlocker,
 } from '../../cluster/node/control/ports.ts'
+import { rewindMessage } from './rewinds.ts'
 
 export function mapMessage(status: ClusterStatus): MapResponse {
   const { clusterId, epoch, shardCount, nodes, shards, timeMs, lagging } = status
@@ -47,6 +49,7 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     rebalance: rebalanceMessage(status.rebalance),
     pins: (status.pins ?? []).map(({ shard, ...pin }) => ({ shardId: shard, ...pin })),
     restoring: status.isRestoring,
+    rewind: rewindMessage(status.restore ?? {}),
     databasePressure: status.databasePressure,
     awaitsRestore: status.awaitsRestore || undefined,
     timeMs: BigInt(status.timeMs),

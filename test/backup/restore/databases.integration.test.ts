@@ -122,21 +122,12 @@ describe('a backup of databases', () => {
     assert.deepEqual(await send(to, 'GET a; SELECT 1; DBSIZE; SELECT 3; DBSIZE'), ['live', 2, 0])
   })
 
-  it('names the keys whose contents it has left out, with images and with commands', async () => {
-    const older = await startCluster({ nodes: 1, shardCount: 2, settings: { feature_level_max: '7' } })
-    try {
-      for (const cluster of [to, older]) {
-        await send(cluster, 'SET a new; SELECT 1; RPUSH long new; SET other new')
-        const text = await run(cluster, 'restore', path('full'), '--keys', '--keep-existing')
-        assert.match(
-          text,
-          /kept 2 .*\nleft out: .*\n {2}list: "long" in database 1\n {2}string: "a"\n {2}A queue/,
-        )
-        assert.match(text, cluster === to ? /\nchecked/ : /\nnot checked/)
-      }
-    } finally {
-      await older.stop()
-    }
+  it('names the keys whose contents it has left out, and stops at a collection on both sides', async () => {
+    const keep = ['restore', path('full'), '--keys', '--keep-existing']
+    await send(to, 'SET a new; SELECT 1; DEL a; RPUSH long new; SET other new')
+    assert.match((await attempt(to, ...keep)).err, /database 1 would mix .* such as "long"/)
+    await send(to, 'SELECT 1; DEL long')
+    assert.match(await run(to, ...keep), /kept 1 .*\nleft out: .*\n {2}string: "a"\n.*checked/s)
     const again = ['restore', path('full'), '--database', '3', '--prefix', 's', '--keep-existing']
     const { kept_keys } = JSON.parse(await run(to, ...again, '--dry-run', '--output', 'json'))
     assert.deepEqual(kept_keys, [{ database: 3, key: 's', type: 'stream' }])

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
-import { readRowBlocks } from '../../../src/backup/format/snapshot-file.ts'
 import { directoryStorage } from '../../../src/backup/objects/storage.ts'
 import type { Rule } from '../../../src/backup/restore/note.ts'
 import type { Report } from '../../../src/backup/restore/report.ts'
@@ -16,10 +15,7 @@ import { AdminClient, WriteImageRequest } from '../../../src/base/gen/roundhouse
 import { crc32 } from '../../../src/base/lib/crc.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import type { ImageChunk } from '../../../src/cluster/shard/catch-up/image-uploads.ts'
-import { isPackedAt } from '../../../src/core/keyspace/rows/rows.ts'
-import { isHeaderRow } from '../../../src/storage/state/caches/key-index.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
-import { unpackRows } from '../../../src/storage/state/row-codec.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { backupSubcommand } from '../../../src/tools/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/tools/cli/backup/export.ts'
@@ -95,9 +91,8 @@ describe('a restore into as many shards', () => {
       path,
       extendsTtl = false,
       failsAt,
-      level,
     } = {}) => {
-      const target = restoreTargetOf(nodes, await nodes.connected(), false)
+      const target = restoreTargetOf(nodes, await nodes.connected())
       const watched =
         (nodeFor: RestoreTarget['images']['nodeFor']): typeof nodeFor =>
         async shard => {
@@ -106,7 +101,6 @@ describe('a restore into as many shards', () => {
         }
       const changed: RestoreTarget = {
         ...target,
-        featureLevel: async () => level ?? (await target.featureLevel()),
         run: (command, args) =>
           command === failsAt ? assert.fail('interrupted') : target.run(command, args),
         images: { ...target.images, nodeFor: watched(target.images.nodeFor) },
@@ -248,7 +242,7 @@ describe('a restore into as many shards', () => {
       assert.equal(await client.run('DBSIZE'), 1)
       assert.match(
         await run(to, ...undo),
-        /^restored: 206 keys, 2 geo objects, 0 records; kept 1 .*\nleft out: .*\n {2}string: "key:1"\n {2}A queue/,
+        /^restored: 206 keys, 2 geo objects, 0 records; kept 1 .*\nleft out: .*\n {2}string: "key:1"\n/,
       )
       assert.deepEqual(await popped, ['{list}', 'a'])
       assert.deepEqual([await client.get('key:1'), await client.get('key:2')], ['later', 'value 2'])
@@ -298,39 +292,6 @@ describe('a restore into as many shards', () => {
       assert.deepEqual(new Set(await contentOf(to)), new Set(expected))
     }))
 
-  it('uses commands below the feature level of the backup', () =>
-    withCluster({ nodes: 1, settings: { feature_level_max: '6' } }, async to => {
-      assert.match(await run(to, 'restore', directory), /207 keys.*\nnot checked: below feature level 8/s)
-      assert.deepEqual(await contentOf(to), expected)
-    }))
-
-  it('gives a cluster that is held at feature level 7 no packed collection', () =>
-    withCluster({ nodes: 1, settings: { feature_level_max: '7' } }, async (to, client, restoreWith) => {
-      const packedIn = async (path: string) => {
-        const { format, shards } = await manifestIn(path)
-        let packed = 0
-        for (const shard of shards)
-          for await (const block of readRowBlocks(directoryStorage(path), shard))
-            for (const { key, value } of unpackRows(block, what => new Error(what)))
-              if (isHeaderRow(key) && isPackedAt(value, 0)) packed++
-        return { format, packed }
-      }
-      assert.deepEqual(await packedIn(directory), { format: 7, packed: 3 })
-      const lines = join(directory, 'held-lines')
-      await run(from, 'backup', lines, '--format', 'jsonl', '--full-speed')
-      for (const [i, path] of [directory, lines].entries()) {
-        // The nodes do not rely on the client to check the level, whether they would load or merge the keys.
-        const rejection =
-          i === 0 ? /packed collections needs feature level 8/ : /IMAGE.MERGE.* needs feature level 8/
-        await assert.rejects(restoreWith({ level: 8, rule: 'overwrite' }), rejection)
-        await run(to, 'restore', path, '--overwrite')
-        assert.deepEqual(new Set(await contentOf(to)), new Set(expected))
-        await run(to, 'backup', join(directory, `held-${i}`), '--full-speed')
-        assert.deepEqual(await packedIn(join(directory, `held-${i}`)), { format: 6, packed: 0 })
-        await client.run('GEO.FENCE.DELETE', 'cars', 'depot')
-      }
-    }))
-
   it('does not bring back flushed keys, and installs the same backup again after a flush', () =>
     withCluster({ nodes: 1 }, async (_, client, restoreWith) => {
       const path = join(directory, 'flushed')
@@ -357,7 +318,6 @@ type RestoreWith = (options?: {
   readonly path?: string
   readonly failsAt?: string
   /** What the client takes for the cluster's feature level. */
-  readonly level?: number
   readonly extendsTtl?: boolean
 }) => Promise<Report>
 

@@ -54,7 +54,7 @@ describe('a restore', () => {
     source = await connect(from.addresses)
     target = await connect(to.addresses)
     nodes = new Nodes(to.addresses, 20_000, signal)
-    calls = restoreTargetOf(nodes, await nodes.connected(), true)
+    calls = restoreTargetOf(nodes, await nodes.connected())
     await fill(source)
     await run(from, 'backup', directory, '--full-speed')
   })

@@ -181,7 +181,12 @@ export class FakeService implements NodeService {
     takeBarrier: async () => ({ shards: [], heldMs: 0 }),
     read: async (_, { snapshot }) => noCopy(snapshot),
     drop: async () => {},
-    restore: async () => '',
+    restore: async () => null,
+  }
+  readonly rewinds: NodeService['rewinds'] = {
+    hold: () => Promise.reject(new RoundhouseError('RESTORE_ENDED', {})),
+    change: () => Promise.reject(new RoundhouseError('RESTORE_ENDED', {})),
+    release: async () => {},
   }
   readonly metrics: NodeService['metrics'] = {
     report: async () => {},

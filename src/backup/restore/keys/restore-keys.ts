@@ -16,7 +16,7 @@ import type { ShardEntry } from '../../format/manifest.ts'
 import { CallWindow } from '../call-window.ts'
 import type { Filter } from '../filter.ts'
 import { ImageUpload, type InstallTarget, withRestarts } from '../image-upload.ts'
-import type { KeptKeys } from '../kept-keys.ts'
+import type { CountExisting, KeptKeys } from '../kept-keys.ts'
 import type { Report } from '../report.ts'
 import { KeyImage } from './key-image.ts'
 import { type RowKind, SourceRows, type SourceShard } from './source-rows.ts'
@@ -28,7 +28,17 @@ export interface KeyTarget {
   run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
 }
 
+/** The hold of a rewind, which also deletes the selected keys and geo objects that the sources lack. */
+export interface KeyHold {
+  readonly number: number
+  /** The databases that can have keys in the cluster. */
+  readonly databases: readonly number[]
+}
+
 export interface KeyOptions {
+  readonly hold?: KeyHold | undefined
+  /** Sees each batch of keys in a dry run. */
+  readonly onKeys?: (image: KeyImage, batch: Buffer, countExisting: CountExisting) => Promise<void>
   readonly sources: readonly KeySource[]
   readonly sourceCount: number
   readonly filter: Filter
@@ -90,6 +100,7 @@ class Job {
   /** The part of each source's rows that belongs to this job. */
   private readonly share: number
   private nowMs = 0
+  private hasRun = false
 
   constructor(target: KeyTarget, options: KeyOptions, shardCount: number, shards: number[], share: number) {
     this.target = target
@@ -101,6 +112,8 @@ class Job {
 
   async run(mayLoad: boolean): Promise<void> {
     if (this.left.size === 0) return
+    if (this.hasRun && this.options.keptKeys !== undefined) this.options.keptKeys.mayHaveOwn = true
+    this.hasRun = true
     this.nowMs = (await this.target.images.describe()).timeMs
     if (mayLoad) await this.load()
     if (this.left.size > 0) await this.merge()
@@ -158,10 +171,12 @@ class Job {
     for (const reader of this.options.filter.hasAllKeys ? this.readersFor(images, true) : [])
       await this.sendInBatches(reader, 'geo objects', images)
     await inParallel(images, uploadsMax, async image => {
+      const deleted = await this.prune(image, way)
       const taken = this.options.isDryRun ? this.predict(image) : await this.close(image)
       const { counts, skipped, shard } = image
       await this.options.onDone(shard, {
         ...taken,
+        deleted,
         expired: taken.expired + counts.expired,
         skipped,
         [way]: 1,
@@ -171,7 +186,28 @@ class Job {
   }
 
   private async open(shard: number): Promise<KeyImage> {
-    return new KeyImage(shard, this.options.isDryRun ? 0 : Number(await this.call('IMAGE.OPEN', shard)))
+    const { isDryRun, hold } = this.options
+    const args = hold === undefined ? [] : [String(hold.number)]
+    return new KeyImage(shard, isDryRun ? 0 : Number(await this.call('IMAGE.OPEN', shard, ...args)))
+  }
+
+  /** Returns the number of keys and geo objects deleted. Loaded keys keep their old revisions, and their shard had no others. */
+  private async prune({ shard, revision }: KeyImage, way: 'loaded' | 'merged'): Promise<number> {
+    const { hold, filter } = this.options
+    if (hold === undefined) return 0
+    const isHere = (database: number) =>
+      database === 0 || shardOfDatabase(database, this.shardCount) === shard
+    const ranges = (way === 'loaded' ? [] : hold.databases)
+      .filter(database => isHere(database) && filter.hasKeysIn(database))
+      .flatMap(database => filter.newPrefixes.map(prefix => [String(database), prefix]))
+    let deleted = 0
+    for (const range of filter.hasAllKeys ? [...ranges, ['GEO', '']] : ranges)
+      for (let from: Bytes | string | undefined = ''; from !== undefined; ) {
+        const reply = (await this.call('IMAGE.PRUNE', shard, String(revision), ...range, from)) as Buffer[]
+        deleted += Number(String(reply[0]))
+        from = reply[1]
+      }
+    return deleted
   }
 
   /** Compares what the shard has taken with what the backup has for it. */
@@ -220,7 +256,7 @@ class Job {
 
   /** Returns once the shards have applied these rows. */
   private async sendInBatches(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
-    const { overwrite, isDryRun, keptKeys } = this.options
+    const { overwrite, isDryRun, keptKeys, onKeys } = this.options
     const calls = new CallWindow(batches.bytesInFlightMax)
     const rule = overwrite ? 'OVERWRITE' : 'KEEP'
     const isGeo = kind === 'geo objects'
@@ -230,6 +266,7 @@ class Job {
         const countExisting = async (part: Buffer) => Number(await this.call('IMAGE.EXISTING', shard, part))
         const found = isDryRun ? await countExisting(batch) : 0
         image.existing[isGeo ? 'places' : 'keys'] += found
+        if (kind === 'headers') await onKeys?.(image, batch, countExisting)
         // A key that appears after this, or that the user may write but not read, is counted without its name.
         if (kind === 'headers' && !overwrite)
           await keptKeys

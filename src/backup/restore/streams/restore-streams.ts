@@ -35,10 +35,12 @@ type Streams = ReadonlyMap<number, ChosenStream & StagedStream>
 /** This many offsets fit into one call, even if each has the longest metadata. */
 export const offsetsPerCallMax = 250
 
+/** Adds the number of records of each stream to `recordsByStream`. */
 export async function restoreStreams(
   source: StreamsSource,
   target: StreamsTarget,
   options: StreamsOptions,
+  recordsByStream = new Map<string, number>(),
 ): Promise<Pick<Report, 'streams' | 'records' | 'groups' | 'skipped'>> {
   const { manifest } = source
   const { restoreId, isDryRun, signal } = options
@@ -108,12 +110,15 @@ export async function restoreStreams(
     )
   }
   // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
-  const groups = groupBy(offsets, each => each.group)
-  await inParallel([...groups], callsAtOnce, each => evictReaders(target, streams, skipped, ...each))
+  const readers = await readersOf(target, streams, offsets)
+  await inParallel([...readers], callsAtOnce, each => evictReaders(target, skipped, ...each))
+  for (const { name } of streams.values()) recordsByStream.set(name, 0)
+  for (const each of transfers)
+    recordsByStream.set(each.to.stream, recordsByStream.get(each.to.stream)! + recordsOf(each))
   return {
     streams: streams.size,
     records: transfers.reduce((sum, each) => sum + recordsOf(each), 0),
-    groups: groups.size,
+    groups: new Set(offsets.map(({ group }) => group)).size,
     skipped,
   }
 }
@@ -215,17 +220,30 @@ function lowered(
   })
 }
 
+/** Returns the IDs of the replaced streams by the groups that may read them, which include those that are newer than the backup. */
+async function readersOf(target: StreamsTarget, streams: Streams, offsets: readonly SavedOffset[]) {
+  const readers = new Map<string, Set<number>>()
+  const add = (group: string, id: number) =>
+    id !== 0 && readers.set(group, (readers.get(group) ?? new Set()).add(id))
+  for (const { group, stream } of offsets) add(group, streams.get(stream)!.replacedId)
+  const replaced = [...streams.values()].flatMap(({ replacedId }) => replacedId || [])
+  await inParallel(replaced, shardsAtOnce, async id => {
+    // Without this right, the caller could not remove the members either.
+    const listed = await target
+      .run('GROUP.LIST', [String(id)])
+      .catch((error: unknown) => (hasCode(error, 'DENIED') ? [] : Promise.reject(error)))
+    for (const [group] of listed as Buffer[][]) add(group!.toString('latin1'), id)
+  })
+  return readers
+}
+
 /** Kafka consumers know a topic by its name. They would keep their positions in a replaced one unless they must rejoin. */
 async function evictReaders(
   target: StreamsTarget,
-  streams: Streams,
   skipped: Skipped[],
   group: string,
-  offsets: readonly SavedOffset[],
+  replaced: ReadonlySet<number>,
 ): Promise<void> {
-  const replaced = new Set(
-    offsets.map(({ stream }) => streams.get(stream)!.replacedId).filter(id => id !== 0),
-  )
   try {
     for (const some of batchesOf([...replaced], offsetsPerCallMax))
       await target.run('GROUP.RESET', [

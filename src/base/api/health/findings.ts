@@ -4,6 +4,7 @@
  *
  * A message contains nothing that changes every second, so that `status --watch` and screen readers report only real changes.
  */
+
 import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { groupBy } from '../../lib/lists.ts'
 import { amount, listText } from '../../lib/plural.ts'
@@ -12,6 +13,7 @@ import { shardCountMax } from '../slot.ts'
 import { archiveLagMsMax } from './archives.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
 import { lagByNode } from './lag.ts'
+import { rewindFinding } from './rewinds.ts'
 
 /**
  * `unavailable`: some requests fail. `degraded`: requests succeed, but a part of the cluster has failed. `warning`: the
@@ -135,8 +137,9 @@ export const restoreTexts = {
   running: 'client requests are rejected while a backup is being restored',
 } as const
 
-function restore({ restoring, awaitsRestore }: StatusResponse): Finding[] {
+function restore({ rewind, timeMs, restoring, awaitsRestore }: StatusResponse): Finding[] {
   if (!restoring) return []
+  if (rewind !== undefined) return [rewindFinding(rewind, timeMs)]
   if (awaitsRestore)
     return [
       {

@@ -21,6 +21,7 @@ export const commandFacts = {
   'DATABASE.EVICTIONS': { access: 'read', keys: 'every-shard' },
   'IMAGE.OPEN': { access: 'write', keys: 'first' },
   'IMAGE.MERGE': { access: 'write', keys: 'first' },
+  'IMAGE.PRUNE': { access: 'write', keys: 'first' },
   'IMAGE.CLOSE': { access: 'write', keys: 'first' },
   'IMAGE.EXISTING': { access: 'read', keys: 'first' },
   'DEL': { access: 'write', keys: 'all' },

@@ -3,6 +3,7 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Image } from '../../../core/keyspace/rows/image.ts'
 import type { RestoreRequest } from '../../../core/metadata/backups.ts'
+import type { RestoreRecord } from '../../../core/metadata/metadata.ts'
 import type { ImageChunk } from '../../shard/catch-up/image-uploads.ts'
 import type { SnapshotManifest } from '../../shard/ports.ts'
 import type { Session, Transfer } from '../ports.ts'
@@ -33,10 +34,9 @@ export interface CopyService {
   read(node: string, transfer: Omit<Transfer, 'shard'>): Promise<Bytes>
   drop(node: string, id: string): Promise<void>
   /**
-   * Records the progress of a restore, or only reads it if `request` is null. Returns the note, or '' if no restore is
-   * in progress.
+   * Records the progress of a restore, or only reads it if `request` is null. Returns null if no restore is in progress.
    */
-  restore(request: RestoreRequest | null, session?: Session | null): Promise<string>
+  restore(request: RestoreRequest | null, session?: Session | null): Promise<RestoreRecord | null>
 }
 
 export interface InstallRequest {

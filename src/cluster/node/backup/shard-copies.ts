@@ -202,9 +202,12 @@ export class ShardCopies implements CopyService {
     await this.options.meta('META.BACKUP.TARGET', target)
   }
 
-  async restore(request: RestoreRequest | null, session: Session | null = null): Promise<string> {
+  async restore(
+    request: RestoreRequest | null,
+    session: Session | null = null,
+  ): Promise<RestoreRecord | null> {
     if (request !== null) await this.options.decide(session, () => ({ command: 'META.RESTORE', request }))
-    return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
+    return await this.options.meta('META.RESTORE.FIND', {})
   }
 
   async readLocally({ snapshot: id, part, position, length }: Transfer): Promise<Bytes> {

@@ -3,7 +3,7 @@
 import type { Job } from '../../../base/api/byte-progress.ts'
 import type { NewNode, PinRole, PinState } from '../../../base/api/placement.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../../../core/gossip/member.ts'
-import type { BackupRecord, PinRecord } from '../../../core/metadata/metadata.ts'
+import type { BackupRecord, PinRecord, RestoreRecord } from '../../../core/metadata/metadata.ts'
 import type { ReplicaState, RowsDigest } from '../../shard/ports.ts'
 
 export interface ReplicationService {
@@ -82,6 +82,7 @@ export interface ClusterStatus {
   readonly isRestoring: boolean
   /** Clients are rejected, and the restore has not started yet. */
   readonly awaitsRestore?: boolean
+  readonly restore?: RestoreRecord | undefined
   /** Scheduled backups, latest first. */
   readonly backups: readonly BackupRecord[]
   readonly archives: readonly ArchiveStatus[]

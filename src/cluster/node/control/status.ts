@@ -163,6 +163,7 @@ export class ClusterView {
       pins: (metadata?.pins ?? []).map(pin =>
         pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
       ),
+      restore: metadata?.restore,
       isRestoring: metadata?.restore?.holdsClients === true,
       awaitsRestore: awaitsRestore(metadata),
       backups: metadata?.backups ?? [],

@@ -1,4 +1,5 @@
 /** One replica's part of a database with a limit. Every replica tracks recency, and the leader proposes the entries. */
+
 import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
@@ -6,6 +7,7 @@ import type { Command } from '../../../core/commands/command.ts'
 import { countSize, evict, setLimit } from '../../../core/commands/eviction/eviction.ts'
 import { integerBytes } from '../../../core/commands/shared/integer.ts'
 import { flushedBefore } from '../../../core/keyspace/flushes.ts'
+import { readHold } from '../../../core/keyspace/hold.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
 import type { RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import { readCount, systemRows } from '../../../core/keyspace/rows/rows.ts'
@@ -153,7 +155,8 @@ export class LimitedShard {
     // The next lap would choose the victims in flight again.
     if (!this.mayPropose || (hand.isBetweenLaps && this.inFlight.length > 0)) return null
     const size = replica.sizes.of(database)
-    if (!size?.isComplete) return null
+    // A shard rejects evictions during a rewind.
+    if (!size?.isComplete || readHold(replica.state).isHeld) return null
     const view: HandView = {
       rows: this.rows,
       flushedBefore: flushedBefore(replica.state.get(systemRows.flushed), database),

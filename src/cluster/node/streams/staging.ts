@@ -9,9 +9,9 @@ import type {
   StageRequest,
 } from '../../../core/metadata/staged-streams.ts'
 import { checkPartitions } from '../../../core/metadata/streams.ts'
+import { plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { positionRead } from '../routing/position-read.ts'
 import type { Router } from '../routing/router.ts'
 import { named } from './names.ts'
 
@@ -72,9 +72,11 @@ export class StreamStaging {
     const { metadata, router, timeoutMsMax } = this.options
     const { shardCount } = requireJoined(metadata()).settings
     // The offsets of the streams' groups can be in any shard.
-    const reads = Array.from({ length: shardCount }, (_, shard) =>
-      positionRead(shard, shardCount, timeoutMsMax),
-    )
+    // The read waits for no transaction, and a shard serves it during a rewind.
+    const reads = Array.from({ length: shardCount }, (_, shard) => ({
+      ...plainCall('STREAM.GONE', [], timeoutMsMax),
+      shard,
+    }))
     const revisions = await inParallel(
       reads,
       positionReadsMax,

@@ -56,6 +56,7 @@ export class JobRunner {
     this.rows.forgetGaps()
     this.keyspace.flushes.reload()
     this.participant.reload(0)
+    this.operations.gate.reload(this.rows)
   }
 
   /** Lets the following jobs see the changes of the last one. */

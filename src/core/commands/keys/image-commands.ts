@@ -2,12 +2,19 @@
  * The commands with which a restore adds keys and geo objects to a shard (docs/internals/images.md). The first argument of
  * each only selects the shard. A *batch* is a part of an image's packed rows, small enough for one entry.
  */
+
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { rowChecksum } from '../../../base/lib/crc.ts'
+import { readHold } from '../../keyspace/hold.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { findOpenImage, type OpenImage, openImageIdleMs, storeOpenImage } from '../../keyspace/open-image.ts'
+import {
+  type OpenImage,
+  openImageIdleMs,
+  requireOpenImage,
+  storeOpenImage,
+} from '../../keyspace/open-image.ts'
 import { addToDigest, rowsBesideHeader } from '../../keyspace/rows/image.ts'
 import {
   emptyRow,
@@ -21,7 +28,9 @@ import { type Reply, read, write } from '../command.ts'
 import type { Rights } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
+import { holdCommands } from './hold-commands.ts'
 import { type BatchRow, decodeBatch } from './image-batch.ts'
+import { imagePrune } from './image-prune.ts'
 
 const common = {
   since: featureLevels.openImages,
@@ -33,8 +42,14 @@ const open = write({
   ...common,
   name: 'IMAGE.OPEN',
   summary: 'Starts an image in the shard of the key, abandons any earlier one, and returns its revision',
-  usage: 'key',
-  run({ rows, revision, nowMs }) {
+  usage: 'key [rewind]',
+  arity: { min: 1, max: 2 },
+  sinceOf: args => (args.length > 1 ? featureLevels.rewinds : common.since),
+  run({ rows, revision, nowMs }, [, rewind]) {
+    // A rewind writes only while it holds the shard, and no other restore does then.
+    const { number, isHeld } = readHold(rows)
+    if ((isHeld ? number : 0) !== (rewind === undefined ? 0 : amountOf(rewind, 'rewind', 1)))
+      throw new RoundhouseError('RESTORE_ENDED', {})
     const dueMs = nowMs + openImageIdleMs
     storeOpenImage(rows, {
       revision,
@@ -123,13 +138,10 @@ const existing = read({
     ),
 })
 
-export const imageCommands = [open, merge, close, existing]
+export const imageCommands = [open, merge, imagePrune, close, existing, ...holdCommands]
 
 function requireOpen({ rows, nowMs }: Keyspace, revisionText: Bytes): OpenImage {
-  const revision = amountOf(revisionText, 'revision')
-  const image = findOpenImage(rows, nowMs)
-  if (image?.revision === revision) return image
-  throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `image ${revision}` })
+  return requireOpenImage(rows, nowMs, amountOf(revisionText, 'revision'))
 }
 
 function overwrites(rule: Bytes): boolean {

@@ -187,6 +187,7 @@ export class StateMachine {
     this.effects.reload()
     this.sizes.reload()
     this.participant.reload(this.revision)
+    this.operations.gate.reload(this.rows)
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
   }
@@ -532,6 +533,9 @@ export class StateMachine {
   private commitWrite(revision: number, nowMs: number, isSweep: boolean): void {
     this.changes?.startOperation(revision, nowMs, isSweep, this.events)
     this.movements?.startOperation(revision, nowMs, isSweep)
+    // A watch that followed a rewind key by key would show a mix of both states. It ends instead, as after a flush.
+    if (this.operations.gate.isHeld && !isSweep)
+      for (const ring of [this.changes, this.movements]) ring?.withhold()
     const { rowsWritten } = this
     this.rows.commit(this.beforeCommit)
     // Otherwise sweeps would cause further sweeps.
@@ -613,6 +617,7 @@ export class StateMachine {
       this.keyspace.flushes.reload()
       this.knownExpiry = undefined
     }
+    if (row === systemRows.hold) this.operations.gate.note(value!)
     this.participant.noteWrite(row, value)
   }
 
@@ -634,12 +639,14 @@ export class StateMachine {
     keyspace.keys.writeMebibytes = writeMebibytes
     if (supervisor !== undefined) this.operations.inner.supervise(keyspace, supervisor)
     else this.rows.meter = keyspace.keys.meter = meter ?? null
-    const result = this.runRead(keyspace, command, args)
+    // Only the node itself reads without any time, for its metrics and upkeep.
+    const result = this.runRead(keyspace, command, args, wallNowMs !== null || nowMs !== undefined)
     return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
   }
 
-  private runRead(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
+  private runRead(keyspace: Keyspace, command: Command, args: readonly Bytes[], isCall: boolean): ReadResult {
     try {
+      if (isCall) this.operations.gate.check(command)
       const reply = command.run(keyspace, args, this.operations.inner)
       this.participant.checkUnlocked()
       return { kind: 'reply', reply, revision: this.revision }

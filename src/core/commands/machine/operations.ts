@@ -20,6 +20,7 @@ import { localRecordsOf } from '../streams/records-reply.ts'
 import type { Participant } from '../transactions/participant.ts'
 import { isContention, isRejection } from '../transactions/piece.ts'
 import type { Operation } from './envelope.ts'
+import { HoldGate } from './hold-gate.ts'
 import { InnerCalls, Withdrawal } from './inner-calls.ts'
 import type { KeyEvents } from './key-events.ts'
 
@@ -38,6 +39,7 @@ const internalCommands: CommandTable = new Map([sweep, clock, verify].map(comman
 
 export class OperationRunner {
   readonly inner: InnerCalls
+  readonly gate = new HoldGate()
   private readonly rows: Overlay
   private readonly table: CommandTable
   private readonly events: KeyEvents
@@ -74,6 +76,7 @@ export class OperationRunner {
       let elements = 0
       for (let i = 0; i < commands.length; i++) {
         const command = commands[i]!
+        this.gate.check(command)
         if (command.mayBeAtomic === false && (commands.length > 1 || command.access === 'read'))
           throw new RoundhouseError('INVALID_ARGUMENT', {
             what: `${command.name} in an entry`,
@@ -142,7 +145,8 @@ export class OperationRunner {
 
 /** False if the write will be proposed again under the same sequence, so that its session must not store this result. */
 export function isFinal(applied: Applied): boolean {
-  return applied.isWithdrawn !== true && !(applied.kind === 'rejected' && isContention(applied.error))
+  if (applied.kind !== 'rejected') return applied.isWithdrawn !== true
+  return !isContention(applied.error) && applied.error.code !== 'RESTORING'
 }
 
 /** A reply with removed data is its only copy, so a session stores it in full, unless large reads came with it. */

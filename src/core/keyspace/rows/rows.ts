@@ -146,6 +146,7 @@ export const systemRows = {
   raised: prefixes.clock + 'raised',
   image: prefixes.clock + 'image',
   openImage: prefixes.clock + 'open',
+  hold: prefixes.clock + 'hold',
   chunks: prefixes.clock + 'pieces',
   split: prefixes.clock + 'split',
   fences: prefixes.clock + 'fences',

@@ -171,6 +171,7 @@ export class ChangeRing {
   /** The index of the last entry that was trimmed, in any database and in each. */
   private trimmedIndex = 0
   private trimmed = perDatabase(0)
+  private isWithheld = false
   private lastGapIndex = 0
   private lastGaps = perDatabase(0)
   /** The changes of the current entry, by database. */
@@ -250,6 +251,12 @@ export class ChangeRing {
     if (entry.changes > 0)
       for (let database = 0; database <= databaseMax; database++) this.counts[database] = 0
     entry.changes = 0
+    this.isWithheld = false
+  }
+
+  /** Turns the changes of the current entry into gaps. */
+  withhold(): void {
+    this.isWithheld = true
   }
 
   /** Records that the ring lacks changes that this entry made to a database. */
@@ -299,7 +306,8 @@ export class ChangeRing {
   ): void {
     const { entry } = this
     const database = databaseOfRow(row)
-    if (this.counts[database]!++ >= changeLimits.entryChangesMax) this.noteGap(database, entry.index)
+    if (this.isWithheld || this.counts[database]!++ >= changeLimits.entryChangesMax)
+      this.noteGap(database, entry.index)
     else this.push(entry.index, entry.changes++, row, kind, type, timeMs, entry.events.of(row), header)
   }
 

@@ -1,6 +1,6 @@
 import type { Manifest, RecordedLimit } from '../../../backup/format/manifest.ts'
 import type { Filter } from '../../../backup/restore/filter.ts'
-import { type Restored, regainsRetention } from '../../../backup/restore/restore.ts'
+import type { Restored } from '../../../backup/restore/restore.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { formatDuration, formatSize } from '../../../base/lib/units.ts'
@@ -18,10 +18,22 @@ interface Outcome {
 const namesPerLineMax = 10
 
 export function reportJson({ report, isDryRun }: Outcome): object {
-  const { loaded, merged, replacedStreams, keptStreams, keptKeys, skippedDatabases, ...counts } = report
+  const {
+    places,
+    loaded,
+    merged,
+    replacedStreams,
+    keptStreams,
+    keptKeys,
+    skippedDatabases,
+    deleted: _,
+    recordsByStream: __,
+    keepsRetention: ___,
+    ...counts
+  } = report
   return {
     ...counts,
-    geo_objects: counts.places,
+    geo_objects: places,
     replaced_streams: replacedStreams,
     kept_streams: keptStreams,
     kept_keys: [...keptKeys.byType].flatMap(([type, keys]) =>
@@ -37,7 +49,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
 
 export function reportText(outcome: Outcome): string {
   const { report, isDryRun } = outcome
-  const { keys, places, records, streams, groups, expired, kept, replaced } = report
+  const { keys, places, records, streams, groups, expired, kept, replaced, deleted } = report
   const ifAny = (count: number, text: string) => (count === 0 ? [] : [text])
   const data = [
     countText(keys, 'key'),
@@ -49,6 +61,7 @@ export function reportText(outcome: Outcome): string {
       `${isDryRun ? 'would restore' : 'restored'}: ${data.join(', ')}`,
       ...ifAny(kept, `${isDryRun ? 'would keep' : 'kept'} ${kept} that already existed`),
       ...ifAny(replaced, `${isDryRun ? 'would replace' : 'replaced'} ${replaced} that already existed`),
+      ...ifAny(deleted, `deleted ${deleted} that the backup lacks`),
       ...ifAny(expired, `${expired} had expired`),
     ].join('; '),
     ...keptLines(outcome),
@@ -79,8 +92,6 @@ function keptLines({ report: { keptKeys, kept }, isDryRun }: Outcome): string[] 
     `left out: what the backup has in these keys, which ${isDryRun ? 'would keep' : 'have kept'} their current contents`,
     ...lines.sort(),
     ...(unnamed > 0 ? [`  and ${unnamed} more; --output json names up to 1,000 keys of each type`] : []),
-    '  A queue or an index whose keys are partly old and partly new may not work. To get all of it back, restore it into an',
-    '  empty database with --database N --into-database M.',
   ]
 }
 
@@ -88,7 +99,7 @@ function retentionLines({ report, manifest, filter }: Outcome): string[] {
   const commands = manifest.streams.flatMap(stream => {
     const { retention_ms: ms, retention_bytes: bytes } = stream
     const name = filter.stream(stream.name)
-    const isOff = (ms !== null || bytes !== null) && !(filter.isAll && regainsRetention(stream, manifest))
+    const isOff = (ms !== null || bytes !== null) && !report.keepsRetention(stream)
     if (name === null || !isOff || report.keptStreams.includes(name)) return []
     const age = ms === null ? '' : ` --retention ${formatDuration(ms)}`
     return [`  roundhouse stream change ${name}${age}${bytes === null ? '' : ` --retention-bytes ${bytes}`}`]

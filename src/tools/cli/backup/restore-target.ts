@@ -11,7 +11,9 @@ import { installTargetOf } from './install-target.ts'
 import { streamsTargetOf } from './streams-target.ts'
 import { targetOf } from './write-target.ts'
 
-export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, _isServing = false): RestoreTarget {
+const keysPerPage = 1_000
+
+export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
   const clientOf = async (database: number) =>
     database === 0 ? client : (await nodes.inDatabase(database)).connected()
   const { run, streams } = targetOf(nodes, client)
@@ -30,13 +32,11 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>, _isServing
       return counts.reduce((sum, keys) => sum + keys, Number(await client.run('DBSIZE')))
     },
     hasGeoObjects: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
-    hasKeysWith: async (prefix, database) => {
-      for await (const _ of (await clientOf(database)).scan({
-        match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`,
-      }))
-        return true
-      return false
+    async *keysWith(prefix, database) {
+      const match = `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
+      yield* (await clientOf(database)).scan({ match, count: keysPerPage })
     },
+    keyCountOf: async database => Number(await (await clientOf(database)).run('DBSIZE')),
     isUnwritten: async name => !(await isWritten(nodes, name)),
     readNote: async () => (await nodes.admin('restore', RestoreRequest.create())).note,
     writeNote: async ({ text: note, replaced: replacedStreams, ...rest }) => {

@@ -4,10 +4,10 @@ import { checkShards } from '../../../backup/format/checks.ts'
 import { bytesOf, type RecordedLimit, sizeOf } from '../../../backup/format/manifest.ts'
 import { bucketAt } from '../../../backup/objects/location.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
-import { restore } from '../../../backup/restore/restore.ts'
+import { checkMixes } from '../../../backup/restore/mixes.ts'
+import { type Restored, type RestoreOptions, restore } from '../../../backup/restore/restore.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
@@ -19,11 +19,13 @@ import {
 } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
-import { type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { ByteBar } from './byte-bar.ts'
 import { reportMatches, streamsHint } from './matches.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
+import { giveUp, rejectDuringRewind, rewindTo } from './rewind.ts'
+import { undoJson, undoText } from './rewind-report.ts'
 import { choiceOf, type Selected, selectionOptions } from './selection.ts'
 import { atOf, atOptions, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
@@ -53,6 +55,12 @@ export const restoreSubcommand: Subcommand = {
       describe: 'Restore the keys of --database into this database',
       elsewhere: ['to-database', 'target-db'],
     },
+    rewind: {
+      kind: 'boolean',
+      describe: 'Make the selected data exactly what the backup has, and delete what is newer',
+      elsewhere: ['exact', 'delete', 'prune', 'clean'],
+    },
+    yes: { kind: 'boolean', describe: 'Do not ask for confirmation of a rewind' },
     overwrite: {
       kind: 'boolean',
       describe: 'Replace existing keys and streams that are also in the backup',
@@ -85,17 +93,15 @@ export const restoreSubcommand: Subcommand = {
   },
   examples: [
     ['restore /mnt/backups/monday', 'run it again to resume after an interruption'],
-    ['restore /mnt/backups/monday --keys --keep-existing', 'undoes a FLUSHALL, and keeps later writes'],
-    [
-      'restore /mnt/backups --at 10m --keys --keep-existing',
-      'the same from an archive, as of ten minutes ago',
-    ],
+    ['restore /mnt/backups --at 10m --rewind', 'returns all data to its state of ten minutes ago'],
+    ['restore /mnt/backups --at 10m --rewind --keys', 'undoes a FLUSHALL, and leaves the streams alone'],
+    ['restore /mnt/backups/monday --prefix user: --keep-existing', 'adds the keys that are missing'],
     ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
     ['restore /mnt/backups/monday --database 1 --into-database 9', 'restores a queue beside the current one'],
   ],
   notes:
-    'The cluster can have any number of nodes and shards. During a full restore, clients receive the error RESTORING. The\n' +
-    'cluster keeps serving while selected keys or streams are restored. See docs/operations/backup.md.',
+    'The cluster can have any number of nodes and shards. During a full restore or a rewind, clients receive the error\n' +
+    'RESTORING. Otherwise the cluster keeps serving. See docs/operations/backup.md.',
   async run(input, shell) {
     const [database, into] = ['database', 'into-database'].map(name =>
       input.options[name] === undefined ? undefined : parseDatabase(String(input.options[name]), `--${name}`),
@@ -106,14 +112,15 @@ export const restoreSubcommand: Subcommand = {
     for (const [one, other] of [
       ['overwrite', 'keep-existing'],
       ['dry-run', 'give-up'],
+      ...['overwrite', 'keep-existing', 'as', 'into-database', 'skip-damaged', 'give-up'].map(each => [
+        'rewind',
+        each,
+      ]),
     ])
-      if (input.options[one!] === true && input.options[other!] === true)
+      if ([one!, other!].every(name => (input.options[name] ?? false) !== false))
         throw new UsageError([`--${one} and --${other} exclude each other`])
     if (input.options['give-up'] === true)
-      return await withNodes(input, shell, async nodes => {
-        await nodes.call('write', AdminClient, admin => admin.restore, RestoreRequest.create({ note: '' }))
-        shell.stdout.write('no restore is in progress now\n')
-      })
+      return await withNodes(input, shell, nodes => giveUp(nodes, input, shell))
     const [path] = input.positionals
     if (path === undefined)
       throw new UsageError(['directory: expected a backup directory, or - for standard input'])
@@ -122,6 +129,7 @@ export const restoreSubcommand: Subcommand = {
       throw new UsageError(['--at and --skip-damaged exclude each other'])
     const nodes = Nodes.from(input, shell, stepMs)
     try {
+      if (input.options.rewind !== true) await rejectDuringRewind(nodes)
       // An unreachable cluster is reported before the work of downloading or rolling forward.
       const isSlow = at !== null || bucketAt(path) !== null
       const destinationId = isSlow ? (await fetchStatus(nodes)).clusterId : undefined
@@ -147,7 +155,9 @@ async function restoreFrom(
   const progress = new ByteBar(shell.stderr, 'restore', input.options['dry-run'] === true ? undefined : nodes)
   try {
     const names = manifest.streams.map(({ name }) => name)
-    const missing = choice.streams.find(name => !names.includes(name))
+    // A rewind deletes a stream that the backup lacks.
+    const isRewind = input.options.rewind === true
+    const missing = isRewind ? undefined : choice.streams.find(name => !names.includes(name))
     if (missing !== undefined)
       throw new RoundhouseError('BACKUP', {
         directory: storage.path,
@@ -172,22 +182,51 @@ async function restoreFrom(
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
     const filter = new Filter(choice)
-    const { overwrite, 'keep-existing': keepsExisting, 'dry-run': dryRun } = input.options
-    const report = await restore(storage, whole, restoreTargetOf(nodes, client), {
+    const { overwrite, 'keep-existing': keepsExisting } = input.options
+    const isDryRun = input.options['dry-run'] === true
+    const source = { storage, manifest: whole }
+    // The bar appears with the first progress, so that it does not overwrite a question.
+    let advance: ((bytes: number) => void) | undefined
+    const options: RestoreOptions = {
       ...choice,
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
-      isDryRun: dryRun === true,
+      isDryRun,
       skipsDamaged: input.options['skip-damaged'] === true,
       extendsTtl: input.options['extend-ttl'] === true,
       signal: shell.signal,
-      onProgress: progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0)),
-    })
-    progress.stop()
-    for (const [shard, why] of damaged) report.skipped.push({ what: `shard ${shard} of the backup`, why })
-    const currentLimits = manifest.database_limits === undefined ? [] : await limitsIn(nodes)
-    const outcome = { report, manifest, filter, isDryRun: dryRun === true, currentLimits }
-    const at = input.options.at === undefined ? {} : { at: manifest.started }
-    printResult(input, shell, { ...reportJson(outcome), ...at }, reportText(outcome))
+      onProgress(bytes) {
+        advance ??= progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0))
+        advance(bytes)
+      },
+    }
+    const print = async (report: Restored, json: object = {}, lines: readonly string[] = []) => {
+      progress.stop()
+      for (const [shard, why] of damaged) report.skipped.push({ what: `shard ${shard} of the backup`, why })
+      const currentLimits = manifest.database_limits === undefined ? [] : await limitsIn(nodes)
+      const outcome = { report, manifest, filter, isDryRun, currentLimits }
+      const at = input.options.at === undefined ? {} : { at: manifest.started }
+      printResult(
+        input,
+        shell,
+        { ...reportJson(outcome), ...at, ...json },
+        [reportText(outcome), ...lines].join('\n'),
+      )
+    }
+    if (isRewind) {
+      const rewound = await rewindTo(source, options, nodes, input, shell)
+      if (typeof rewound === 'number') return rewound
+      const { report, deletedStreams, undo } = rewound
+      const json = { deleted: report.deleted, deleted_streams: deletedStreams, ...undoJson(undo) }
+      await print(report, json, [...deletedStreams.map(name => `deleted the stream ${name}`), undoText(undo)])
+      return exitCodes.done
+    }
+    const target = restoreTargetOf(nodes, client)
+    const mixes = await checkMixes(source, target, options)
+    for (const notice of mixes.notices) shell.stderr.write(`warning: ${notice}\n`)
+    options.onProgress(0)
+    const report = await restore(storage, whole, target, options)
+    await print(report)
+    mixes.confirm(report)
     // Whole shards are loaded without the filter.
     if (filter.hasAllKeys && report.keys + report.places + report.kept + report.expired > 0)
       choice.matches.skipKeys()

@@ -141,7 +141,7 @@ export const omitted: readonly (readonly [names: string, reason: string])[] = [
   ],
   ['KEY.COMBINE', 'It reads no row: a node passes it copies of the sources.'],
   [
-    'IMAGE.MERGE IMAGE.CLOSE IMAGE.EXISTING STREAM.LOAD',
+    'SHARD.HOLD SHARD.RELEASE IMAGE.MERGE IMAGE.PRUNE IMAGE.CLOSE IMAGE.EXISTING STREAM.LOAD',
     'It belongs to a restore, and takes the rows of a backup or the revision of its image.',
   ],
 ]

@@ -95,7 +95,7 @@ export const exempt: readonly (readonly [names: RegExp, reason: string])[] = [
   ],
   [/^(GEO|FENCE|STREAM|GROUP|PRODUCER)\./, 'Redis has nothing like it, and it does not use keys.'],
   [
-    /^(IMAGE\.|DATABASE\.|SHARD\.CHECK$|KEY\.(LOAD|RAISE|EXPIRING)$)/,
+    /^(IMAGE\.|DATABASE\.|SHARD\.|KEY\.(LOAD|RAISE|EXPIRING)$)/,
     'Only tools call it, with batches or a limit.',
   ],
 ]

@@ -51,6 +51,10 @@ export interface StatusResponse {
   /** The cluster was created with await_restore, and no restore has started. `restoring` is true as well. */
   awaitsRestore?: boolean | undefined;
   archives: Archive[];
+  /** Present while a rewind is unfinished. `restoring` is true as well. */
+  rewind?:
+    | Rewind
+    | undefined;
   /** Absent if no database is full or shrunk. */
   databasePressure?: DatabasePressure | undefined;
 }
@@ -825,6 +829,69 @@ export interface RestoreRequest {
 export interface RestoreResponse {
   /** The recorded progress, or empty if no restore is in progress. */
   note: string;
+  /** Present if that restore is a rewind. */
+  rewind?: Rewind | undefined;
+}
+
+/** A restore that also deletes what its backup lacks, while the shards reject all clients. */
+export interface Rewind {
+  restoreId: string;
+  /** holding (nothing has changed yet) | changing | releasing (nothing more will change) */
+  phase: string;
+  /** Identifies the data that it changes. */
+  selection: string;
+  /** The arguments of the `roundhouse` commands that resume and undo it. The second is empty if none can undo it. */
+  resumeCommand: string[];
+  undoCommand: string[];
+  /** A time after the last write of a client and before the first change, or 0 if it has changed nothing. */
+  undoMs: bigint;
+  /** When its command last recorded progress. */
+  seenMs: bigint;
+}
+
+export interface StartRewindRequest {
+  /** A new ID replaces an unfinished rewind, if that has changed nothing or has the same selection. */
+  restoreId: string;
+  /** As in RestoreRequest. */
+  note: string;
+  selection: string;
+  resumeCommand: string[];
+}
+
+export interface StartRewindResponse {
+  rewind:
+    | Rewind
+    | undefined;
+  /** The second argument of IMAGE.OPEN. */
+  number: bigint;
+  /** Every write so far is stamped at or before this time, and every further one after it. */
+  timeMs: bigint;
+  /** The databases that can have keys. */
+  databases: number[];
+}
+
+export interface ConfirmRewindRequest {
+  restoreId: string;
+  /** StartRewindResponse.time_ms. A rewind that is already changing data keeps its earlier time and command. */
+  undoMs: bigint;
+  undoCommand: string[];
+  /** What the rewind will change. The stream `*` stands for all. */
+  databases: number[];
+  geoObjects: boolean;
+  streams: string[];
+}
+
+export interface ConfirmRewindResponse {
+  rewind: Rewind | undefined;
+}
+
+export interface EndRewindRequest {
+  restoreId: string;
+  /** If true, the call fails with RESTORE_UNFINISHED while the rewind is changing data. */
+  ifUnchanged: boolean;
+}
+
+export interface EndRewindResponse {
 }
 
 export interface StageStreamsRequest {
@@ -1094,6 +1161,7 @@ function createBaseStatusResponse(): StatusResponse {
     pins: [],
     awaitsRestore: undefined,
     archives: [],
+    rewind: undefined,
     databasePressure: undefined,
   };
 }
@@ -1150,6 +1218,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.archives) {
       Archive.encode(v!, writer.uint32(258).fork()).join();
+    }
+    if (message.rewind !== undefined) {
+      Rewind.encode(message.rewind, writer.uint32(402).fork()).join();
     }
     if (message.databasePressure !== undefined) {
       DatabasePressure.encode(message.databasePressure, writer.uint32(322).fork()).join();
@@ -1290,6 +1361,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.archives.push(Archive.decode(reader, reader.uint32()));
             continue;
           }
+          case 50: {
+            if (tag !== 402) {
+              break;
+            }
+
+            message.rewind = Rewind.decode(reader, reader.uint32());
+            continue;
+          }
           case 40: {
             if (tag !== 322) {
               break;
@@ -1334,6 +1413,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.pins = object.pins?.map((e) => Pin.fromPartial(e)) || [];
     message.awaitsRestore = object.awaitsRestore ?? undefined;
     message.archives = object.archives?.map((e) => Archive.fromPartial(e)) || [];
+    message.rewind = (object.rewind !== undefined && object.rewind !== null)
+      ? Rewind.fromPartial(object.rewind)
+      : undefined;
     message.databasePressure = (object.databasePressure !== undefined && object.databasePressure !== null)
       ? DatabasePressure.fromPartial(object.databasePressure)
       : undefined;
@@ -8449,13 +8531,16 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
 };
 
 function createBaseRestoreResponse(): RestoreResponse {
-  return { note: "" };
+  return { note: "", rewind: undefined };
 }
 
 export const RestoreResponse: MessageFns<RestoreResponse> = {
   encode(message: RestoreResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.note !== "") {
       writer.uint32(10).string(message.note);
+    }
+    if (message.rewind !== undefined) {
+      Rewind.encode(message.rewind, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -8481,6 +8566,14 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
             message.note = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rewind = Rewind.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8499,6 +8592,645 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
   fromPartial(object: DeepPartial<RestoreResponse>): RestoreResponse {
     const message = createBaseRestoreResponse();
     message.note = object.note ?? "";
+    message.rewind = (object.rewind !== undefined && object.rewind !== null)
+      ? Rewind.fromPartial(object.rewind)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRewind(): Rewind {
+  return { restoreId: "", phase: "", selection: "", resumeCommand: [], undoCommand: [], undoMs: 0n, seenMs: 0n };
+}
+
+export const Rewind: MessageFns<Rewind> = {
+  encode(message: Rewind, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.phase !== "") {
+      writer.uint32(18).string(message.phase);
+    }
+    if (message.selection !== "") {
+      writer.uint32(26).string(message.selection);
+    }
+    for (const v of message.resumeCommand) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.undoCommand) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.undoMs !== 0n) {
+      if (BigInt.asUintN(64, message.undoMs) !== message.undoMs) {
+        throw new globalThis.Error("value provided for field message.undoMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.undoMs);
+    }
+    if (message.seenMs !== 0n) {
+      if (BigInt.asUintN(64, message.seenMs) !== message.seenMs) {
+        throw new globalThis.Error("value provided for field message.seenMs of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.seenMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Rewind {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRewind();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.phase = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.selection = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.resumeCommand.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.undoCommand.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.undoMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.seenMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Rewind>): Rewind {
+    return Rewind.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Rewind>): Rewind {
+    const message = createBaseRewind();
+    message.restoreId = object.restoreId ?? "";
+    message.phase = object.phase ?? "";
+    message.selection = object.selection ?? "";
+    message.resumeCommand = object.resumeCommand?.map((e) => e) || [];
+    message.undoCommand = object.undoCommand?.map((e) => e) || [];
+    message.undoMs = (object.undoMs !== undefined && object.undoMs !== null) ? BigInt(object.undoMs) : 0n;
+    message.seenMs = (object.seenMs !== undefined && object.seenMs !== null) ? BigInt(object.seenMs) : 0n;
+    return message;
+  },
+};
+
+function createBaseStartRewindRequest(): StartRewindRequest {
+  return { restoreId: "", note: "", selection: "", resumeCommand: [] };
+}
+
+export const StartRewindRequest: MessageFns<StartRewindRequest> = {
+  encode(message: StartRewindRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.note !== "") {
+      writer.uint32(18).string(message.note);
+    }
+    if (message.selection !== "") {
+      writer.uint32(26).string(message.selection);
+    }
+    for (const v of message.resumeCommand) {
+      writer.uint32(34).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartRewindRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartRewindRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.note = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.selection = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.resumeCommand.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StartRewindRequest>): StartRewindRequest {
+    return StartRewindRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StartRewindRequest>): StartRewindRequest {
+    const message = createBaseStartRewindRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.note = object.note ?? "";
+    message.selection = object.selection ?? "";
+    message.resumeCommand = object.resumeCommand?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseStartRewindResponse(): StartRewindResponse {
+  return { rewind: undefined, number: 0n, timeMs: 0n, databases: [] };
+}
+
+export const StartRewindResponse: MessageFns<StartRewindResponse> = {
+  encode(message: StartRewindResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rewind !== undefined) {
+      Rewind.encode(message.rewind, writer.uint32(10).fork()).join();
+    }
+    if (message.number !== 0n) {
+      if (BigInt.asUintN(64, message.number) !== message.number) {
+        throw new globalThis.Error("value provided for field message.number of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.number);
+    }
+    if (message.timeMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeMs) !== message.timeMs) {
+        throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.timeMs);
+    }
+    if (message.databases.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.databases) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartRewindResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartRewindResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rewind = Rewind.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.number = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.databases.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.databases.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StartRewindResponse>): StartRewindResponse {
+    return StartRewindResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StartRewindResponse>): StartRewindResponse {
+    const message = createBaseStartRewindResponse();
+    message.rewind = (object.rewind !== undefined && object.rewind !== null)
+      ? Rewind.fromPartial(object.rewind)
+      : undefined;
+    message.number = (object.number !== undefined && object.number !== null) ? BigInt(object.number) : 0n;
+    message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
+    message.databases = object.databases?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseConfirmRewindRequest(): ConfirmRewindRequest {
+  return { restoreId: "", undoMs: 0n, undoCommand: [], databases: [], geoObjects: false, streams: [] };
+}
+
+export const ConfirmRewindRequest: MessageFns<ConfirmRewindRequest> = {
+  encode(message: ConfirmRewindRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.undoMs !== 0n) {
+      if (BigInt.asUintN(64, message.undoMs) !== message.undoMs) {
+        throw new globalThis.Error("value provided for field message.undoMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.undoMs);
+    }
+    for (const v of message.undoCommand) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.databases.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.databases) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.geoObjects !== false) {
+      writer.uint32(40).bool(message.geoObjects);
+    }
+    for (const v of message.streams) {
+      writer.uint32(50).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConfirmRewindRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConfirmRewindRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.undoMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.undoCommand.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.databases.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.databases.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.geoObjects = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.streams.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ConfirmRewindRequest>): ConfirmRewindRequest {
+    return ConfirmRewindRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ConfirmRewindRequest>): ConfirmRewindRequest {
+    const message = createBaseConfirmRewindRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.undoMs = (object.undoMs !== undefined && object.undoMs !== null) ? BigInt(object.undoMs) : 0n;
+    message.undoCommand = object.undoCommand?.map((e) => e) || [];
+    message.databases = object.databases?.map((e) => e) || [];
+    message.geoObjects = object.geoObjects ?? false;
+    message.streams = object.streams?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseConfirmRewindResponse(): ConfirmRewindResponse {
+  return { rewind: undefined };
+}
+
+export const ConfirmRewindResponse: MessageFns<ConfirmRewindResponse> = {
+  encode(message: ConfirmRewindResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rewind !== undefined) {
+      Rewind.encode(message.rewind, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ConfirmRewindResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConfirmRewindResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rewind = Rewind.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ConfirmRewindResponse>): ConfirmRewindResponse {
+    return ConfirmRewindResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ConfirmRewindResponse>): ConfirmRewindResponse {
+    const message = createBaseConfirmRewindResponse();
+    message.rewind = (object.rewind !== undefined && object.rewind !== null)
+      ? Rewind.fromPartial(object.rewind)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseEndRewindRequest(): EndRewindRequest {
+  return { restoreId: "", ifUnchanged: false };
+}
+
+export const EndRewindRequest: MessageFns<EndRewindRequest> = {
+  encode(message: EndRewindRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.restoreId !== "") {
+      writer.uint32(10).string(message.restoreId);
+    }
+    if (message.ifUnchanged !== false) {
+      writer.uint32(16).bool(message.ifUnchanged);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EndRewindRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEndRewindRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.restoreId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ifUnchanged = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EndRewindRequest>): EndRewindRequest {
+    return EndRewindRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EndRewindRequest>): EndRewindRequest {
+    const message = createBaseEndRewindRequest();
+    message.restoreId = object.restoreId ?? "";
+    message.ifUnchanged = object.ifUnchanged ?? false;
+    return message;
+  },
+};
+
+function createBaseEndRewindResponse(): EndRewindResponse {
+  return {};
+}
+
+export const EndRewindResponse: MessageFns<EndRewindResponse> = {
+  encode(_: EndRewindResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EndRewindResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEndRewindResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EndRewindResponse>): EndRewindResponse {
+    return EndRewindResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<EndRewindResponse>): EndRewindResponse {
+    const message = createBaseEndRewindResponse();
     return message;
   },
 };
@@ -10885,6 +11617,37 @@ export const AdminService = {
     responseSerialize: (value: RestoreResponse): Buffer => Buffer.from(RestoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RestoreResponse => RestoreResponse.decode(value),
   },
+  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  startRewind: {
+    path: "/roundhouse.v1.Admin/StartRewind" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: StartRewindRequest): Buffer => Buffer.from(StartRewindRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): StartRewindRequest => StartRewindRequest.decode(value),
+    responseSerialize: (value: StartRewindResponse): Buffer => Buffer.from(StartRewindResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): StartRewindResponse => StartRewindResponse.decode(value),
+  },
+  /** Checks the caller's rights and records how to undo the rewind. It must precede the first change. */
+  confirmRewind: {
+    path: "/roundhouse.v1.Admin/ConfirmRewind" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ConfirmRewindRequest): Buffer => Buffer.from(ConfirmRewindRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ConfirmRewindRequest => ConfirmRewindRequest.decode(value),
+    responseSerialize: (value: ConfirmRewindResponse): Buffer =>
+      Buffer.from(ConfirmRewindResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ConfirmRewindResponse => ConfirmRewindResponse.decode(value),
+  },
+  /** Serves clients again, with the data as it is. */
+  endRewind: {
+    path: "/roundhouse.v1.Admin/EndRewind" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: EndRewindRequest): Buffer => Buffer.from(EndRewindRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): EndRewindRequest => EndRewindRequest.decode(value),
+    responseSerialize: (value: EndRewindResponse): Buffer => Buffer.from(EndRewindResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): EndRewindResponse => EndRewindResponse.decode(value),
+  },
   /** Shows a backup or a restore in the web UI for the next five seconds. */
   reportProgress: {
     path: "/roundhouse.v1.Admin/ReportProgress" as const,
@@ -11066,6 +11829,12 @@ export interface AdminServer extends UntypedServiceImplementation {
   dropCopy: handleUnaryCall<DropCopyRequest, DropCopyResponse>;
   /** Records or queries the progress of a restore, so that it can be resumed. */
   restore: handleUnaryCall<RestoreRequest, RestoreResponse>;
+  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  startRewind: handleUnaryCall<StartRewindRequest, StartRewindResponse>;
+  /** Checks the caller's rights and records how to undo the rewind. It must precede the first change. */
+  confirmRewind: handleUnaryCall<ConfirmRewindRequest, ConfirmRewindResponse>;
+  /** Serves clients again, with the data as it is. */
+  endRewind: handleUnaryCall<EndRewindRequest, EndRewindResponse>;
   /** Shows a backup or a restore in the web UI for the next five seconds. */
   reportProgress: handleUnaryCall<ReportProgressRequest, ReportProgressResponse>;
   /**
@@ -11520,6 +12289,54 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RestoreResponse) => void,
+  ): ClientUnaryCall;
+  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  startRewind(
+    request: StartRewindRequest,
+    callback: (error: ServiceError | null, response: StartRewindResponse) => void,
+  ): ClientUnaryCall;
+  startRewind(
+    request: StartRewindRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: StartRewindResponse) => void,
+  ): ClientUnaryCall;
+  startRewind(
+    request: StartRewindRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: StartRewindResponse) => void,
+  ): ClientUnaryCall;
+  /** Checks the caller's rights and records how to undo the rewind. It must precede the first change. */
+  confirmRewind(
+    request: ConfirmRewindRequest,
+    callback: (error: ServiceError | null, response: ConfirmRewindResponse) => void,
+  ): ClientUnaryCall;
+  confirmRewind(
+    request: ConfirmRewindRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ConfirmRewindResponse) => void,
+  ): ClientUnaryCall;
+  confirmRewind(
+    request: ConfirmRewindRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ConfirmRewindResponse) => void,
+  ): ClientUnaryCall;
+  /** Serves clients again, with the data as it is. */
+  endRewind(
+    request: EndRewindRequest,
+    callback: (error: ServiceError | null, response: EndRewindResponse) => void,
+  ): ClientUnaryCall;
+  endRewind(
+    request: EndRewindRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: EndRewindResponse) => void,
+  ): ClientUnaryCall;
+  endRewind(
+    request: EndRewindRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: EndRewindResponse) => void,
   ): ClientUnaryCall;
   /** Shows a backup or a restore in the web UI for the next five seconds. */
   reportProgress(

@@ -52,7 +52,7 @@ export const summaries = [
   {"path":["slowlog"],"summary":"List the latest slow calls of all nodes and protocols, and where their time went"},
   {"path":["top"],"summary":"Show the keys, partitions, clients or commands that make the cluster busy"},
   {"path":["health"],"summary":"Check that a node is serving (exit status 0 or 1), or wait for the cluster"},
-  {"path":["config","check"],"group":"node","summary":"Validate a settings file and the files it names; exits with status 78 on errors"},
+  {"path":["config","check"],"group":"node","summary":"Validate the settings files of a node and the files they name; exits with status 78 on errors"},
   {"path":["config","show"],"group":"node","summary":"Show the effective value and the source of every setting"},
   {"path":["user","add"],"group":"node","summary":"Add a user to a users file, or change a password"},
   {"path":["user","discard-old"],"group":"node","summary":"Remove the older of a user’s two passwords from a users file"},

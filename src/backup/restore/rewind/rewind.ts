@@ -1,0 +1,171 @@
+/**
+ * Makes the selected data exactly what a backup has: a restore with `--overwrite` that also deletes the rest, while the shards reject
+ * all clients. docs/internals/rewind.md has the steps and the safety argument. Every step can be repeated.
+ */
+import { archiveLagMsMax, archiveText } from '../../../base/api/health/archives.ts'
+import { rewindRenewalMs } from '../../../base/api/health/rewinds.ts'
+import { bytesOfJson } from '../../../base/api/json/bytes.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { fromLatin1 } from '../../../base/lib/bytes.ts'
+import { pause } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { Filter } from '../filter.ts'
+import { digestOf, isOf, type Note, newNote, parseNote } from '../note.ts'
+import { type Restored, type RestoreOptions, restore } from '../restore.ts'
+import type { StreamsSource } from '../streams/ports.ts'
+import type { Archive, Held, RewindTarget, Undo } from './ports.ts'
+import { rejectFenced } from './preview.ts'
+
+export interface RewindOptions extends RestoreOptions {
+  /** The arguments of the command that resumes this rewind. */
+  readonly resumeCommand: readonly string[]
+  /** The archives that must have the moment before the first change. If there are none, the rewind cannot be undone. */
+  readonly archives: readonly Archive[]
+  /** Returns the arguments of the command that rewinds the same data to that moment. */
+  readonly undoCommandOf: (undoMs: number) => string[]
+  /** Called before this run changes anything. */
+  readonly onConfirmed: (undo: Undo) => void
+}
+
+export interface Rewound {
+  readonly report: Restored
+  readonly deletedStreams: readonly string[]
+  readonly undo: Undo
+}
+
+/** Clients are rejected meanwhile. An archive that works needs a few seconds. */
+const archiveWaitMsMax = 30_000
+const pollMs = 100
+const callsAtOnce = 8
+
+/** The archives from which the present will be restorable. */
+export const workingArchives = (archives: readonly Archive[]) =>
+  archives.filter(({ state, lagMs, error }) => state === 'covered' && lagMs < archiveLagMsMax && error === '')
+
+/** Identifies the data that a rewind changes. */
+export const selectionOf = ({ prefixes, streams, database, hasKeys = false }: RestoreOptions) =>
+  digestOf([prefixes.toSorted(), streams.toSorted(), database ?? null, hasKeys])
+
+/** Whether the cluster's note is that of this rewind. */
+export const isNoteOf = (text: string, { manifest }: StreamsSource, options: RestoreOptions) =>
+  isOf(parseNote(text), manifest, { ...options, isRewind: true })
+
+export async function rewind(
+  source: StreamsSource,
+  target: RewindTarget,
+  options: RewindOptions,
+): Promise<Rewound> {
+  const { storage, manifest } = source
+  const earlier = await target.readNote()
+  const extendedToMs = options.extendsTtl ? (await target.images.describe()).timeMs || Date.now() : null
+  const note: Note = {
+    ...newNote(manifest, { ...options, isRewind: true }, extendedToMs),
+    ...(isNoteOf(earlier, source, options) ? parseNote(earlier) : {}),
+  }
+  const restoreId = note.nonce
+  const filter = new Filter({ ...options, auditStream: await target.auditStream() })
+  // `status` tells a running rewind from an interrupted one by these writes.
+  const renewing = setInterval(() => {
+    const renewal = {
+      text: JSON.stringify(note),
+      restoreId,
+      continues: true,
+      holdsClients: true,
+      replaced: [],
+    }
+    target.writeNote(renewal).catch(() => {})
+  }, rewindRenewalMs)
+  try {
+    const { held, confirmed } = await prepare(source, target, options, note, filter).catch(async error => {
+      // This fails if a run has changed anything, and the clients then stay held.
+      await target.endRewind(restoreId, true).catch(() => {})
+      throw error
+    })
+    options.onConfirmed(confirmed)
+    // The restore creates the backup's fences once the geo objects and streams are in place.
+    for (const { namespace, fence } of filter.isAll ? await target.fences() : [])
+      await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
+    const saved = new Set(manifest.streams.map(({ name }) => name))
+    const deletedStreams = (await selectedStreams(target, filter)).filter(name => !saved.has(name))
+    for (const name of deletedStreams) await target.deleteStream(name)
+    const report = await restore(storage, manifest, target, {
+      ...options,
+      rule: 'overwrite',
+      rewind: { note, number: Number(held.number), databases: held.databases },
+    })
+    if (filter.isAll) await deleteUnusedGroups(target)
+    await target.endRewind(restoreId, false)
+    return { report, deletedStreams, undo: confirmed }
+  } finally {
+    clearInterval(renewing)
+  }
+}
+
+/** Holds the clients, and checks all that can make the rewind fail, before anything is changed. */
+async function prepare(
+  { storage, manifest }: StreamsSource,
+  target: RewindTarget,
+  options: RewindOptions,
+  note: Note,
+  filter: Filter,
+): Promise<{ held: Held; confirmed: Undo }> {
+  const restoreId = note.nonce
+  const held = await target.startRewind({
+    restoreId,
+    note: JSON.stringify(note),
+    selection: selectionOf(options),
+    resumeCommand: [...options.resumeCommand],
+  })
+  await rejectFenced(target, filter)
+  const hasUndo = options.archives.length > 0 && held.rewind!.phase === 'holding'
+  const behind = hasUndo ? await awaitArchives(target, options, held.timeMs) : null
+  if (behind !== null)
+    throw new RoundhouseError('BACKUP', {
+      directory: storage.path,
+      why: `nothing was changed, because the archive ${behind.archiveId} has not reached the present (${archiveText(behind)}), so the rewind could not be undone`,
+    })
+  const saved = manifest.streams.flatMap(({ name }) => filter.stream(name) ?? [])
+  const confirmed = await target.confirmRewind({
+    restoreId,
+    undoMs: held.timeMs,
+    undoCommand: hasUndo ? options.undoCommandOf(Number(held.timeMs)) : [],
+    databases: held.databases.filter(each => filter.hasKeysIn(each)),
+    geoObjects: filter.hasAllKeys,
+    // The list omits the streams on which the caller has no right.
+    streams: [
+      ...new Set([...(filter.isAll ? ['*'] : []), ...saved, ...(await selectedStreams(target, filter))]),
+    ],
+  })
+  return { held, confirmed }
+}
+
+/** A group that is newer than the backup has lost its offsets with the old streams. */
+async function deleteUnusedGroups(target: RewindTarget): Promise<void> {
+  const list = async (...stream: string[]) =>
+    ((await target.run('GROUP.LIST', stream)) as Buffer[][]).map(([name]) => name!.toString('latin1'))
+  const ids = [...(await target.streams()).values()]
+  const used = new Set((await inParallel(ids, callsAtOnce, id => list(String(id)))).flat())
+  const unused = (await list()).filter(name => !used.has(name))
+  await inParallel(unused, callsAtOnce, name => target.run('GROUP.DELETE', [fromLatin1(name), 'FORCE']))
+}
+
+async function selectedStreams(target: RewindTarget, filter: Filter): Promise<string[]> {
+  return [...(await target.streams()).keys()].filter(name => filter.stream(name) !== null)
+}
+
+/** Returns an archive that has not stored everything through this time soon enough, or null. */
+async function awaitArchives(
+  target: RewindTarget,
+  { archives, signal }: RewindOptions,
+  timeMs: bigint,
+): Promise<Archive | null> {
+  const untilMs = performance.now() + archiveWaitMsMax
+  for (; ; await pause(pollMs, signal)) {
+    signal.throwIfAborted()
+    const current = await target.archives()
+    const behind = archives
+      .map(before => current.find(({ archiveId }) => archiveId === before.archiveId) ?? before)
+      .find(({ state, throughMs = 0n }) => state !== 'covered' || throughMs <= timeMs)
+    if (behind === undefined || performance.now() > untilMs) return behind ?? null
+  }
+}

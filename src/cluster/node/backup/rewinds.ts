@@ -1,0 +1,108 @@
+/** Holds and releases all shards for a rewind. docs/internals/rewind.md has the safety argument. Every call can be repeated at any node. */
+
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
+import { streamDrop } from '../../../core/commands/streams/streams.ts'
+import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import type { RewindRecord } from '../../../core/metadata/metadata.ts'
+import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
+import { plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import { goneOf } from '../streams/maintenance.ts'
+
+type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax'> & {
+  readonly router: Pick<Router, 'execute'>
+  /** Returns true when this node's metadata has every change that was committed before the call. */
+  readonly catchUp: () => Promise<boolean>
+}
+
+export interface Held {
+  readonly rewind: RewindRecord
+  /** Every entry so far is stamped at or before this time, and every further entry of a shard after it. */
+  readonly timeMs: number
+  /** The databases that can have keys. */
+  readonly databases: readonly number[]
+}
+
+const shardsAtOnce = 32
+const pollMs = 20
+
+export class Rewinds {
+  private readonly options: Options
+
+  constructor(options: Options) {
+    this.options = options
+  }
+
+  /** Starts or resumes a rewind. Returns once no client can read or write, and every transaction is applied everywhere or nowhere. */
+  async hold(request: StartRewind, session: Session | null): Promise<Held> {
+    const { metadata, decide } = this.options
+    requireLevel(metadata(), 'a rewind', featureLevels.rewinds)
+    const plan = () => ({ command: 'META.REWIND.START', request })
+    const { response: rewind } = await decide<RewindRecord>(session, plan)
+    // A held shard prepares and commits nothing, so a transaction that has no piece left here will never change it.
+    const drained = await this.holdUntil(
+      rewind,
+      ({ prepared }) => prepared === 0,
+      'a transaction has not finished',
+    )
+    const timeMs = Math.max(rewind.seenMs, ...drained.map(each => each.timeMs))
+    // The leaders' clocks differ, and a roll-forward goes by their timestamps.
+    await this.holdUntil(rewind, each => each.timeMs > timeMs, 'its clock is behind')
+    return { rewind, timeMs, databases: [...new Set([0, ...drained.flatMap(each => each.databases)])] }
+  }
+
+  private holdUntil({ number }: RewindRecord, isMet: (shard: HeldShard) => boolean, why: string) {
+    const { clock, timeoutMsMax } = this.options
+    const untilMs = clock.now() + timeoutMsMax
+    return this.inAllShards(async shard => {
+      for (; ; await sleep(clock, pollMs)) {
+        const { reply } = await this.run(shard, shardHold.name, [number])
+        assert(reply.kind === 'value', 'SHARD.HOLD returns JSON')
+        const held: HeldShard = JSON.parse(toUtf8(reply.value))
+        if (isMet(held)) return held
+        if (clock.now() > untilMs)
+          throw new RoundhouseError('NOT_READY', { why: `shard ${shard} cannot be rewound yet: ${why}` })
+      }
+    })
+  }
+
+  /** Must precede the first change of any data. */
+  change(request: ChangeRewind): Promise<RewindRecord> {
+    return this.options.meta('META.REWIND.CHANGE', request)
+  }
+
+  /** Serves clients again, with the data as it is. */
+  async release(request: EndRewind): Promise<void> {
+    const { meta, metadata, catchUp } = this.options
+    requireLevel(metadata(), 'a rewind', featureLevels.rewinds)
+    const number = await meta<number>('META.REWIND.RELEASE', request)
+    if (number === 0) return
+    if (!(await catchUp())) throw new RoundhouseError('NOT_READY', { why: 'its metadata is behind' })
+    const { next, alive } = goneOf(requireJoined(metadata()))
+    await this.inAllShards(async shard => {
+      // A node with stale metadata would otherwise commit a key together with a record for a stream that was replaced.
+      await this.run(shard, streamDrop.name, [next, ...alive])
+      await this.run(shard, shardRelease.name, [number])
+    })
+    await meta('META.REWIND.END', request)
+    await catchUp()
+  }
+
+  private inAllShards<Result>(work: (shard: number) => Promise<Result>): Promise<Result[]> {
+    const { shardCount } = requireJoined(this.options.metadata()).settings
+    return inParallel([...Array(shardCount).keys()], shardsAtOnce, work)
+  }
+
+  private run(shard: number, command: string, numbers: readonly number[]) {
+    const args = numbers.map(each => fromUtf8(String(each)))
+    return this.options.router.execute({ ...plainCall(command, args, this.options.timeoutMsMax), shard })
+  }
+}
