@@ -2,7 +2,7 @@
 import { accessSync, constants } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { resolve } from 'node:path'
 import { RoundhouseError } from '../base/errors.ts'
 import { bytesText } from '../base/lib/units.ts'
 import { freeBytes } from '../base/system/free-bytes.ts'
@@ -14,7 +14,7 @@ const unusable = ({ code }: NodeJS.ErrnoException) =>
   })
 
 export function createTemporaryDirectory(purpose: string): Promise<string> {
-  return mkdtemp(join(tmpdir(), `roundhouse-${purpose}-`)).catch(error => Promise.reject(unusable(error)))
+  return mkdtemp(resolve(tmpdir(), `roundhouse-${purpose}-`)).catch(error => Promise.reject(unusable(error)))
 }
 
 export function requireTemporarySpace(bytes: number): void {

@@ -390,6 +390,7 @@ class Base<Data> extends PubSubMethods<Data> {
           signal: signal ?? this.settings.signal,
           decode: this.settings.decode,
         }),
+      () => this.buffers.geo,
     )
   }
 

@@ -353,14 +353,11 @@ function recordLine(stream: string, partition: number, offset: number, record: S
     stream,
     ...recordJson({ ...record, partition, offset, headers, nullHeaders }),
   }
-  if (headers.length < 2) return JSON.stringify(line)
-  // A JSON object groups headers by name and puts numeric names first. If that would change their order, a list is used.
-  const names = Object.entries(line.headers as object).flatMap(([name, values]) =>
-    (Array.isArray(values) ? values : [values]).map(() => name),
-  )
-  if (names.every((name, i) => name === headers[i]![0])) return JSON.stringify(line)
+  if (line.header_order === undefined) return JSON.stringify(line)
+  // Every release reads the order from a list.
   return JSON.stringify({
     ...line,
+    header_order: undefined,
     headers: headers.map(([name, value]) => [name, jsonOf(value)]),
     null_headers: nullHeaders.length === 0 ? undefined : nullHeaders,
   })

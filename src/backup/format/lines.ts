@@ -1,6 +1,6 @@
 import { databaseCount, isDatabase } from '../../base/api/databases.ts'
 import { bytesOfJson, type JsonBytes } from '../../base/api/json/bytes.ts'
-import { keepJsonText, type Numbering, type OnIgnoredField } from '../../base/api/json/fields.ts'
+import { keepJsonText, type Numbering, quotedField } from '../../base/api/json/fields.ts'
 import { recordFields } from '../../base/api/json/record.ts'
 import { isPartitioner, type Partitioner, partitioners } from '../../base/api/streams/partitioner.ts'
 import { invalid } from '../../base/errors.ts'
@@ -75,7 +75,7 @@ export interface PartitionLine {
   readonly last_ms: number
   /** The offsets have gaps. */
   readonly compacted?: true
-  /** All gaps are records of Kafka transactions that were aborted or open. Earlier releases ignore it. */
+  /** All gaps are records of Kafka transactions that were aborted or open. */
   readonly aborted?: true
 }
 
@@ -105,7 +105,7 @@ export interface GroupLine {
     readonly offset: number
     /** The text that a Kafka client committed with the offset. It needs format 4. */
     readonly metadata?: string | undefined
-    /** The leader epoch that a Kafka client committed with it. Earlier releases ignore it. */
+    /** The leader epoch that a Kafka client committed with it. */
     readonly leader_epoch?: number | undefined
   }[]
 }
@@ -155,7 +155,9 @@ function isOffset(each: unknown): boolean {
     offset,
     metadata = '',
     leader_epoch: epoch = 0,
+    ...others
   } = (each ?? {}) as Record<string, unknown>
+  if (Object.keys(others).length > 0) return false
   const isEpoch = isCount(epoch) && (epoch as number) < 2 ** 31
   return isName(stream) && isCount(partition) && isCount(offset) && typeof metadata === 'string' && isEpoch
 }
@@ -228,13 +230,8 @@ function formsOf(line: Record<string, unknown>): Forms | null {
   return keyForms.get(line.type) ?? forms.unknownType
 }
 
-/** Throws INVALID_ARGUMENT with the line's number. Fields that have no effect are removed and passed to `onIgnored`. */
-export function lineOf(
-  text: string,
-  number: number,
-  onIgnored?: OnIgnoredField,
-  numbering: Numbering = 'line',
-): BackupLine {
+/** Throws INVALID_ARGUMENT with the line's number. */
+export function lineOf(text: string, number: number, numbering: Numbering = 'line'): BackupLine {
   const reject = (accepted: string, detail = ''): never => {
     throw invalid(`${numbering} ${number}${detail}`, accepted)
   }
@@ -256,11 +253,8 @@ export function lineOf(
   for (const field in fields)
     if (!fields[field]![0](line[field])) reject(fields[field]![1], `, field "${field}"`)
   for (const field in line)
-    if (!Object.hasOwn(fields, field)) {
-      onIgnored?.(field, number)
-      // Callers tell the kinds of lines apart by their fields.
-      delete line[field]
-    }
+    if (!Object.hasOwn(fields, field))
+      reject(`only ${Object.keys(fields).join(', ')}`, `, unknown field ${quotedField(field)}`)
   if ('ttl' in line && !applyTtl(line))
     reject(
       'a positive number of seconds, or -1 for no expiry, and no expires_at_ms beside it',

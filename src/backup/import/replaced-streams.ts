@@ -2,12 +2,12 @@
  * `import --overwrite` must not destroy a stream before its replacement is complete. The lines of such streams are therefore
  * set aside as a backup, and restored once the whole input has been read.
  */
+
 import { randomUUID } from 'node:crypto'
-import { appendFile, mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { appendFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import type { Numbering, OnIgnoredField } from '../../base/api/json/fields.ts'
+import type { Numbering } from '../../base/api/json/fields.ts'
 import { compressionField } from '../../base/api/streams/compression.ts'
 import { hasCode, invalid } from '../../base/errors.ts'
 import { compressionOf } from '../../core/metadata/topic-configs.ts'
@@ -17,6 +17,7 @@ import { readLines } from '../format/shard-file.ts'
 import { directoryStorage } from '../objects/storage.ts'
 import { parseNote } from '../restore/note.ts'
 import { endRestore, type RestoreTarget, restore } from '../restore/restore.ts'
+import { createTemporaryDirectory } from '../temporary-directory.ts'
 
 /** Stands for the cluster in the note of such a restore. */
 const origin = 'import'
@@ -47,16 +48,12 @@ export class ReplacedStreams {
   }
 
   /** Passes the texts on, with blank ones in place of those that it takes. Throws INVALID_ARGUMENT. */
-  async *divert(
-    texts: AsyncIterable<string>,
-    onIgnored: OnIgnoredField,
-    numbering: Numbering,
-  ): AsyncGenerator<string> {
+  async *divert(texts: AsyncIterable<string>, numbering: Numbering): AsyncGenerator<string> {
     let number = 0
     for await (const text of texts) {
       number++
       // This only spares most other lines a second parse.
-      const line = /stream|\\u/.test(text) ? lineOf(text, number, onIgnored, numbering) : null
+      const line = /stream|\\u/.test(text) ? lineOf(text, number, numbering) : null
       if (line !== null && 'partitions' in line && (await this.isReplaced(line.stream)))
         this.streams.set(line.stream, {
           name: line.stream,
@@ -135,7 +132,7 @@ export class ReplacedStreams {
 
   /** Writes the buffered lines to the end of their file as one more gzip member, and returns the directory that holds the files. */
   private async flush(name: keyof ReplacedStreams['files']): Promise<string> {
-    this.directory ??= await mkdtemp(join(tmpdir(), 'roundhouse-import-'))
+    this.directory ??= await createTemporaryDirectory('import')
     await appendFile(join(this.directory, name), gzipSync(this.files[name].text, { level: 1 }))
     this.files[name].text = ''
     return this.directory

@@ -1,5 +1,5 @@
 import { bytesOfJson, type JsonBytes, jsonOf } from '../../base/api/json/bytes.ts'
-import type { Numbering, OnIgnoredField } from '../../base/api/json/fields.ts'
+import type { Numbering } from '../../base/api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../base/api/json/record.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -140,19 +140,14 @@ export class WriteBack {
     return this.calls.firstUnwritten(this.line + 1)
   }
 
-  async write(
-    lines: AsyncIterable<string>,
-    onIgnored?: OnIgnoredField,
-    numbering: Numbering = 'line',
-  ): Promise<void> {
+  async write(lines: AsyncIterable<string>, numbering: Numbering = 'line'): Promise<void> {
     this.numbering = numbering
     let unreadable: unknown = null
     try {
       for await (const text of lines) {
         if (this.calls.failure !== null) break
         const number = this.line + 1
-        if (text.trim() !== '')
-          await this.one(lineOf(text, number, onIgnored, numbering), number, text.length)
+        if (text.trim() !== '') await this.one(lineOf(text, number, numbering), number, text.length)
         this.line++
       }
       if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)

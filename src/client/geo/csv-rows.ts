@@ -1,6 +1,7 @@
 /** Reads geo objects from CSV with any common separator. Titles and notes may precede the header. */
 import { CsvError, type Options, parse } from 'csv-parse/sync'
 import { isFormula } from './export.ts'
+import { idOfText } from './id-text.ts'
 import {
   columnError,
   degreesOf,
@@ -73,7 +74,7 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
       names.flatMap((name, i) => (i === lat || i === lon ? [] : [[name, cells[i]] as const]))
     yield {
       where,
-      id: unguarded(cells[id]),
+      id: idOfText(unguarded(cells[id])),
       guessedColumn,
       latitude: cells[lat],
       longitude: cells[lon],

@@ -1,24 +1,24 @@
 /** Writes geo objects in the file formats that file.ts reads. */
 import { jsonOf } from '../../base/api/json/bytes.ts'
+import { textOfId } from './id-text.ts'
 import type { GeoObject } from './types.ts'
 
 export const geoFormats = ['csv', 'geojson', 'jsonl'] as const
 export type GeoFormat = (typeof geoFormats)[number]
 
 export async function* exportObjects(
-  objects: AsyncIterable<GeoObject<unknown>>,
+  objects: AsyncIterable<GeoObject<Buffer>>,
   format: GeoFormat,
 ): AsyncGenerator<string, void, void> {
   if (format === 'csv') yield 'id,latitude,longitude\n'
   if (format === 'geojson') yield '{"type":"FeatureCollection","features":['
   let comma = ''
   for await (const { id, latitude, longitude } of objects) {
-    const json = id instanceof Uint8Array ? jsonOf(id) : String(id)
-    if (format === 'csv') yield `${csvCell(String(id))},${latitude},${longitude}\n`
-    else if (format === 'jsonl') yield `${JSON.stringify({ id: json, latitude, longitude })}\n`
+    if (format === 'csv') yield `${csvCell(textOfId(id, format))},${latitude},${longitude}\n`
+    else if (format === 'jsonl') yield `${JSON.stringify({ id: jsonOf(id), latitude, longitude })}\n`
     else {
       const geometry = { type: 'Point', coordinates: [longitude, latitude] }
-      const name = typeof json === 'string' ? json : `base64:${json.base64}`
+      const name = textOfId(id, format)
       yield `${comma}\n${JSON.stringify({ type: 'Feature', id: name, geometry, properties: {} })}`
     }
     comma = ','

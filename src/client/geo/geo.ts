@@ -1,5 +1,4 @@
 /** The geo API, `client.geo`. Positions are stored exactly, and distances are in meters. */
-import { textOf } from '../../base/lib/saved-text.ts'
 import type { Page, Value } from '../commands/reply.ts'
 import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'
@@ -90,8 +89,10 @@ export class Geo<Data> {
   private readonly run: Run<Data>
   private readonly watchObjects: Watch<Data>
   private readonly operation: Operation<Data>
+  private readonly buffers: () => Geo<Buffer>
 
-  constructor(run: Run<Data>, operation: Operation<Data>, watch: Watch<Data>) {
+  constructor(run: Run<Data>, operation: Operation<Data>, watch: Watch<Data>, buffers: () => Geo<Buffer>) {
+    this.buffers = buffers
     this.operation = operation
     this.run = run
     this.watchObjects = watch
@@ -140,8 +141,8 @@ export class Geo<Data> {
     const forms = { id: text, lat: text, lon: text, skipBad: flag }
     const { skipBad = false, ...columns } = optionsOf(options, forms, 'geo.import')
     // Loaded on demand, so that other programs do not pay for the parsers at startup.
-    const { readGeoFile } = await import('./file.ts')
-    const file = textOf(typeof content === 'string' ? Buffer.from(content) : content)
+    const { geoFileText, readGeoFile } = await import('./file.ts')
+    const file = geoFileText(Buffer.from(content))
     const { objects, replaced, errors, warnings } = readGeoFile(file, columns)
     if (errors.length > 0 && !skipBad)
       throw new TypeError(`geo.import: nothing was saved: ${errors.slice(0, errorsNamedMax).join('; ')}`)
@@ -160,7 +161,7 @@ export class Geo<Data> {
     options?: { readonly format?: GeoFormat | undefined },
   ): AsyncGenerator<string, void, void> {
     const { format = 'csv' } = optionsOf(options, { format: oneOf(...geoFormats) }, 'geo.export')
-    return exportObjects(this.within(namespace, world), format)
+    return exportObjects(this.buffers().within(namespace, world), format)
   }
 
   /** Returns null if the object does not exist. */

@@ -1,5 +1,7 @@
 /** Reads geo objects from GeoJSON, a JSON array, or JSON lines (including RFC 8142 sequences). */
+import { bytesOfJson, isUnicode, unpairedSurrogate } from '../../base/api/json/bytes.ts'
 import { isJsonObject, JsonError, numberText, parseJson } from '../../base/api/json/parse.ts'
+import { idOfText } from './id-text.ts'
 import {
   columnError,
   findColumns,
@@ -103,10 +105,14 @@ function rowOf(value: unknown, where: string, { chosen, columnsOf }: Reader): Ro
   const ownId = isFeature && wantsOwnId ? (value.id ?? null) : null
   if (ownId === null && found.id.length !== 1) return errorIn('id')
   const [idName, id] = ownId === null ? properties[found.id[0]!]! : (['id', ownId] as const)
-  if (id !== null && idOf(id) === undefined) return { where, error: 'the ID must be a string or a number' }
+  const text = idOf(id)
+  if (text !== undefined && !isUnicode(text)) return { where, error: `the ID ${unpairedSurrogate}` }
+  const given = text === undefined ? bytesOfJson(id) : isFeature ? idOfText(text) : text
+  if (id !== null && given === null)
+    return { where, error: 'the ID must be a string, a number or {"base64": "…"}' }
   return {
     where,
-    id: idOf(id),
+    id: given ?? undefined,
     guessedColumn: guessedColumnOf(idName, chosen),
     latitude: textOf(point[1]),
     longitude: textOf(point[0]),

@@ -17,7 +17,7 @@ export type Row = ObjectRow | { readonly where: string; readonly error: string }
 
 export interface ObjectRow {
   readonly where: string
-  readonly id: string | undefined
+  readonly id: string | Buffer | undefined
   /** The name of the ID's column if it is only a guess, else null. */
   readonly guessedColumn: string | null
   readonly latitude: string | undefined

@@ -32,7 +32,7 @@ const synonyms: ReadonlyMap<string, RegExp> = new Map([
  * Whether the caller probably expects an unknown name to have an effect. Any other is ignored as in every release, because
  * programs add their own, such as `request_id`.
  */
-export function isLikeOption(name: string, known: readonly string[]): boolean {
+function isLikeOption(name: string, known: readonly string[]): boolean {
   const lower = name.toLowerCase()
   const hasSynonym = known.some(each => isSynonym(name, each))
   return hasSynonym || optionNames.includes(lower) || nearest(lower, known) !== null
@@ -41,7 +41,7 @@ export function isLikeOption(name: string, known: readonly string[]): boolean {
 const isSynonym = (name: string, parameter: string) =>
   synonyms.get(parameter)?.test(name.toLowerCase().replaceAll(/[-_.]/g, '')) === true
 
-export function unknownField(name: string, where: string, accepted: string): RoundhouseError {
+function unknownField(name: string, where: string, accepted: string): RoundhouseError {
   return invalid(`field ${JSON.stringify(name.slice(0, nameCharsMax))} in ${where}`, accepted)
 }
 

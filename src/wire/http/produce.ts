@@ -12,7 +12,8 @@ import {
   recordForm,
   recordOf,
   recordOfJson,
-  reportIgnored,
+  requireKnownFields,
+  UnknownField,
 } from '../../base/api/json/record.ts'
 import { invalid } from '../../base/errors.ts'
 import { fanOutLimits } from '../../base/lib/fan-out.ts'
@@ -27,7 +28,6 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
-import { isLikeOption, unknownField } from './fields.ts'
 import { decodedJson } from './json-body.ts'
 import { parsingJson } from './long-json.ts'
 import { integerOf } from './query.ts'
@@ -133,14 +133,18 @@ async function recordsOf(request: HttpRequest, budget: TurnBudget): Promise<Give
 }
 
 function* recordAt(text: Buffer, line: number): Pausable<GivenRecord> {
-  const onIgnored = (name: string) => {
-    if (isLikeOption(name, recordFields))
-      throw unknownField(name, `line ${line}`, `only ${recordFields.join(', ')}`)
+  try {
+    if (text.length <= incrementBytes) return recordOfJson(text)
+    const given = yield* parseLong(text)
+    requireKnownFields(given)
+    return recordOf(given)
+  } catch (error) {
+    if (!(error instanceof UnknownField)) throw error
+    throw invalid(
+      `line ${line} (${error.reason}, or send it as text/plain)`,
+      `only ${recordFields.join(', ')}`,
+    )
   }
-  if (text.length <= incrementBytes) return recordOfJson(text, onIgnored)
-  const given = yield* parseLong(text)
-  reportIgnored(given, onIgnored)
-  return recordOf(given)
 }
 
 /** Parses a line as `recordOfJson` does, in increments. Throws NoRecord. */

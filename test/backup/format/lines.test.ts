@@ -43,11 +43,14 @@ describe('a line', () => {
       assert.throws(() => expiryOf(`"ttl":${bad}`), /line 4, field "ttl"/, bad)
   })
 
-  it('reports the fields that have no effect, which cannot change its kind', () => {
-    const ignored: string[] = []
-    for (const text of whole) lineOf(text, 1, name => ignored.push(name))
-    const line = lineOf('{"stream":"s","value":"v","place":"Rome","ttl":5}', 1, name => ignored.push(name))
-    assert.deepEqual([line, ignored], [{ stream: 's', value: 'v' }, ['place', 'ttl']])
+  it('is rejected if it has a field that would not be stored', () => {
+    for (const [text, error] of [
+      ['{"stream":"s","value":"v","place":"Rome"}', /line 1, unknown field "place"/],
+      ['{"key":"a","value":"v","database":3}', /line 1, unknown field "database"/],
+      ['{"key":"a","type":"list","value":[{"base64":"YQ==","unit":"C"}]}', /field "value"/],
+      ['{"group":"g","offsets":[{"stream":"s","partition":0,"offset":1,"lag":2}]}', /field "offsets"/],
+    ] as const)
+      assert.throws(() => lineOf(text, 1), error)
   })
 
   it('of any other form is rejected with its line number, and has no effect', () => {

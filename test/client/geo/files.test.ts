@@ -6,14 +6,19 @@ import { Geo } from '../../../src/client/geo/geo.ts'
 /** Opens the file API on one in-memory namespace. */
 function open() {
   const saved = new Map<string, string>()
-  const geo: Geo<string> = new Geo<string>(
+  const geo: Geo<Buffer> = new Geo<Buffer>(
     async (command, _, id, latitude, longitude) => {
-      if (command === 'GEO.WITHIN') return { cursor: '0', items: [...saved] }
+      if (command === 'GEO.WITHIN')
+        return {
+          cursor: '0',
+          items: [...saved].map(([id, at]) => [Buffer.from(id), Buffer.from(at)] as const),
+        }
       saved.set(String(id), `${latitude} ${longitude}`)
       return true
     },
     work => work(geo),
     () => assert.fail('nothing is watched'),
+    () => geo,
   )
   return { geo, saved }
 }
@@ -40,6 +45,15 @@ describe('geo files in the client', () => {
       assert.deepEqual(to.saved, from.saved)
       assert.doesNotMatch(text, /^(=|@|-1\+)/m, 'a spreadsheet finds no formula')
     })
+
+  it('of another format are named', async () => {
+    for (const [content, error] of [
+      ['<?xml version="1.0"?>\n<gpx version="1.1">', /it is a GPX file, and only CSV, GeoJSON and JSON/],
+      ['PK\x03\x04\xff', /it is a ZIP archive or a spreadsheet/],
+      ['\x1f\x8b\x08\x00', /it is compressed with gzip/],
+    ] as const)
+      await assert.rejects(open().geo.import('n', Buffer.from(content, 'latin1')), error)
+  })
 
   it('are read as spreadsheets save them, and are saved despite an invalid line only on request', async () => {
     const { geo, saved } = open()

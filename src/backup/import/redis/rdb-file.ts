@@ -1,6 +1,7 @@
 /** Recognizes an RDB file by its content, even if it is compressed with gzip, as some managed services export it. */
 import { pipeline, Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
+import { foreignFormatOf, formatHeadBytes } from '../../../base/lib/file-formats.ts'
 import { type Source, UnreadableText } from '../../../base/lib/saved-text.ts'
 
 export interface RecognizedFile {
@@ -18,13 +19,19 @@ const rdbHeadBytes = 512
 /** These fields, with the integer 1, mark the snapshot at the start of an append-only file. */
 const appendOnlyFields = ['\xfa\x08aof-base\xc0\x01', '\xfa\x0caof-preamble\xc0\x01']
 
-/** Throws UnreadableText for an append-only file, and for damaged gzip data, possibly while `content` is read. */
+/** Throws UnreadableText for an append-only file, for other formats that it knows, and for damaged gzip data, possibly while `content` is read. */
 export async function recognize(source: Source): Promise<RecognizedFile> {
   const stored = await peek(source, rdbMagicBytes)
   const isCompressed = stored.head.startsWith(gzipMagic)
   const plain = isCompressed ? await peek(gunzipped(stored.content), rdbMagicBytes) : stored
-  if (!rdbMagic.test(plain.head)) return { isRdb: false, isCompressed, content: plain.content }
-  const { head, content } = await peek(plain.content, rdbHeadBytes)
+  // The first lines of a pipe must not wait for more.
+  if (/^\s*[[{]/.test(plain.head)) return { isRdb: false, isCompressed, content: plain.content }
+  const { head, content } = await peek(plain.content, Math.max(rdbHeadBytes, formatHeadBytes))
+  if (!rdbMagic.test(head)) {
+    const foreign = foreignFormatOf(head, 'JSON lines, JSON arrays and RDB files')
+    if (foreign !== null) throw new UnreadableText(foreign)
+    return { isRdb: false, isCompressed, content }
+  }
   if (appendOnlyFields.some(field => head.includes(field)))
     throw new UnreadableText(
       'it is the start of an append-only file and may lack later writes; start Redis on its data directory and import redis://HOST:PORT',

@@ -4,12 +4,14 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createWriteStream, rmSync } from 'node:fs'
-import { mkdtemp, symlink } from 'node:fs/promises'
+import { symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { RoundhouseError } from '../../../base/errors.ts'
+import { isOutOfSpace } from '../../format/new-file.ts'
+import { createTemporaryDirectory } from '../../temporary-directory.ts'
 import type { RedisEndpoint } from './connection.ts'
 import { startWatchdog } from './watchdog.ts'
 
@@ -24,6 +26,8 @@ export interface RdbFile {
 const programs = ['redis-server', 'valkey-server']
 /** A server rejects a file with a database beyond its own count, which is 16 by default. */
 const databasesMax = 1_024
+/** macOS has the lowest limit, 104 bytes with the final NUL. */
+const socketPathBytesMax = 103
 const logLinesMax = 50
 const reasonLinesMax = 4
 
@@ -36,8 +40,9 @@ export async function withRdbServer<T>(
   { path, signal }: { readonly path: string | undefined; readonly signal: AbortSignal },
   use: (endpoint: RedisEndpoint) => Promise<T>,
 ): Promise<T> {
-  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-rdb-'))
+  const directory = await createTemporaryDirectory('rdb')
   const socket = join(directory, 'socket')
+  const rejection = (why: string) => new RoundhouseError('IMPORT', { source: file.name, why })
   const watchdog = startWatchdog(directory)
   let server: ChildProcess | undefined
   const cleanUp = () => {
@@ -48,16 +53,23 @@ export async function withRdbServer<T>(
   // A second Ctrl-C exits without running `finally`.
   process.once('exit', cleanUp)
   try {
+    if (Buffer.byteLength(socket) > socketPathBytesMax)
+      throw rejection(`the path of TMPDIR is too long for a socket (${socket}); set TMPDIR to a shorter one`)
     const dump = join(directory, 'dump.rdb')
     if (typeof file.data === 'string') await symlink(file.data, dump)
-    else await pipeline(file.data, createWriteStream(dump), { signal })
+    else
+      await pipeline(file.data, createWriteStream(dump), { signal }).catch((error: Error) => {
+        throw isOutOfSpace(error)
+          ? rejection(`there is no space for a copy in ${tmpdir()}; set TMPDIR to a larger disk`)
+          : error
+      })
     const settings = { port: 0, unixsocket: socket, dir: directory, save: '', databases: databasesMax }
     const flags = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, String(value)])
     const failures: string[] = []
     for (const program of programs) {
       server = spawn(program, flags, {
-        cwd: directory,
-        env: { ...process.env, PATH: path },
+        // Redis does not start with a locale that is not installed. It needs one only to sort.
+        env: { ...process.env, PATH: path, LC_ALL: 'C' },
         signal,
         killSignal: 'SIGKILL',
         stdio: ['ignore', 'pipe', 'pipe'],
@@ -70,7 +82,7 @@ export async function withRdbServer<T>(
       const local = { path: socket, name: `the ${program} that serves ${file.name}` }
       return await use({ host: '', port: 0, local, database: 0, user: null, password: null, tls: null })
     }
-    throw new RoundhouseError('IMPORT', { source: file.name, why: adviceFor(failures) })
+    throw rejection(adviceFor(failures))
   } finally {
     process.off('exit', cleanUp)
     cleanUp()

@@ -53,6 +53,7 @@ export class RedisSource implements Source {
   readonly databases: readonly number[]
   private readonly seed: RedisEndpoint
   private readonly isAll: boolean
+  private readonly isExcluded: (database: number) => boolean
   /** The nodes of a cluster when it was last seen, because the seed may be the one that fails. */
   private nodes: readonly RedisEndpoint[] = []
   /** The latest INFO of each master. */
@@ -61,11 +62,16 @@ export class RedisSource implements Source {
   /** Counts the times that slots have moved between the known masters. */
   private slotMoves = 0
 
-  /** `into` receives the seed's database. If it is null, every database is copied to the one with the same number. */
-  constructor(seed: RedisEndpoint, into: number | null) {
+  /**
+   * `into` receives the seed's database. If it is null, every database is copied to the one with the same number. Any other
+   * database that has keys is reported as a failure, unless it is excluded.
+   */
+  constructor(seed: RedisEndpoint, into: number | null, isExcluded = (_database: number) => into !== null) {
+    this.isExcluded = isExcluded
     this.seed = seed
     this.isAll = into === null
-    this.databases = into === null ? Array.from({ length: databaseCount }, (_, i) => i) : [into]
+    this.databases =
+      into === null ? Array.from({ length: databaseCount }, (_, i) => i).filter(i => !isExcluded(i)) : [into]
     this.name = this.nameAt(seed)
   }
 
@@ -131,8 +137,14 @@ export class RedisSource implements Source {
         'writes that the source, which is a replica, has not received from its master',
     ]
     const failures = [...beyond]
-      .filter(number => this.isAll && number >= databaseCount)
-      .map(number => `database ${number}; add it to the URL, and choose a database with --database`)
+      .filter(
+        number =>
+          !this.isExcluded(number) && (this.isAll ? number >= databaseCount : number !== this.seed.database),
+      )
+      .map(
+        number =>
+          `database ${number}; add it to the URL, and choose a database with --database, or add --exclude-database ${number}`,
+      )
     return { notes: notes.filter(note => note !== false), failures }
   }
 
@@ -144,7 +156,7 @@ export class RedisSource implements Source {
   private usedIn(infos: readonly string[]): Set<number> {
     if (!this.isAll) return new Set(this.databases)
     const numbers = infos.flatMap(info => [...keyCountsIn(info).keys()])
-    return new Set(numbers.filter(number => number < databaseCount))
+    return new Set(numbers.filter(number => this.databases.includes(number)))
   }
 
   private async discover(signal: AbortSignal): Promise<Server[]> {

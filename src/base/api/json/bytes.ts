@@ -23,7 +23,9 @@ export const unpairedSurrogate = 'has an unpaired surrogate such as \\ud800, whi
 export function bytesOfJson(given: unknown): Buffer | null {
   if (typeof given === 'string') return isUnicode(given) ? Buffer.from(given) : null
   const base64 = (given as { readonly base64?: unknown } | null)?.base64
-  return typeof base64 === 'string' ? bytesOfBase64(base64) : null
+  return typeof base64 === 'string' && Object.keys(given as object).length === 1
+    ? bytesOfBase64(base64)
+    : null
 }
 
 /** Returns null for invalid base64, which Buffer would silently decode in part. */

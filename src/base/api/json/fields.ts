@@ -28,24 +28,5 @@ export function isJsonText(value: unknown): boolean {
 /** What the numbers in messages count: the lines of a file, or the objects of a JSON array. */
 export type Numbering = 'line' | 'object'
 
-/** Called with the name of a field that has no effect, and the number of its line. */
-export type OnIgnoredField = (name: string, line: number) => void
-
-const warningsMax = 100
-
-/** Warns once about each field name. */
-export function ignoredFieldWarner(
-  write: (text: string) => void,
-  numbering: Numbering = 'line',
-): OnIgnoredField {
-  const seen = new Set<string>()
-  return (name, line) => {
-    if (seen.has(name) || seen.size > warningsMax) return
-    seen.add(name)
-    const description =
-      seen.size > warningsMax
-        ? 'more fields are ignored without a warning'
-        : `ignoring the field ${JSON.stringify(name.slice(0, 100))}, here and ${numbering === 'line' ? 'on later lines' : 'in later objects'}`
-    write(`warning: ${numbering} ${line}: ${description}\n`)
-  }
-}
+/** Quotes the name of an unknown field for an error. */
+export const quotedField = (name: string) => JSON.stringify(name.slice(0, 100))

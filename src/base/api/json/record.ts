@@ -1,6 +1,6 @@
 /** The JSON form of a record, one object per line. `produce --json` and HTTP read it, and `consume -o json` prints it. */
 import { bytesOfJson, isUnicode, type JsonBytes, jsonOf, unpairedSurrogate } from './bytes.ts'
-import { keepJsonText } from './fields.ts'
+import { keepJsonText, quotedField } from './fields.ts'
 
 /** The parts of a record that a producer supplies. */
 export interface GivenRecord {
@@ -30,12 +30,21 @@ export interface ReadRecord {
 
 /** A line is not a valid record. The message says why and what is expected. */
 export class NoRecord extends Error {
-  override readonly name = 'NoRecord'
+  override readonly name: string = 'NoRecord'
   readonly reason: string
 
   constructor(reason: string) {
     super(`${reason}; expected ${recordForm}`)
     this.reason = reason
+  }
+}
+
+/** Usually the line is an application's own object, of which only `value` would be stored. */
+export class UnknownField extends NoRecord {
+  override readonly name = 'UnknownField'
+
+  constructor(field: string) {
+    super(`a record has no field ${quotedField(field)}; to store a whole object, put it in "value"`)
   }
 }
 
@@ -47,8 +56,9 @@ export const recordFields: readonly string[] = [
   'producer_timestamp_ms',
   'null_value',
   'null_headers',
+  'header_order',
 ]
-/** `consume -o json` adds these. The stream assigns them again, so they are dropped without a warning. */
+/** `consume -o json` adds these. The stream assigns them again, so they are accepted and not stored. */
 const consumedFields = [...recordFields, 'partition', 'offset', 'timestamp']
 export const fieldsOfRecord = (given: object) => ('offset' in given ? consumedFields : recordFields)
 
@@ -66,8 +76,8 @@ const isObject = (given: unknown): given is Record<string, unknown> =>
 const isBelow = (given: unknown, end: number): given is number =>
   typeof given === 'number' && Number.isInteger(given) && given >= 0 && given < end
 
-/** Throws NoRecord. `onIgnored` receives the name of each field that has no effect. */
-export function recordOfJson(line: Uint8Array, onIgnored?: (name: string) => void): GivenRecord {
+/** Throws NoRecord. */
+export function recordOfJson(line: Uint8Array): GivenRecord {
   let text: string
   let given: unknown
   try {
@@ -77,14 +87,15 @@ export function recordOfJson(line: Uint8Array, onIgnored?: (name: string) => voi
     return reject(error instanceof SyntaxError ? error.message : 'it is not UTF-8')
   }
   if (isObject(given) && !keepJsonText(given, text, ['key', 'value'])) reject('it is nested too deeply')
-  if (onIgnored !== undefined) reportIgnored(given, onIgnored)
+  requireKnownFields(given)
   return recordOf(given)
 }
 
-export function reportIgnored(given: unknown, onIgnored: (name: string) => void): void {
+/** Throws UnknownField. */
+export function requireKnownFields(given: unknown): void {
   if (!isObject(given)) return
   const known = fieldsOfRecord(given)
-  for (const name in given) if (!known.includes(name)) onIgnored(name)
+  for (const name in given) if (!known.includes(name)) throw new UnknownField(name)
 }
 
 /** Converts a line that is already parsed. Throws NoRecord. */
@@ -104,6 +115,7 @@ export function recordOf(given: unknown): GivenRecord {
     producer_timestamp_ms: producerTimestampMs,
     null_value: isNull = value === null ? true : undefined,
     null_headers: nulls = [],
+    header_order: order,
   } = given
   if (producerTimestampMs !== undefined && !isBelow(producerTimestampMs, 2 ** 52))
     return reject('its producer_timestamp_ms is not a number of milliseconds since 1970')
@@ -113,18 +125,26 @@ export function recordOf(given: unknown): GivenRecord {
   if (!Array.isArray(nulls) || !nulls.every(index => isBelow(index, pairs.length)))
     return reject('its null_headers is not a list of indexes of its headers')
   const nullSet = nulls.length === 0 ? null : new Set<number>(nulls)
+  if (order !== undefined && !isPermutation(order, pairs.length))
+    return reject('its header_order does not list each index of its headers once')
+  const written = pairs.map(([name, one], i): GivenRecord['headers'][number] => {
+    const header = { name, value: bytesOf(one ?? '', `header ${name}`) }
+    return one === null || nullSet?.has(i) === true ? { ...header, isNull: true } : header
+  })
   return {
     value: bytesOf(value ?? '', 'value'),
     key: key === undefined || key === null ? undefined : bytesOf(key, 'key'),
-    headers: pairs.map(([name, one], i) => {
-      const header = { name, value: bytesOf(one ?? '', `header ${name}`) }
-      return one === null || nullSet?.has(i) === true ? { ...header, isNull: true } : header
-    }),
+    headers: order === undefined ? written : order.map(index => written[index]!),
     type,
     ...(producerTimestampMs === undefined ? {} : { producerTimestampMs }),
     ...(isNull === undefined ? {} : { isNull }),
   }
 }
+
+const isPermutation = (given: unknown, length: number): given is number[] =>
+  Array.isArray(given) &&
+  given.length === length &&
+  new Set(given.filter(index => isBelow(index, length))).size === length
 
 /** Headers may also be a list of [name, value], which preserves their order. */
 function headerPairs(headers: object): (readonly [name: string, value: unknown])[] {
@@ -163,6 +183,7 @@ export function recordJson(record: ReadRecord): Record<string, unknown> {
   const { producerTimestampMs, isNull, nullHeaders = [] } = record
   const headers = new Map<string, JsonBytes[]>()
   for (const [name, value] of record.headers) headers.set(name, [...(headers.get(name) ?? []), jsonOf(value)])
+  const positions = writtenPositions(record)
   return {
     partition: record.partition,
     offset: record.offset,
@@ -173,20 +194,24 @@ export function recordJson(record: ReadRecord): Record<string, unknown> {
     ...(record.type === 0 ? {} : { type: record.type }),
     ...(producerTimestampMs === undefined ? {} : { producer_timestamp_ms: producerTimestampMs }),
     ...(isNull === undefined ? {} : { null_value: isNull }),
-    ...(nullHeaders.length === 0 ? {} : { null_headers: writtenIndexes(record, new Set(nullHeaders)) }),
+    ...(nullHeaders.length === 0
+      ? {}
+      : { null_headers: nullHeaders.map(i => positions[i]!).sort((a, b) => a - b) }),
+    ...(positions.every((position, i) => position === i) ? {} : { header_order: positions }),
   }
 }
 
-/** Returns the positions of some headers in the JSON object, which groups them by name and puts numeric names first. */
-function writtenIndexes({ headers }: ReadRecord, chosen: ReadonlySet<number>): number[] {
+/** Returns the position of each header in the JSON object, which groups them by name and puts numeric names first. */
+function writtenPositions({ headers }: ReadRecord): number[] {
+  if (headers.length < 2) return headers.map(() => 0)
   const byName: Record<string, number[]> = Object.create(null)
   for (const [i, [name]] of headers.entries()) {
     byName[name] ??= []
     byName[name].push(i)
   }
-  return Object.values(byName)
-    .flat()
-    .flatMap((index, position) => (chosen.has(index) ? [position] : []))
+  const positions = headers.map(() => 0)
+  for (const [position, index] of Object.values(byName).flat().entries()) positions[index] = position
+  return positions
 }
 
 /** A header that occurs once is written without a list. */

@@ -6,7 +6,7 @@ import { withRdbServer } from '../../../backup/import/redis/rdb-server.ts'
 import type { Nodes } from '../core/connection.ts'
 import { countText } from '../core/print.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'
-import { importServer } from './import-redis.ts'
+import { databaseChoiceOf, importServer } from './import-redis.ts'
 
 /** Returns the exit status, which is 1 if some keys could not be imported. */
 export async function importRdb(
@@ -17,6 +17,7 @@ export async function importRdb(
 ): Promise<number> {
   if (input.options['from-line'] !== undefined)
     throw new UsageError(['--from-line does not apply to an RDB file'])
+  const databases = databaseChoiceOf(null, input)
   // Loading can take minutes, so check first that the cluster responds.
   await nodes.connected()
   const [source = '-'] = input.positionals
@@ -26,7 +27,7 @@ export async function importRdb(
   const options = { path: shell.env.PATH, signal: shell.signal }
   return await withRdbServer({ name, data: path ?? file.content }, options, async endpoint => {
     const notes = await notesOn(endpoint, shell.signal)
-    const status = await importServer(endpoint, input.options.database === undefined, nodes, input, shell)
+    const status = await importServer(endpoint, databases, nodes, input, shell)
     shell.stderr.write(notes)
     return status
   })

@@ -17,6 +17,7 @@ import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
+import { integerOf } from '../streams/streams.ts'
 import {
   destinationOf,
   followOrCompare,
@@ -56,7 +57,7 @@ const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
 
 export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const endpoint = endpointOf(url, input, shell)
-  return importServer(endpoint, isAllDatabases(url, input), nodes, input, shell)
+  return importServer(endpoint, databaseChoiceOf(url, input), nodes, input, shell)
 }
 
 /** Throws UsageError. */
@@ -66,14 +67,37 @@ function keyChoiceOf(input: Input): Selected {
   return choiceOf(input)
 }
 
-const isAllDatabases = (url: string, { options }: Input) =>
-  options.database === undefined && !/\d/.test(new URL(url).pathname)
+const hasDatabase = (url: string) => /\d/.test(new URL(url).pathname)
+
+/** Which databases of the source an import copies. */
+export interface DatabaseChoice {
+  /** Every database is imported into the one with the same number. */
+  readonly isAll: boolean
+  /** Whether the user has chosen to leave out this database. Leaving out any other is a failure. */
+  readonly isExcluded: (database: number) => boolean
+}
+
+/** `url` is null for a file. Throws UsageError. */
+export function databaseChoiceOf(url: string | null, { options }: Input): DatabaseChoice {
+  const isNamed = url !== null && hasDatabase(url)
+  const isAll = options.database === undefined && !isNamed
+  const excluded = [options['exclude-database'] ?? []]
+    .flat()
+    .map(each => integerOf(each, '--exclude-database', 0, 2 ** 31))
+  const copied = isNamed ? Number(new URL(url).pathname.slice(1)) : 0
+  if (!isAll && excluded.includes(copied))
+    throw new UsageError([`--exclude-database ${copied} excludes the only database that would be copied`])
+  // With a prefix, --database moves one application's keys, and nothing else is expected.
+  const isOnlyOne = isNamed || (url !== null && !isAll && options.prefix !== undefined)
+  return { isAll, isExcluded: database => excluded.includes(database) || (isOnlyOne && database !== copied) }
+}
 
 export function followOrCompareRedis(url: string, input: Input, shell: Shell): Promise<number> {
   const endpoint = endpointOf(url, input, shell)
   keyChoiceOf(input)
   const into = parseDatabase(String(input.options.database ?? 0), '--database')
-  const source = new RedisSource(endpoint, isAllDatabases(url, input) ? null : into)
+  const { isAll, isExcluded } = databaseChoiceOf(url, input)
+  const source = new RedisSource(endpoint, isAll ? null : into, isExcluded)
   const named = input.options.continue
   if (named !== undefined && !isRedisUrl(String(named)))
     throw new UsageError(['--continue: expected the URL of the earlier import, such as redis://HOST:6379'])
@@ -86,19 +110,24 @@ export function followOrCompareRedis(url: string, input: Input, shell: Shell): P
 }
 
 /**
- * Returns the exit status, which is 1 if some keys could not be imported. With `isAll`, every database is imported into the
- * one with the same number. The cursors of the databases after 0 have the form `DATABASE/CURSOR`.
+ * Returns the exit status, which is 1 if some keys could not be imported. The cursors of the databases after 0
+ * have the form `DATABASE/CURSOR`.
  */
 export async function importServer(
   endpoint: RedisEndpoint,
-  isAll: boolean,
+  { isAll, isExcluded }: DatabaseChoice,
   nodes: Nodes,
   input: Input,
   shell: Shell,
 ): Promise<number> {
   const { database: into, 'from-cursor': given } = input.options
   const choice = keyChoiceOf(input)
-  const filter = new Filter(choice)
+  // The first database is always scanned, because its server reports the others. Only a selection consults its filter.
+  const filter = new Filter(
+    isAll && isExcluded(0)
+      ? { ...choice, hasKeys: choice.prefixes.length === 0, skippedDatabases: [0] }
+      : choice,
+  )
   if (given !== undefined) choice.matches.skipKeys()
   const isFile = endpoint.local !== undefined
   const from = given === undefined ? null : String(given)
@@ -130,7 +159,8 @@ export async function importServer(
       : await copy(start, resumed[2]!)
   const more: Imported[] = []
   const skipped = new Map<number, string>()
-  for (const database of isAll ? [...first.others.keys()].filter(each => each > start) : []) {
+  const wanted = [...first.others.keys()].filter(each => !isExcluded(each))
+  for (const database of isAll ? wanted.filter(each => each > start) : []) {
     if (database >= databaseCount) {
       const url = isFile
         ? `load the file into a Redis and import redis://HOST/${database}`
@@ -150,16 +180,16 @@ export async function importServer(
       skipped.set(database, cause.message)
     }
   }
-  if (isFile && !isAll)
-    for (const database of first.others.keys()) skipped.set(database, '--database copies only database 0')
+  if (!isAll) for (const database of wanted) skipped.set(database, '--database copies only database 0')
   report({ database: start, source: first }, more, skipped, endpoint, input, shell)
   if (!isAll && into === undefined && endpoint.database !== 0 && endpoint.database < databaseCount)
     shell.stderr.write(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
-  // A skipped database of a server is no failure: scripts for earlier releases import it with a second command, or do not want it.
-  const status = isComplete && !(isFile && skipped.size > 0) ? exitCodes.done : exitCodes.failed
+  for (const database of skipped.keys())
+    shell.stderr.write(`To accept leaving out database ${database}, add --exclude-database ${database}.\n`)
+  const status = isComplete && skipped.size === 0 ? exitCodes.done : exitCodes.failed
   return reportMatches(choice.matches, shell.stderr, status)
 }
 

@@ -1,6 +1,6 @@
 /** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
 
-import { createReadStream } from 'node:fs'
+import { createReadStream, statSync } from 'node:fs'
 import { recognize } from '../../../backup/import/redis/rdb-file.ts'
 import { obstacleIn, ReplacedStreams } from '../../../backup/import/replaced-streams.ts'
 import { restoreFences } from '../../../backup/restore/fences.ts'
@@ -8,7 +8,6 @@ import { Filter } from '../../../backup/restore/filter.ts'
 import { restoreGroup } from '../../../backup/restore/restore-group.ts'
 import type { WriteTarget } from '../../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../../backup/restore/write-back.ts'
-import { ignoredFieldWarner } from '../../../base/api/json/fields.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import {
   connectionOptions,
@@ -74,6 +73,7 @@ export const importSubcommand: Subcommand = {
     },
     ...selectionOptions,
     exclude: { kind: 'list', describe: 'No keys with this prefix' },
+    'exclude-database': { kind: 'list', describe: 'Leave out this database of Redis or an RDB file' },
     as: { kind: 'text', describe: 'New prefix for the keys of one --prefix' },
     compare: {
       kind: 'boolean',
@@ -137,6 +137,7 @@ export const importSubcommand: Subcommand = {
     const mode = ['follow', 'finish', 'compare'].find(flag => input.options[flag] === true)
     if (input.options.continue !== undefined && (mode === undefined || !isRedisUrl(source)))
       throw new UsageError(['--continue needs a Redis URL and --follow'])
+    if (isClusterUrl(source)) rejectExcludedDatabases(input)
     if (isClusterUrl(source)) return await importCluster(source, input, shell)
     if (mode !== undefined) {
       if (isRedisUrl(source)) return await followOrCompareRedis(source, input, shell)
@@ -152,8 +153,14 @@ export const importSubcommand: Subcommand = {
   },
 }
 
+function rejectExcludedDatabases({ options }: Input): void {
+  if (options['exclude-database'] !== undefined)
+    throw new UsageError(['--exclude-database applies only to Redis and RDB files'])
+}
+
 async function importFile(nodes: Nodes, input: Input, shell: Shell): Promise<unknown> {
   const file = await recognize(sourceOf(input.positionals[0], shell))
+  if (!file.isRdb) rejectExcludedDatabases(input)
   return await (file.isRdb
     ? importRdb(file, nodes, input, shell)
     : importLines(file.content, nodes, input, shell))
@@ -234,7 +241,6 @@ async function importLines(
     fromLine,
   )
   const { texts, numbering } = await jsonTextsOf(source, lineBytesMax)
-  const onIgnored = ignoredFieldWarner(text => shell.stderr.write(text), numbering)
   const replaced = new ReplacedStreams(async name => {
     matches.onStream(name)
     if (!existing.has(name) || filter.stream(name) === null) return false
@@ -244,13 +250,9 @@ async function importLines(
     return obstacle === null
   })
   try {
-    await writer.write(
-      overwrite && existing.size > 0 ? replaced.divert(texts, onIgnored, numbering) : texts,
-      onIgnored,
-      numbering,
-    )
+    await writer.write(overwrite && existing.size > 0 ? replaced.divert(texts, numbering) : texts, numbering)
     const copied = await replaced.publish(restoring, shell.signal, lines =>
-      new WriteBack(target, selection, 'replace', counts).write(lines, onIgnored, numbering),
+      new WriteBack(target, selection, 'replace', counts).write(lines, numbering),
     )
     counts.records += copied
   } catch (error) {
@@ -282,7 +284,13 @@ async function importLines(
 
 function sourceOf(file: string | undefined, shell: Shell): AsyncIterable<Uint8Array | string> {
   const { stdin, signal } = shell
-  if (file !== undefined && file !== '-') return createReadStream(file, { signal, highWaterMark: 256 * 1024 })
+  if (file !== undefined && file !== '-') {
+    if (statSync(file, { throwIfNoEntry: false })?.isDirectory())
+      throw new UsageError([
+        `${file} is a directory; name the RDB or JSON file in it, or use restore if it is a backup`,
+      ])
+    return createReadStream(file, { signal, highWaterMark: 256 * 1024 })
+  }
   if (stdin.isTerminal || stdin.stream === null)
     throw new UsageError(['source: expected a file, a Redis URL, or lines on standard input'])
   return inputOf(shell)!

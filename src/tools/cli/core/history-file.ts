@@ -10,15 +10,25 @@ import { replaceFile } from '../../../base/lib/replace-file.ts'
 export const historyLinesMax = 1_000
 const ownerOnly = 0o600
 
-/** ROUNDHOUSE_HISTORY, or a file under XDG_STATE_HOME or the home directory. Null if the history is disabled. */
+/** ROUNDHOUSE_HISTORY, or a file under XDG_STATE_HOME or the home directory. Null if the history is disabled, or there is no such directory. */
 export function historyPath(
   env: Readonly<Record<string, string | undefined>>,
-  home = homedir(),
+  home = homeDirectory(),
 ): string | null {
   if (env.ROUNDHOUSE_HISTORY !== undefined)
     return env.ROUNDHOUSE_HISTORY === '' ? null : env.ROUNDHOUSE_HISTORY
   const { XDG_STATE_HOME: state = '' } = env
-  return state === '' ? join(home, '.roundhouse_history') : join(state, 'roundhouse', 'history')
+  if (state !== '') return join(state, 'roundhouse', 'history')
+  return home === '' ? null : join(home, '.roundhouse_history')
+}
+
+/** Empty for a user without HOME and without an entry in the user database, as in many containers. */
+function homeDirectory(): string {
+  try {
+    return homedir()
+  } catch {
+    return ''
+  }
 }
 
 export class HistoryFile {

@@ -1,7 +1,6 @@
 /** The `geo` subcommands, for single objects and for files. */
 import { createReadStream } from 'node:fs'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
-import { textOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
 import { parseDuration } from '../../../base/lib/units.ts'
 import { type GeoFormat, geoFormats } from '../../../client/geo/export.ts'
@@ -153,7 +152,7 @@ const importAll: Subcommand = {
     'it is reported with its line and nothing is saved, unless you pass --skip-bad.',
   run: async (input, shell) => {
     const { id, lat, lon } = input.options as GeoColumns
-    const { objects, replaced, errors, warnings } = await readFile(await textIn(input, shell), {
+    const { objects, replaced, errors, warnings } = await readFile(await bytesIn(input, shell), {
       id,
       lat,
       lon,
@@ -199,16 +198,16 @@ function show(input: Input, shell: Shell, object: GeoObject<Buffer>, meters?: nu
 }
 
 /** Throws UsageError. */
-async function readFile(text: string, columns: GeoColumns): Promise<GeoFile> {
-  const { readGeoFile } = await import('../../../client/geo/file.ts')
+async function readFile(saved: Buffer, columns: GeoColumns): Promise<GeoFile> {
+  const { geoFileText, readGeoFile } = await import('../../../client/geo/file.ts')
   try {
-    return readGeoFile(text, columns)
+    return readGeoFile(geoFileText(saved), columns)
   } catch (error) {
     throw error instanceof UnknownFormat ? new UsageError([error.message]) : error
   }
 }
 
-async function textIn({ options: { file } }: Input, shell: Shell): Promise<string> {
+async function bytesIn({ options: { file } }: Input, shell: Shell): Promise<Buffer> {
   const stream = file === undefined ? inputOf(shell) : createReadStream(String(file))
   if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
   const chunks: Buffer[] = []
@@ -218,5 +217,5 @@ async function textIn({ options: { file } }: Input, shell: Shell): Promise<strin
     shell.signal.throwIfAborted()
     throw new UsageError([`--file ${file}: ${systemReason(error)}`])
   }
-  return textOf(Buffer.concat(chunks))
+  return Buffer.concat(chunks)
 }

@@ -3,7 +3,6 @@
  * batch once. A partition has only one batch in flight, so nothing is appended after a batch that failed.
  */
 import { createReadStream, fstatSync, statSync } from 'node:fs'
-import { ignoredFieldWarner } from '../../../base/api/json/fields.ts'
 import { type GivenRecord, headerInputs } from '../../../base/api/json/record.ts'
 import type { Partitioning } from '../../../base/api/streams/partitioner.ts'
 import { isError, RoundhouseError } from '../../../base/errors.ts'
@@ -280,10 +279,9 @@ class ProduceRun {
     // The length prefix of a large value takes two more bytes than that of an empty one.
     const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: freeBytes }
-    const onIgnored = ignoredFieldWarner(text => this.shell.stderr.write(text))
     const read = (line: Buffer, number: number) => {
       if (isBlank(line)) return null
-      const own = recordOfLine(line, number, onIgnored)
+      const own = recordOfLine(line, number)
       const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
       try {
         if (line.length > recordBytesMax / 2) storedBytes(record)

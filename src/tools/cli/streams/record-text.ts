@@ -1,5 +1,4 @@
 /** Parses records and headers given to the CLI. */
-import type { OnIgnoredField } from '../../../base/api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordOfJson } from '../../../base/api/json/record.ts'
 import { UsageError } from '../core/shell.ts'
 
@@ -17,9 +16,9 @@ export function headersOf(text: string): { name: string; value: Buffer }[] {
 }
 
 /** Parses one line of `produce --json`. Throws UsageError with the line number. */
-export function recordOfLine(line: Buffer, number: number, onIgnored?: OnIgnoredField): GivenRecord {
+export function recordOfLine(line: Buffer, number: number): GivenRecord {
   try {
-    return recordOfJson(line, name => onIgnored?.(name, number))
+    return recordOfJson(line)
   } catch (error) {
     if (error instanceof NoRecord) throw new UsageError([`line ${number}: ${error.message}`])
     throw error

@@ -677,12 +677,16 @@ describe('an import that follows Redis', () => {
     assert.match(`${exit} ${err}`, /^1 .*not imported: 2 keys that the destination's user may not write/s)
     const compared = await start(t, `${urlOf(redis!)}/0`, '--compare', '--prefix', 'app:', ...node).ended
     assert.equal(compared.out, 'compared 2 keys: no differences\n')
-    // A one-time import succeeds without a whole database, but not without a part of one.
     assert.equal((await start(t, urlOf(redis!), ...node).ended).exit, 1)
     await source('DEL other')
     for (const line of ['SELECT 16', 'SET beyond 1', 'SELECT 2']) await source(line, 2)
     const once = await start(t, urlOf(redis!), ...node).ended
-    assert.match(`${once.exit} ${once.err}`, /^0 database 2 .*not imported.*database 16 .*not imported/s)
+    assert.match(`${once.exit} ${once.err}`, /^1 database 2 .*not imported.*database 16 .*not imported/s)
+    const excluded = [urlOf(redis!), ...node, '--exclude-database', '2', '--exclude-database', '16']
+    assert.equal((await start(t, ...excluded).ended).exit, 0)
+    assert.equal((await start(t, ...excluded, '--compare').ended).exit, 0)
+    assert.equal((await start(t, urlOf(redis!), ...node, '--database', '0').ended).exit, 1)
+    assert.equal((await start(t, `${urlOf(redis!)}/0`, ...node).ended).exit, 0)
   })
 
   test('lets BullMQ workers switch over without losing a job', async t => {

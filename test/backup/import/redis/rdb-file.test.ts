@@ -36,6 +36,17 @@ describe('recognizing an RDB file', () => {
     assert.deepEqual(await read(bytesOf('')), { isRdb: false, isCompressed: false, content: bytesOf('') })
   })
 
+  it('names the formats that import does not read', async () => {
+    const tar = bytesOf(`${'dump.rdb'.padEnd(257, '\0')}ustar`.padEnd(1_024, '\0'))
+    for (const [content, error] of [
+      [tar, /it is a tar archive, and only JSON lines, JSON arrays and RDB files can be read; unpack it/],
+      [gzipSync(tar), /it is a tar archive/],
+      [bytesOf('(\xb5/\xfd'), /it is compressed with zstd/],
+      [bytesOf('*2\r\n$6\r\nSELECT\r\n'), /append-only file/],
+    ] as const)
+      await assert.rejects(read(content), error)
+  })
+
   it('rejects truncated gzip data', async () => {
     const whole = gzipSync(`REDIS0010${'x'.repeat(1_000)}`)
     for (let length = 2; length < whole.length; length++)

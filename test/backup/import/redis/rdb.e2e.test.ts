@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { connect } from 'node:net'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
@@ -107,6 +107,34 @@ describe('an import from an RDB file', { skip }, () => {
     const all = await attempt([fileOf(high)])
     assert.match(all.err, /^database 20 has 1 key\n {2}not imported: the last database is 15/)
     assert.deepEqual([one.exit, all.exit], [1, 1])
+    assert.equal((await attempt([fileOf(high), '--exclude-database', '20'])).exit, 0)
+    const others = await attempt([fileOf(dump), '--exclude-database', '0'])
+    assert.deepEqual([others.exit, others.out], [0, 'imported: 1 key\n'])
+  })
+
+  it('works with any locale and a relative TMPDIR, and names a TMPDIR that it cannot use', async t => {
+    const { env } = process
+    t.after(() => {
+      process.env = env
+    })
+    process.env = { ...env, LC_ALL: 'xx_XX.UTF-8' }
+    const long = join(directory, 'd'.repeat(100))
+    mkdirSync(long)
+    for (const [path, expected] of [
+      [relative('.', scratch), /^0 /],
+      [long, /^1 .*set TMPDIR to a shorter one/],
+      [join(directory, 'missing'), /^1 .*set TMPDIR to a writable directory/],
+    ] as const) {
+      env.TMPDIR = path
+      const { exit, err } = await attempt([fileOf(dump)]).finally(() => {
+        env.TMPDIR = scratch
+      })
+      assert.match(`${exit} ${err}`, expected)
+    }
+  })
+
+  it('says that a directory is no file', async () => {
+    assert.match((await attempt([directory])).err, /is a directory; name the RDB or JSON file in it/)
   })
 
   it('writes nothing from a file that is truncated, damaged or too new', async () => {

@@ -322,6 +322,7 @@ describe('a history file', () => {
     assert.equal(historyPath({ XDG_STATE_HOME: '/state' }, '/home/ada'), '/state/roundhouse/history')
     assert.equal(historyPath({ XDG_STATE_HOME: '/state', ROUNDHOUSE_HISTORY: '/h' }, '/home/ada'), '/h')
     assert.equal(historyPath({ ROUNDHOUSE_HISTORY: '' }, '/home/ada'), null)
+    assert.equal(historyPath({}, ''), null)
   })
 
   it('is private, lists the newest line first, and has no consecutive duplicates', () => {

@@ -126,11 +126,11 @@ describe('the stream subcommands', () => {
     }
   })
 
-  it('store JSON values as their text, skip blank lines, and warn once about each ignored field', async () => {
+  it('store JSON values as their text, skip blank lines, and stop at an unknown field', async () => {
     await run('stream create objects')
-    const input = '{"value":{"id":9007199254740993},"ttl":1}\n \t\n{"value":1.50,"ttl":2,"color":"red"}\n'
+    const input = '{"value":{"id":9007199254740993}}\n \t\n{"value":1.50}\n{"value":21.5,"unit":"C"}\n'
     const { exit, err } = await run('produce objects --json', input)
-    assert.deepEqual([exit, err.match(/line \d+|"\w+"/g)], [0, ['line 1', '"ttl"', 'line 3', '"color"']])
+    assert.deepEqual([exit, /line 4: a record has no field "unit"/.test(err)], [2, true])
     assert.equal((await run('consume objects')).out, '{"id":9007199254740993}\n1.50\n')
   })
 
