@@ -227,4 +227,14 @@ export const featureLevels = {
   machines: 14,
   /** META.REWIND.*, SHARD.HOLD, SHARD.RELEASE and IMAGE.PRUNE. */
   rewinds: 14,
+  /** Long members with equal scores are in the order of all their bytes (keyspace/types/tied-members.ts). */
+  tiedMembers: 14,
+  /** Scores have the digits of Redis 7.4, and a bound may be beyond the range of a double. */
+  redisScores: 14,
+  /** A member of a geo set can be on the northern or eastern edge of the map. */
+  geoEdges: 14,
+  /** Bits beyond the size limit of a value can be read, and the error of a write names that limit. */
+  highBitOffsets: 14,
+  /** The pages of scans and stream keys fit the default limit of gRPC clients. */
+  smallPages: 14,
 } as const

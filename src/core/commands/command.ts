@@ -110,6 +110,8 @@ export interface Command {
   readonly isGuard?: true
   /** Combines the replies of the shards that a call was scattered to, in the order of the call's keys. */
   readonly gather?: (parts: readonly GatherPart[], args: readonly Bytes[]) => Reply
+  /** With `preconditions`: whether these parts fill the reply, so that the remaining ones are left to the next call. */
+  readonly isPageFull?: (parts: readonly GatherPart[]) => boolean
   /**
    * For a write with `gather` whose part in one shard can fail on its own: reads that fail in the same cases. Across
    * shards they run first, so that the command takes effect in all shards or in none.
@@ -178,7 +180,7 @@ const blank: Record<keyof Command, undefined> = {
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
   prepare: undefined, mayBeLarge: undefined, mayBeLargeOf: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
-  lockOf: undefined, elementsOf: undefined, elementList: undefined, slices: undefined,
+  lockOf: undefined, elementsOf: undefined, elementList: undefined, slices: undefined, isPageFull: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {

@@ -64,11 +64,15 @@ export function scoreOf(position: Position, within = world): number {
   return interleaved(x, y)
 }
 
-/** Returns the center of the cell with this score. */
-export function positionOf(score: number): Position {
+/**
+ * Returns the center of the cell with this score. As in Redis, a position on the northern or eastern edge is in a cell beyond
+ * the map, whose number has more than 52 bits. Without `hasEdges`, it wraps around to the opposite edge.
+ */
+export function positionOf(score: number, hasEdges = true): Position {
   const [high, low] = [Math.floor(score / 2 ** 26), score % 2 ** 26]
-  const x = everyOther(high >>> 1) * 2 ** 13 + everyOther(low >>> 1)
-  const y = everyOther(high) * 2 ** 13 + everyOther(low)
+  const highBits = hasEdges ? 16 : 13
+  const x = everyOther(high >>> 1, highBits) * 2 ** 13 + everyOther(low >>> 1, 13)
+  const y = everyOther(high, highBits) * 2 ** 13 + everyOther(low, 13)
   const { west, east, south, north } = areaOf({ x, y, step: finestStep })
   const within = (value: number, min: number, max: number) => Math.min(max, Math.max(min, value))
   return {
@@ -91,9 +95,9 @@ function spread(bits: number): number {
   return (spread | (spread << 1)) & 0x55555555
 }
 
-function everyOther(bits: number): number {
+function everyOther(bits: number, count: number): number {
   let found = 0
-  for (let i = 0; i < 13; i++) found |= ((bits >>> (2 * i)) & 1) << i
+  for (let i = 0; i < count; i++) found |= ((bits >>> (2 * i)) & 1) << i
   return found
 }
 
@@ -147,15 +151,15 @@ const directions = [
   [-1, -1],
 ] as const
 
-/** Returns the cell of the center and the neighbors that the shape may overlap. */
-export function cellsAround(shape: Shape, center: Position): Cell[] {
+/** Returns the cell of the center and the neighbors that the shape may overlap. See `positionOf` for `hasEdges`. */
+export function cellsAround(shape: Shape, center: Position, hasEdges = true): Cell[] {
   const bounds = boundsOf(shape, center)
   const reach =
     shape.kind === 'circle'
       ? shape.radius
       : Math.sqrt(shape.width * shape.width + shape.height * shape.height) / 2
   let step = stepFor(reach, center.latitude)
-  if (step > 1 && !isCovered(cellOf(center, step), bounds)) step--
+  if (step > 1 && !isCovered(cellOf(center, step), bounds, hasEdges)) step--
   const cell = cellOf(center, step)
   const area = areaOf(cell)
   const isNeeded = ([x, y]: readonly [number, number]) =>
@@ -166,23 +170,24 @@ export function cellsAround(shape: Shape, center: Position): Cell[] {
       (x < 0 && area.west < bounds.west) ||
       (x > 0 && area.east > bounds.east)
     )
-  const cells = directions.filter(isNeeded).map(([x, y]) => neighbor(cell, x, y))
+  const cells = directions.filter(isNeeded).map(([x, y]) => neighbor(cell, x, y, hasEdges))
   // With very large cells, the same cell can be the neighbor on both sides.
   return cells.filter(({ x, y }, i) => i === 0 || cells[i - 1]!.x !== x || cells[i - 1]!.y !== y)
 }
 
 /** Wraps around at the antimeridian and, as in Redis, at the poles. */
-function neighbor({ x, y, step }: Cell, east: number, north: number): Cell {
+function neighbor({ x, y, step }: Cell, east: number, north: number, hasEdges: boolean): Cell {
   const cells = 2 ** step
-  return { x: (x + east + cells) % cells, y: (y + north + cells) % cells, step }
+  const moved = (at: number, by: number) => (by === 0 && hasEdges ? at : (at + by + cells) % cells)
+  return { x: moved(x, east), y: moved(y, north), step }
 }
 
-function isCovered(cell: Cell, bounds: Area): boolean {
+function isCovered(cell: Cell, bounds: Area, hasEdges: boolean): boolean {
   return (
-    areaOf(neighbor(cell, 0, 1)).north >= bounds.north &&
-    areaOf(neighbor(cell, 0, -1)).south <= bounds.south &&
-    areaOf(neighbor(cell, 1, 0)).east >= bounds.east &&
-    areaOf(neighbor(cell, -1, 0)).west <= bounds.west
+    areaOf(neighbor(cell, 0, 1, hasEdges)).north >= bounds.north &&
+    areaOf(neighbor(cell, 0, -1, hasEdges)).south <= bounds.south &&
+    areaOf(neighbor(cell, 1, 0, hasEdges)).east >= bounds.east &&
+    areaOf(neighbor(cell, -1, 0, hasEdges)).west <= bounds.west
   )
 }
 

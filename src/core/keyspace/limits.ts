@@ -34,8 +34,14 @@ export const limits = {
   elementsMax: 2 ** 32 - 1,
   /** Total size of the elements that one command moves (LREM, COPY). */
   movedBytesMax: 32 * 1024 * 1024,
-  /** A scan page ends after visiting this many bytes, or after `scanStepsMax` steps of pattern matching. */
+  /**
+   * A reply whose size the node chooses, unless its first item is larger. With the framing of 10,000 items, it stays below the
+   * 4 MiB that gRPC clients accept by default.
+   */
+  pageBytesMax: 3 * 1024 * 1024,
+  /** Below `featureLevels.smallPages`, a scan page ends after visiting this many bytes. */
   scanBytesMax: 4 * 1024 * 1024,
+  /** A scan page ends after this many steps of pattern matching. */
   scanStepsMax: 2_000_000,
   patternBytesMax: 1024,
   /** How long WATCH of a missing key stays valid; after that, EXEC aborts. Entries depend on it. */

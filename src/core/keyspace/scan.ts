@@ -48,13 +48,13 @@ export function scanKeys(
   const first = prefixes.header + prefix
   const behind = after === null ? first : `${prefixes.header}${toLatin1(after)}\0`
   const items: Bytes[] = []
-  const budget = new PageBudget(page)
+  const budget = new PageBudget(page, keys.level)
   const last = endOf(first)
   const { flushedBefore } = keys
   if (behind >= last || (flushedBefore > 0 && keys.count === 0)) return { items, after: null }
   for (const [row, bytes] of keys.rows.range(behind > first ? behind : first, last)) {
-    if (budget.isSpent()) return { items, after: budget.last }
     const name = row.slice(prefixes.header.length)
+    if (budget.endsBefore(name, bytes)) return { items, after: budget.last }
     budget.visit(name, bytes)
     const header = decodeHeader(bytes)
     if (header.revision >= flushedBefore && wanted(name, header) && keys.isLive(header))
@@ -107,11 +107,11 @@ export function scanElements(
     }
   }
   const prefix = prefixes.field + header.generation
-  const budget = new PageBudget(page)
+  const budget = new PageBudget(page, keys.level)
   const from = after === null ? prefix : `${prefix}${toLatin1(after)}\0`
   for (const [row, bytes] of keys.rows.range(from, endOf(prefix))) {
-    if (budget.isSpent()) return { items, after: budget.last }
     const rowName = row.slice(prefix.length)
+    if (budget.endsBefore(rowName, bytes)) return { items, after: budget.last }
     budget.visit(rowName, bytes)
     const field = type === 'hash' ? keys.fieldOf(owner, bytes) : null
     if (field === null && !isMemberRow(rowName.length, bytes.length, type === 'set' ? 0 : 8))
@@ -132,9 +132,11 @@ class PageBudget {
   last: Bytes | null = null
   visited = 0
   private readonly limits: PageLimits
+  private readonly level: number
   private bytes = 0
 
-  constructor(limits: PageLimits) {
+  constructor(limits: PageLimits, level: number) {
+    this.level = level
     this.limits = limits
   }
 
@@ -144,10 +146,14 @@ class PageBudget {
     this.bytes += name.length + value.length
   }
 
-  isSpent(): boolean {
+  endsBefore(name: string, value: Bytes): boolean {
+    const isFull =
+      this.level < featureLevels.smallPages
+        ? this.bytes > limits.scanBytesMax
+        : this.visited > 0 && this.bytes + name.length + value.length > limits.pageBytesMax
     return (
       this.visited >= Math.min(this.limits.rowsMax, limits.rowsVisitedMax) ||
-      this.bytes > limits.scanBytesMax ||
+      isFull ||
       (this.visited > 0 && this.limits.isExhausted())
     )
   }

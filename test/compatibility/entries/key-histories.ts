@@ -127,4 +127,39 @@ export const keyHistories: Record<string, History> = {
   boundedWrites: { levels: [9, 9], write: writeTooMuch },
   hotKeysHint: { levels: [11, 13], write: log => log.together('SET k v; OBJECT FREQ k', sessionOf(log, 1)) },
   writeMemory: { levels: [10, 11], write: writeTooMuch },
+  tiedMembers: {
+    levels: [13, 13],
+    write(log) {
+      const long = 'm'.repeat(600)
+      log.run(`ZADD z ${words(30, i => `0 ${long}${i}`)}; ZRANK z ${long}7; ZRANGE z 3 5; ZPOPMIN z;
+        ZREMRANGEBYLEX z - [${long}3; ZINCRBY z 1 ${long}8; ZREM z ${long}9`)
+    },
+  },
+  redisScores: {
+    levels: [13, 13],
+    write: log =>
+      log.run(`ZINCRBY z 253327479040049152 a; ZADD z INCR 1e19 b; ZADD z 0.00001234 c; ZSCORE z a; ZMSCORE z b;
+        ZRANK z a WITHSCORE; ZRANGE z 0 -1 WITHSCORES; ZSCAN z 0; ZUNION 1 z WITHSCORES; ZRANDMEMBER z 3 WITHSCORES;
+        ZCOUNT z 0 1e309; ZREMRANGEBYSCORE z 1e-400 1; ZPOPMAX z; ZMPOP 1 z MAX`),
+  },
+  geoEdges: {
+    levels: [13, 13],
+    write: log =>
+      log.run(`GEOADD {g} 20 85.05112878 north 180 10 east 20 -85 south; GEOPOS {g} north east; GEOHASH {g} north east;
+        GEODIST {g} north south; GEOSEARCHSTORE {g}2 {g} FROMMEMBER north BYRADIUS 100 km STOREDIST`),
+  },
+  highBitOffsets: {
+    levels: [13, 13],
+    write: log =>
+      log.run('GETBIT b 70000000; BITFIELD b GET u8 70000000 SET u8 0 1; BITFIELD_RO b GET u8 70000000'),
+  },
+  smallPages: {
+    levels: [13, 13],
+    write(log) {
+      const value = 'x'.repeat(900_000)
+      log.run('XGROUP CREATE x g 0 MKSTREAM')
+      for (let i = 1; i <= 4; i++) log.run(`XADD x ${i} f ${value}; HSET h ${i} ${value}`)
+      log.run('XREADGROUP GROUP g c STREAMS x >; XAUTOCLAIM x g d 0 0; XREAD STREAMS x 0; HSCAN h 0')
+    },
+  },
 }

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { featureLevels } from '../../../src/base/feature-levels.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
 import { levelOf } from '../../../src/core/commands/machine/release.ts'
 import { commands } from '../../../src/core/commands/table.ts'
@@ -48,6 +50,72 @@ describe('names over 512 bytes', () => {
     assert.deepEqual(shard.call('ZRANGE', 'z', '0', '-1', 'WITHSCORES'), ranked)
     assert.equal(shard.call('ZRANK', 'z', ranked[77]![0]), 77)
     assert.equal(shard.call('ZREM', 'z', ...members), 200)
+  })
+})
+
+describe('members with equal scores that share their first 512 bytes', () => {
+  /** `levelAt` is the feature level of each write. */
+  function compareWithModel(seed: number, levelAt: (step: number, random: Prng) => number): void {
+    const random = new Prng(seed)
+    const shard = new Shard()
+    const scores = new Map<string, number>()
+    const anyScore = () => (seed % 2 === 0 ? 0 : random.below(3))
+    const anyMember = () =>
+      random.below(8) === 0
+        ? 'ab'[random.below(2)]!.repeat(510 + random.below(4))
+        : 'ab'[random.below(2)]!.repeat(512) + random.below(150)
+    const ranked = () => [...scores].sort(([a, x], [b, y]) => x - y || (a < b ? -1 : 1)).map(([name]) => name)
+    const namesOf = (reply: unknown) => (reply as [string, unknown][]).map(([name]) => name)
+    for (let step = 0; step < 700; step++) {
+      shard.level = levelAt(step, random)
+      const member = anyMember()
+      const kind = random.below(step < 350 ? 20 : 7)
+      const [from, to] = [random.below(scores.size + 1), random.below(4)]
+      if (kind === 0 || kind === 1)
+        assert.equal(shard.call('ZREM', 'z', member), Number(scores.delete(member)))
+      else if (kind === 2 && shard.level >= featureLevels.tiedMembers) {
+        for (const each of ranked().slice(from, from + to + 1)) scores.delete(each)
+        shard.call('ZREMRANGEBYRANK', 'z', `${from}`, `${from + to}`)
+      } else if (kind === 3 && shard.level >= featureLevels.tiedMembers) {
+        const lowest = ranked().slice(0, 1)
+        assert.deepEqual(namesOf(shard.call('ZPOPMIN', 'z')), lowest)
+        scores.delete(lowest[0]!)
+      } else {
+        scores.set(member, anyScore())
+        shard.call('ZADD', 'z', `${scores.get(member)}`, member)
+      }
+      if (step % 7 !== 0) continue
+      const all = ranked()
+      assert.deepEqual(namesOf(shard.call('ZRANGE', 'z', '0', '-1')), all)
+      assert.deepEqual(
+        namesOf(shard.call('ZRANGE', 'z', `${from}`, `${from + to}`)),
+        all.slice(from, from + to + 1),
+      )
+      if (scores.has(member)) assert.equal(shard.call('ZRANK', 'z', member), all.indexOf(member))
+      if (seed % 2 === 0)
+        assert.equal(
+          shard.call('ZLEXCOUNT', 'z', '-', `[${member}`),
+          all.filter(each => each <= member).length,
+        )
+    }
+  }
+
+  const level = featureLevels.tiedMembers
+  it('are in the order of their bytes', () => {
+    for (const seed of [1, 2]) compareWithModel(seed, () => level)
+  })
+
+  it('are in that order also if entries of an earlier level wrote some of them', () => {
+    for (const seed of [3, 4]) compareWithModel(seed, step => (step < 200 ? level - 1 : level))
+    for (const seed of [5, 6]) compareWithModel(seed, (_, random) => level - random.below(2))
+  })
+
+  it('are found by reading a logarithmic number of rows', t => {
+    const shard = new Shard()
+    shard.call('ZADD', 'z', ...Array.from({ length: 2_000 }, (_, i) => ['0', long('m') + i]).flat())
+    const get = t.mock.method(shard.rows, 'get')
+    assert.deepEqual(shard.call('ZPOPMAX', 'z'), [[`${long('m')}999`, '0']])
+    assert.ok(get.mock.callCount() < 200, `${get.mock.callCount()} rows`)
   })
 })
 

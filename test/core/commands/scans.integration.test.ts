@@ -175,7 +175,7 @@ describe('SCAN', () => {
   it('ends a page early if values are large or the pattern is expensive', () => {
     const shards = new Shards(1)
     for (const i of numbers(12)) shards.all[0]!.call('SET', i, new Uint8Array(1024 * 1024))
-    assert.equal(shards.page('0', 'COUNT', '100').keys.length, 4)
+    assert.equal(shards.page('0', 'COUNT', '100').keys.length, 2)
     assert.equal(shards.scan('COUNT', '100').length, 12)
     const costly = new Shards(1)
     for (const i of numbers(50)) costly.all[0]!.call('SET', 'a'.repeat(1000) + i, 'v')
@@ -330,7 +330,7 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     const shard = new Shard()
     for (const i of numbers(9)) shard.call('HSET', 'h', i, new Uint8Array(1024 * 1024))
     const { keys, cursor } = elements(shard, 'HSCAN', 'h', '0', 'COUNT', '100')
-    assert.deepEqual([keys.length, cursor === '0'], [4, false])
+    assert.deepEqual([keys.length, cursor === '0'], [2, false])
   })
 
   it('reject other types, invalid cursors and unknown options', () => {

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
 import { parseScore, scoreBytes } from '../../../src/core/commands/shared/score.ts'
+import { readLevel } from '../../../src/core/keyspace/limits.ts'
 import { rejection, Shard } from './shard.ts'
 
 const names = (reply: unknown) => (reply as [string, unknown][]).map(([name]) => name).join(' ')
@@ -267,7 +268,7 @@ describe('a score as text', () => {
   it('round-trips to the same double', () =>
     fc.assert(
       fc.property(fc.double({ noNaN: true }), score =>
-        assert.equal(0 + parseScore(scoreBytes(0 + score))!, 0 + score),
+        assert.equal(0 + parseScore(scoreBytes(0 + score, readLevel))!, 0 + score),
       ),
       { numRuns: 1000 },
     ))
@@ -286,7 +287,7 @@ describe('a score as text', () => {
       0,
     ])
     assert.deepEqual(
-      [0.1, 1e21, -5, 1 / 3, Infinity, -Infinity].map(score => toLatin1(scoreBytes(score))),
+      [0.1, 1e21, -5, 1 / 3, Infinity, -Infinity].map(score => toLatin1(scoreBytes(score, readLevel))),
       ['0.1', '1e+21', '-5', '0.3333333333333333', 'inf', '-inf'],
     )
   })

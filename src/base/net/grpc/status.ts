@@ -27,8 +27,10 @@ export const codeOfKind = {
   data_loss: status.DATA_LOSS,
 } as const satisfies Record<ErrorKind, status>
 
-/** Most clients limit the size of trailers (to 8 KiB or more), and an error text may quote client input. */
+/** An error text may quote client input. */
 const textCharsMax = 1024
+/** Many clients accept 8 KiB of trailers. These hold the text percent-encoded, and once or twice more in base64. */
+const encodedTextBytesMax = 2560
 const cursorCharsMax = 2048
 
 export interface ErrorFacts {
@@ -70,6 +72,7 @@ export interface GrpcStatus {
 
 export function statusOf(error: unknown): GrpcStatus {
   const facts = factsOf(error)
+  const text = forTrailers(facts.text)
   const metadata = new Metadata()
   if (facts.code !== '') {
     const details = {
@@ -79,11 +82,22 @@ export function statusOf(error: unknown): GrpcStatus {
         ...rangeOf(error),
         ...cursorOf(error),
       },
-      ...(facts.code === 'OFFSET_OUT_OF_RANGE' ? { localized: facts.text } : {}),
+      ...(facts.code === 'OFFSET_OUT_OF_RANGE' ? { localized: text } : {}),
     }
-    metadata.set(statusDetailsKey, encodeRichStatus(facts.status, facts.text, details))
+    metadata.set(statusDetailsKey, encodeRichStatus(facts.status, text, details))
   }
-  return { code: facts.status, details: facts.text, metadata }
+  return { code: facts.status, details: text, metadata }
+}
+
+function forTrailers(text: string): string {
+  let end = 0
+  let bytes = 0
+  for (const character of text) {
+    bytes += encodeURI(character).length
+    if (bytes > encodedTextBytesMax) return `${text.slice(0, end)}…`
+    end += character.length
+  }
+  return text
 }
 
 /** The requested offset and the available range, for an OFFSET_OUT_OF_RANGE error. */

@@ -15,12 +15,12 @@ const setbit = write({
   usage: 'key offset 0 | 1',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
   since: 3,
-  check([, offset, bit]) {
-    parseBitOffset(offset!)
+  check([, offset, bit], _database, level) {
+    parseBitOffset(offset!, 'write', level)
     if (![0, 1].includes(parseSafeInteger(bit!) ?? -1)) rejectOptions('bit is not an integer or out of range')
   },
   run(keyspace, [key, offsetText, bit]) {
-    const offset = parseBitOffset(offsetText!)
+    const offset = parseBitOffset(offsetText!, 'write', keyspace.level)
     const string = keyspace.getParts(key!)
     const byte = bytesAround(string, offset, 1)
     const old = bitAt(byte, offset & 7)
@@ -38,10 +38,10 @@ const getbit = read({
   usage: 'key offset',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'fast', reply: 'integer' },
   since: 3,
-  check: ([, offset]) => void parseBitOffset(offset!),
+  check: ([, offset], _database, level) => void parseBitOffset(offset!, 'read', level),
   run(keyspace, [key, offsetText]) {
     const string = keyspace.getParts(key!)
-    const offset = parseBitOffset(offsetText!)
+    const offset = parseBitOffset(offsetText!, 'read', keyspace.level)
     return count(bitAt(bytesAround(string, offset, 1), offset & 7))
   },
 })
@@ -177,9 +177,9 @@ const bitfield = write({
   events: 'setbit',
   redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
   since: 3,
-  check: ([, ...fields]) => void parseBitFields(fields),
+  check: ([, ...fields], _database, level) => void parseBitFields(fields, level),
   run(keyspace, [key, ...args]) {
-    const fields = parseBitFields(args)
+    const fields = parseBitFields(args, keyspace.level)
     const written = fields.filter(({ kind }) => kind !== 'get')
     const string = keyspace.getParts(key!)
     if (written.length === 0) return runBitFields(string, fields)
@@ -199,11 +199,12 @@ const bitfieldRo = read({
   returns: 'custom',
   redis: { since: '6.0.0', group: 'bitmap', flags: 'fast', reply: 'integers' },
   since: 3,
-  check([, ...fields]) {
-    if (parseBitFields(fields).some(({ kind }) => kind !== 'get'))
+  check([, ...fields], _database, level) {
+    if (parseBitFields(fields, level).some(({ kind }) => kind !== 'get'))
       rejectOptions('BITFIELD_RO only supports the GET subcommand')
   },
-  run: (keyspace, [key, ...fields]) => runBitFields(keyspace.getParts(key!), parseBitFields(fields)),
+  run: (keyspace, [key, ...fields]) =>
+    runBitFields(keyspace.getParts(key!), parseBitFields(fields, keyspace.level)),
 })
 
 export const bitmapCommands = [setbit, getbit, bitcount, bitpos, bitop, bitfield, bitfieldRo]

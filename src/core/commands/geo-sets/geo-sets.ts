@@ -1,7 +1,7 @@
 /** Redis's geospatial commands, which store positions as scores in a sorted set. */
 
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
-import { distanceOf, positionOf, scoreOf, world } from '../../geometry/cells.ts'
+import { distanceOf, type Position, positionOf, scoreOf, world } from '../../geometry/cells.ts'
 import { type ListItem, read, write } from '../command.ts'
 import { itemwise } from '../redis/itemwise.ts'
 import { writeOnly } from '../rights.ts'
@@ -12,6 +12,7 @@ import {
   degreesText,
   excerptOf,
   findMembers,
+  hasEdges,
   membersReply,
   parseSearch,
   positionValue,
@@ -72,10 +73,12 @@ const geodist = read({
     if (more.length > 0) rejectSyntax('expected at most one unit')
     if (unit !== undefined) readUnit(unit)
   },
-  run({ sortedSets }, [key, first, second, unit]) {
+  run(keyspace, [key, first, second, unit]) {
+    const { sortedSets } = keyspace
     const [a, b] = [sortedSets.score(key!, first!), sortedSets.score(key!, second!)]
     if (a === undefined || b === undefined) return nil
-    const distance = distanceOf(positionOf(a), positionOf(b)) / (unit === undefined ? 1 : readUnit(unit))
+    const [from, to] = [positionOf(a, hasEdges(keyspace)), positionOf(b, hasEdges(keyspace))]
+    const distance = distanceOf(from, to) / (unit === undefined ? 1 : readUnit(unit))
     return { kind: 'value', value: fromLatin1(distance.toFixed(4)) }
   },
 })
@@ -91,19 +94,20 @@ const geohash = read({
   returns: 'values',
   redis: { since: '3.2.0', group: 'geo', reply: 'array' },
   since: 3,
-  run({ sortedSets }, [key, ...members]) {
+  run(keyspace, [key, ...members]) {
+    const { sortedSets } = keyspace
     sortedSets.count(key!)
     const items = members.map((member): ListItem => {
       const score = sortedSets.score(key!, member)
-      return score === undefined ? {} : { value: fromLatin1(hashOf(score)) }
+      return score === undefined ? {} : { value: fromLatin1(hashOf(positionOf(score, hasEdges(keyspace)))) }
     })
     return { kind: 'list', items }
   },
 })
 
 /** Each character encodes five bits. The 52 bits of a score do not fill the eleventh, so it is always 0. */
-function hashOf(score: number): string {
-  const bits = scoreOf(positionOf(score), wholeEarth)
+function hashOf(position: Position): string {
+  const bits = scoreOf(position, wholeEarth)
   const word = Array.from({ length: 10 }, (_, i) => letters[Math.floor(bits / 2 ** (47 - 5 * i)) % 32])
   return `${word.join('')}0`
 }
@@ -125,12 +129,13 @@ const geopos = read({
     },
   },
   since: 3,
-  run({ sortedSets }, [key, ...members]) {
+  run(keyspace, [key, ...members]) {
+    const { sortedSets } = keyspace
     sortedSets.count(key!)
     const items = members.map((member): ListItem => {
       const score = sortedSets.score(key!, member)
       if (score === undefined) return {}
-      const { longitude, latitude } = positionOf(score)
+      const { longitude, latitude } = positionOf(score, hasEdges(keyspace))
       return { value: fromLatin1(`${degreesText(longitude)} ${degreesText(latitude)}`) }
     })
     return { kind: 'list', items }
@@ -155,7 +160,7 @@ const geosearch = read({
   check: args => void parseGeosearch(args),
   run(keyspace, args) {
     const search = parseGeosearch(args)
-    return membersReply(findMembers(keyspace, args[0]!, search), search)
+    return membersReply(findMembers(keyspace, args[0]!, search), search, keyspace.level)
   },
 })
 

@@ -46,7 +46,7 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
     run(keyspace, args) {
       const search = parse(args)
       const matches = findMembers(keyspace, args[0]!, search)
-      if (search.destination === undefined) return membersReply(matches, search)
+      if (search.destination === undefined) return membersReply(matches, search, keyspace.level)
       return count(storeMembers(keyspace, search.destination, matches, search))
     },
   }

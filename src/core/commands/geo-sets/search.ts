@@ -1,3 +1,4 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import {
   cellsAround,
@@ -13,11 +14,10 @@ import type { Excerpt, ListItem, Reply } from '../command.ts'
 import { itemwise } from '../redis/itemwise.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
-import { parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
 import { fromDouble, longDoubleText } from '../shared/long-double.ts'
 import { listOf } from '../shared/replies.ts'
-import { parseScore, readScore } from '../shared/score.ts'
+import { parseScore, readScore, scoreText } from '../shared/score.ts'
 
 /** A search for members near a location. GEOSEARCH and the GEORADIUS commands express it in different syntax. */
 export interface GeoSearch {
@@ -167,6 +167,8 @@ export function excerptOf(
   return 'member' in center ? { kind: 'search', search, center: center.member } : { kind: 'search', search }
 }
 
+export const hasEdges = ({ level }: Keyspace) => level >= featureLevels.geoEdges
+
 /** Throws WRONG_TYPE, and SYNTAX if the member at the center is missing. */
 export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): FoundMember[] {
   const { sortedSets } = keyspace
@@ -174,12 +176,12 @@ export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): 
   if (sortedSets.count(key) === 0) return []
   const center = centerOf(keyspace, key, search)
   const found: FoundMember[] = []
-  for (const cell of cellsAround(shape, center)) {
+  for (const cell of cellsAround(shape, center, hasEdges(keyspace))) {
     const [from, to] = scoresOf(cell)
     const ranks = sortedSets.countBefore(key, { score: from, member: '' }, { score: to, member: '' })
     for (const { score, member } of sortedSets.slice(key, ranks[0]!, ranks[1]!)) {
       if (isAny && found.length >= count) break
-      const position = positionOf(score)
+      const position = positionOf(score, hasEdges(keyspace))
       const meters = distanceWithin(shape, center, position)
       if (meters !== null)
         found.push({ member: fromLatin1(member), score, position, distance: meters / unitMeters })
@@ -193,7 +195,9 @@ export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): 
 function centerOf(keyspace: Keyspace, key: Bytes, { center }: GeoSearch): Position {
   if (!('member' in center)) return center
   const score = keyspace.sortedSets.score(key, center.member)
-  return score === undefined ? rejectOptions('could not decode requested zset member') : positionOf(score)
+  return score === undefined
+    ? rejectOptions('could not decode requested zset member')
+    : positionOf(score, hasEdges(keyspace))
 }
 
 /** Replaces the destination with the members found, scored by cell or by distance, and returns their number. */
@@ -215,11 +219,11 @@ export function storeMembers(
 export const degreesText = (degrees: number) => longDoubleText(fromDouble(degrees))
 
 /** Each item's key is a member. Its value holds the fields of WITHDIST, WITHHASH and WITHCOORD, separated by spaces. */
-export function membersReply(matches: readonly FoundMember[], { shows }: GeoSearch): Reply {
+export function membersReply(matches: readonly FoundMember[], { shows }: GeoSearch, level: number): Reply {
   const itemOf = ({ member, score, position, distance }: FoundMember): ListItem => {
     const shown = [
       ...(shows.distance ? [distance.toFixed(4)] : []),
-      ...(shows.hash ? [String(Math.trunc(score))] : []),
+      ...(shows.hash ? [scoreText(Math.trunc(score), level)] : []),
       ...(shows.position ? [degreesText(position.longitude), degreesText(position.latitude)] : []),
     ]
     return shown.length === 0 ? { key: member } : { key: member, value: fromLatin1(shown.join(' ')) }
@@ -237,15 +241,16 @@ export function resultsValue(reply: Reply, { shows }: GeoSearch): RedisValue | n
       items: [
         { kind: 'bulk', value: key! },
         ...(shows.distance ? [{ kind: 'bulk', value: fromLatin1(words.shift()!) } as const] : []),
-        ...(shows.hash
-          ? [{ kind: 'integer', value: parseSafeInteger(fromLatin1(words.shift()!))! } as const]
-          : []),
+        ...(shows.hash ? [{ kind: 'integer', value: integerOf(words.shift()!) } as const] : []),
         ...(shows.position ? [positionValue(words)] : []),
       ],
     }
   }
   return itemwise(reply, ({ items }) => ({ kind: 'array', items: items.map(resultOf) }))
 }
+
+/** The hash of a position on the eastern edge exceeds 2^53. */
+const integerOf = (text: string) => (Number.isSafeInteger(Number(text)) ? Number(text) : BigInt(text))
 
 export function positionValue(words: readonly string[]): RedisValue {
   return { kind: 'array', items: words.map(word => ({ kind: 'double', value: fromLatin1(word) })) }

@@ -15,7 +15,7 @@ const pageBytesMax = 1024 * 1024
 const pageObjectsMin = 256
 /** The limits of a whole reply leave room for one more page. */
 const replyObjectsMax = 100_000
-const replyBytesMax = limits.replyBytesMax - 2 * pageBytesMax
+const replyBytesMax = limits.pageBytesMax - pageBytesMax
 
 /**
  * Objects are sharded by ID, so every shard is queried. The result is ordered by shard and then by ID. Each shard's

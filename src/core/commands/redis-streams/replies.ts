@@ -1,5 +1,6 @@
 /** The parts of the stream commands' nested replies, and their errors. */
 import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -25,21 +26,28 @@ export function entryValue({ id, fields }: StreamEntry): RedisValue {
   return array([idValue(id), array(fields.map(bulk))])
 }
 
+/** One shard's part of a page. The rest of `limits.pageBytesMax` is for the parts before it. */
+export const shardPageBytesMax = 2 * 1024 * 1024
+
 /** The remaining capacity of a reply, in items and in bytes. Any one entry fits into an empty reply. */
 export class ReplySpace {
   private items: number
   private bytes: number
   private parts: number = limits.replyElementsMax
   private readonly bytesMax: number
+  private readonly pageBytes: number
 
-  constructor(itemsMax: number, bytesMax: number = limits.replyBytesMax) {
+  /** After the first item, the reply takes only items that keep it within `pageBytes`. */
+  constructor(itemsMax: number, bytesMax: number = limits.replyBytesMax, pageBytes = bytesMax) {
+    this.pageBytes = pageBytes
     this.bytes = this.bytesMax = bytesMax
     this.items = itemsMax
   }
 
   /** For a command that continues where its last reply ended, and can therefore return less than was requested. */
-  static ofPage(): ReplySpace {
-    return new ReplySpace(limits.streamPageMax)
+  static ofPage({ level }: Keys): ReplySpace {
+    const pageBytes = level < featureLevels.smallPages ? limits.replyBytesMax : shardPageBytesMax
+    return new ReplySpace(limits.streamPageMax, limits.replyBytesMax, pageBytes)
   }
 
   static ofWhole(keys: Keys): ReplySpace {
@@ -55,6 +63,8 @@ export class ReplySpace {
   take(parts: readonly Bytes[], extraBytes = 0): boolean {
     const bytes = entryBytes(parts) + extraBytes
     if (this.items === 0 || bytes > this.bytes || parts.length > this.parts) return false
+    const usedBytes = this.bytesMax - this.bytes
+    if (usedBytes > 0 && usedBytes + bytes > this.pageBytes) return false
     this.parts -= parts.length
     this.items--
     this.bytes -= bytes

@@ -8,7 +8,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../../keyspace/keys.ts'
-import { readLevel } from '../../keyspace/limits.ts'
+import { limits, readLevel } from '../../keyspace/limits.ts'
 import { type Consumer, StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import { type EntryId, idText, maxId, minId, nextId, previousId } from '../../keyspace/redis-streams/ids.ts'
 import { advance } from '../../keyspace/redis-streams/progress.ts'
@@ -20,7 +20,16 @@ import { done, nested, nil } from '../shared/replies.ts'
 import { countOption } from '../shared/work.ts'
 import { readId, readInteger, readName, shown, wordOf } from './arguments.ts'
 import { attend } from './members.ts'
-import { array, bulk, entryValue, idValue, noArray, ReplySpace, rejectNoGroup } from './replies.ts'
+import {
+  array,
+  bulk,
+  entryValue,
+  idValue,
+  noArray,
+  ReplySpace,
+  rejectNoGroup,
+  shardPageBytesMax,
+} from './replies.ts'
 
 export const xread = read({
   name: 'XREAD',
@@ -31,10 +40,10 @@ export const xread = read({
   redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
   since: 4,
   check: (args, _database, level) => void parseRead(args, false, level),
-  gather,
+  gather: (parts, args) => gather(partsOfPage(parts), args),
   run({ keys }, args) {
     const { split, positions, count } = parseRead(args, false, keys.level)
-    const space = ReplySpace.ofPage()
+    const space = ReplySpace.ofPage(keys)
     return replyOf(split.keys, (key, i) => {
       const stream = Stream.find(keys, key)
       const position = positions[i]!
@@ -60,13 +69,15 @@ export const xreadgroup = write({
   elementsOf: countOption(Number.POSITIVE_INFINITY),
   check: (args, _database, level) => void parseRead(args, true, level),
   gather,
+  // Delivered entries cannot be left out afterwards, so the next part is sent only if a full one would fit.
+  isPageFull: parts => bytesOfParts(parts) > limits.pageBytesMax - shardPageBytesMax,
   preconditions(args) {
     const { split, group } = parseRead(args, true)
     return split.keys.map(key => ({ command: hasGroup.name, args: [key, group!] }))
   },
   run({ keys }, args) {
     const query = parseRead(args, true)
-    const space = ReplySpace.ofPage()
+    const space = ReplySpace.ofPage(keys)
     return replyOf(query.split.keys, (key, i) => {
       const [stream, group] = groupToRead(keys, key, query.group!)
       const { consumer, events } = attend(group, query.consumer, keys.nowMs)
@@ -239,6 +250,26 @@ function deliverAgain(
   for (const pending of delivered)
     group.assign({ ...pending, deliveredMs: stream.keys.nowMs, deliveries: pending.deliveries + 1 })
   return values
+}
+
+/** At least the size of a value in any protocol. */
+function bytesOf(value: RedisValue): number {
+  if ('items' in value) return value.items.reduce((sum, item) => sum + bytesOf(item), 12)
+  return 12 + (value.kind === 'bulk' ? value.value.length : 0)
+}
+
+const bytesOfParts = (parts: readonly GatherPart[]) =>
+  parts.reduce((sum, { reply }) => sum + (reply.kind === 'nested' ? bytesOf(reply.value) : 0), 0)
+
+/** Leaves the parts that do not fit to the next call. The first one with entries is always included. */
+function partsOfPage(parts: readonly GatherPart[]): GatherPart[] {
+  let total = 0
+  return parts.filter(part => {
+    const bytes = bytesOfParts([part])
+    if (total > 0 && total + bytes > limits.pageBytesMax) return false
+    total += bytes
+    return true
+  })
 }
 
 /** Merges the replies of several shards in the order of the call's keys. */

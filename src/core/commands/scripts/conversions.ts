@@ -9,7 +9,7 @@ import { toInt64 } from '../../lua/numbers.ts'
 import { nestedDepthMax } from '../redis/nested.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { countOf } from '../shared/integer.ts'
-import { parseScore, scoreBytes } from '../shared/score.ts'
+import { parseScore, scoreText } from '../shared/score.ts'
 
 /** The version of the Redis protocol that a script has chosen with `redis.setresp`. */
 export type ScriptProtocol = 2 | 3
@@ -31,7 +31,8 @@ export function argumentAt(lua: Lua, index: number): Bytes | null {
 }
 
 function doubleText(value: number): Bytes {
-  return Number.isNaN(value) ? fromLatin1('nan') : scoreBytes(value)
+  if (Number.isNaN(value)) return fromLatin1('nan')
+  return fromLatin1(Number.isFinite(value) ? String(value) : scoreText(value))
 }
 
 /** Pushes a table with one field, such as `{ok = text}`. */

@@ -1,6 +1,7 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { limits, readLevel } from '../../keyspace/limits.ts'
 import { scanKeys } from '../../keyspace/scan.ts'
 import { type ListItem, type Plan, type Reply, read } from '../command.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../shared/cursor.ts'
@@ -27,7 +28,7 @@ export const scan = read({
     readKeyCursor(args[0]!)
     parse(args)
   },
-  plan(args, shardCount) {
+  plan(args, shardCount, _random, level = readLevel) {
     const { shard } = readKeyCursor(args[0]!)
     if (shard >= shardCount) rejectCursor(args[0]!)
     const { count } = parse(args)
@@ -45,8 +46,10 @@ export const scan = read({
         next(replies): Plan | Reply {
           for (const [i, reply] of replies.entries()) {
             assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
-            items.push(...reply.items)
             for (const { key } of reply.items) bytes += key!.length + 8
+            if (level >= featureLevels.smallPages && items.length > 0 && bytes > limits.pageBytesMax)
+              return { kind: 'list', items, cursor: writeKeyCursor({ shard: from + i, after: null }) }
+            items.push(...reply.items)
             const { shard: next } = readKeyCursor(reply.cursor)
             if (next === shardCount) return { kind: 'list', items, cursor: scanEnd }
             // The replies of the later shards are discarded, and the next page queries them again.

@@ -20,7 +20,7 @@ type Overflow = 'WRAP' | 'SAT' | 'FAIL'
 const kinds: Readonly<Record<string, BitField['kind']>> = { GET: 'get', SET: 'set', INCRBY: 'add' }
 
 /** Throws SYNTAX, NOT_INTEGER. */
-export function parseBitFields(args: readonly Bytes[]): BitField[] {
+export function parseBitFields(args: readonly Bytes[], level: number): BitField[] {
   const fields: BitField[] = []
   let overflow: Overflow = 'WRAP'
   for (let i = 0; i < args.length; ) {
@@ -39,7 +39,7 @@ export function parseBitFields(args: readonly Bytes[]): BitField[] {
     const words = kind === 'get' ? 3 : 4
     if (i + words > args.length) rejectSyntax(`${name} needs ${words - 1} arguments`)
     const { isSigned, width } = typeOf(args[i + 1]!)
-    const offset = parseBitOffset(args[i + 2]!, width)
+    const offset = parseBitOffset(args[i + 2]!, kind === 'get' ? 'read' : 'write', level, width)
     const amount = kind === 'get' ? 0n : parseAmount(args[i + 3]!)
     fields.push({ kind, isSigned, width, offset, amount, overflow })
     i += words

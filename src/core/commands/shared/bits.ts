@@ -1,3 +1,4 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
@@ -12,12 +13,17 @@ const redisBitsMax = 2n ** 32n
 const outOfRange = 'bit offset is not an integer or out of range'
 
 /** `#3` is the fourth field of `width` bits. Throws SYNTAX. */
-export function parseBitOffset(text: Bytes, width = 0): number {
+export function parseBitOffset(text: Bytes, use: 'read' | 'write', level: number, width = 0): number {
   const isField = width > 0 && text[0] === '#'.charCodeAt(0)
   const given = parseInt64(isField ? text.subarray(1) : text)
   const offset = given === undefined ? -1n : isField ? given * BigInt(width) : given
   if (offset < 0n || offset >= redisBitsMax) rejectOptions(outOfRange)
-  if (offset + BigInt(Math.max(1, width)) > bitsMax) rejectOverLimit(outOfRange)
+  const last = offset + BigInt(Math.max(1, width)) - 1n
+  if (last >= bitsMax && level < featureLevels.highBitOffsets) rejectOverLimit(outOfRange)
+  if (last >= bitsMax && use === 'write')
+    rejectOverLimit(
+      `bit offset ${last} is beyond the limit of ${largeLimits.valueBytesMax} bytes per value; use offsets of at most ${bitsMax - 1n}, in several keys`,
+    )
   return Number(offset)
 }
 

@@ -116,7 +116,9 @@ export function elementScan(
         pageLimits({ glob, count: rowsToVisit(keyspace, args[0]!, type, after, options.count) }),
         name => glob === null || glob.matches(name),
       )
-      const items = page.items.map(element => (isWithoutValues ? { key: element.name } : itemOf(element)))
+      const items = page.items.map(element =>
+        isWithoutValues ? { key: element.name } : itemOf(element, keyspace.level),
+      )
       return { kind: 'list', items, cursor: page.after === null ? scanEnd : writeElementCursor(page.after) }
     },
   })
@@ -135,7 +137,7 @@ function rowsToVisit(
   return isWhole ? flatElementsMax : count
 }
 
-function itemOf({ name, value }: Element): ListItem {
+function itemOf({ name, value }: Element, level: number): ListItem {
   if (value === undefined) return { key: name }
-  return { key: name, value: typeof value === 'number' ? scoreBytes(value) : value }
+  return { key: name, value: typeof value === 'number' ? scoreBytes(value, level) : value }
 }

@@ -47,6 +47,10 @@ export function popMembersCommand(name: string, side: Side): Command {
     frees: true,
     check: ([, count]) => void (count === undefined || parseCount(count)),
     run: (keyspace, [key, count]) =>
-      memberList(popMembers(keyspace, key!, side, count === undefined ? 1 : parseCount(count)), true),
+      memberList(
+        popMembers(keyspace, key!, side, count === undefined ? 1 : parseCount(count)),
+        true,
+        keyspace.level,
+      ),
   })
 }

@@ -69,6 +69,7 @@ export function rangeReply(keyspace: Keyspace, key: Bytes, query: RangeQuery): R
   return scoredList(
     keyspace.sortedSets.range(key, ...ranksOf(keyspace, key, query)),
     query,
+    keyspace.level,
     keyspace.keys.limits,
   )
 }

@@ -1,3 +1,4 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bound } from '../../keyspace/rows/counted-tree.ts'
@@ -32,12 +33,16 @@ export function byScore(low: Bytes, high: Bytes): Range {
     { score: from.score, member: from.isExcluded ? null : '' },
     { score: to.score, member: to.isExcluded ? '' : null },
   ]
-  return (keyspace, key) => keyspace.sortedSets.countBefore(key, ...bounds) as [number, number]
+  return (keyspace, key) => {
+    if (keyspace.level < featureLevels.redisScores)
+      for (const text of [low, high]) parseScoreBound(text, false)
+    return keyspace.sortedSets.countBefore(key, ...bounds) as [number, number]
+  }
 }
 
-function parseScoreBound(text: Bytes): { score: number; isExcluded: boolean } {
+function parseScoreBound(text: Bytes, mayRound = true): { score: number; isExcluded: boolean } {
   const isExcluded = text[0] === '('.charCodeAt(0)
-  const score = parseScore(isExcluded ? text.subarray(1) : text)
+  const score = parseScore(isExcluded ? text.subarray(1) : text, mayRound)
   if (score === undefined) rejectScoreBound(text)
   return { score, isExcluded }
 }

@@ -99,6 +99,7 @@ export function rowList(cursor: Cursor, holds: SlicedList['holds'], hint: string
 export function scoredList(
   { members, scores }: ScoredRange,
   { isReversed, withScores }: { readonly isReversed: boolean; readonly withScores: boolean },
+  level: number,
   limit?: ReplyLimit,
 ): Reply {
   const budget = new ReplyBudget(shorterRange, limit)
@@ -108,7 +109,7 @@ export function scoredList(
     const before = slices.bytes
     slices.add(members.source(i), members.from(i), members.to(i))
     if (withScores) {
-      const text = scoreText(scores[i]!)
+      const text = scoreText(scores[i]!, level)
       const at = reserve(text.length)
       slices.add(transient.bytes, at, writeLatin1(text, transient.bytes, at))
     }
@@ -138,10 +139,15 @@ function apartFromRows(slices: Slices): Slices {
 const shorterRange = 'ask for a shorter range'
 
 /** Members of a sorted set, with or without their scores. Throws REPLY_TOO_LARGE. */
-export function memberList(entries: readonly Entry[], withScores: boolean, limit?: ReplyLimit): Reply {
+export function memberList(
+  entries: readonly Entry[],
+  withScores: boolean,
+  level: number,
+  limit?: ReplyLimit,
+): Reply {
   const itemOf = ({ score, member }: Entry): ListItem => ({
     key: fromLatin1(member),
-    ...(withScores ? { value: scoreBytes(score) } : {}),
+    ...(withScores ? { value: scoreBytes(score, level) } : {}),
   })
   return listOf(entries, itemOf, shorterRange, limit)
 }

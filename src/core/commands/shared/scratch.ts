@@ -186,7 +186,7 @@ function operationsFor(scratch: Keyspace, key: Bytes, isUpdated: boolean): Opera
     operations.push({ command: 'RPUSH', args: [key, ...scratch.lists.range(key, 0, -1).values()] })
   if (type === 'zset') {
     const entries = scratch.sortedSets.slice(key, 0, scratch.sortedSets.count(key))
-    const pairs = entries.flatMap(({ score, member }) => [scoreBytes(score), fromLatin1(member)])
+    const pairs = entries.flatMap(({ score, member }) => [scoreBytes(score, readLevel), fromLatin1(member)])
     operations.push({ command: 'ZADD', args: [key, ...pairs] })
   }
   return operations

@@ -1,7 +1,7 @@
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { readLimits } from '../../keyspace/limits.ts'
+import { readLevel, readLimits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Command, type CommonMembers, read, write } from '../command.ts'
 import { storing } from './element-slices.ts'
@@ -181,6 +181,7 @@ function excerptOf(
         return memberList(
           combined(query, kind, key => sourceIn(commonIn(key))),
           query.withScores,
+          readLevel,
           readLimits,
         )
       },
@@ -210,7 +211,7 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     run(keyspace, args) {
       const query = parseArgs(args)
       const entries = combined(query, operation, key => sourceOf(keyspace, key))
-      return memberList(entries, query.withScores, keyspace.keys.limits)
+      return memberList(entries, query.withScores, keyspace.level, keyspace.keys.limits)
     },
   })
 }

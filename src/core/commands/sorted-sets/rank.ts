@@ -23,12 +23,12 @@ export function rankCommand(name: string, first: 'lowest' | 'highest'): Command 
       if (option !== undefined && toLatin1(option).toUpperCase() !== 'WITHSCORE')
         rejectSyntax('expected WITHSCORE')
     },
-    run({ sortedSets }, [key, member, option]) {
+    run({ sortedSets, level }, [key, member, option]) {
       const ascending = sortedSets.rank(key!, member!)
       if (ascending === undefined) return nil
       const rank = first === 'lowest' ? ascending : sortedSets.count(key!) - 1 - ascending
       if (option === undefined) return count(rank)
-      const score = scoreBytes(sortedSets.score(key!, member!)!)
+      const score = scoreBytes(sortedSets.score(key!, member!)!, level)
       return nested({
         kind: 'array',
         items: [

@@ -46,7 +46,7 @@ const zscore = read({
   names: args => args.slice(1),
   run(keyspace, [key, member]) {
     const score = keyspace.sortedSets.score(key!, member!)
-    return score === undefined ? nil : valueOrNil(scoreBytes(score))
+    return score === undefined ? nil : valueOrNil(scoreBytes(score, keyspace.level))
   },
 })
 
@@ -86,7 +86,7 @@ const zincrby = write({
   check: args => void readScore(args[1]!),
   run(keyspace, [key, increment, member]) {
     const [added] = keyspace.sortedSets.add(key!, [[readScore(increment!), member!]], rule, rejectNotANumber)
-    return valueOrNil(scoreBytes(added!.score))
+    return valueOrNil(scoreBytes(added!.score, keyspace.level))
   },
 })
 
@@ -101,7 +101,7 @@ const zmscore = read({
   run(keyspace, [key, ...members]) {
     const items = members.map((member): ListItem => {
       const score = keyspace.sortedSets.score(key!, member)
-      return score === undefined ? {} : { value: scoreBytes(score) }
+      return score === undefined ? {} : { value: scoreBytes(score, keyspace.level) }
     })
     return { kind: 'list', items }
   },
@@ -232,7 +232,11 @@ const zmpop = write({
     const { keys, side, count } = readPop(args, ['MIN', 'MAX'])
     const key = keys.find(key => keyspace.sortedSets.count(key) > 0)
     if (key === undefined) return nil
-    const popped = memberList(popMembers(keyspace, key, side === 'MIN' ? 'lowest' : 'highest', count), true)
+    const popped = memberList(
+      popMembers(keyspace, key, side === 'MIN' ? 'lowest' : 'highest', count),
+      true,
+      keyspace.level,
+    )
     return popped.kind === 'list' ? { kind: 'list', items: [{ key }, ...popped.items] } : popped
   },
 })
@@ -280,7 +284,7 @@ const zrandmember = read({
       }
       entries.push(found.get(rank)!)
     }
-    return memberList(entries, option !== undefined, keyspace.keys.limits)
+    return memberList(entries, option !== undefined, keyspace.level, keyspace.keys.limits)
   }),
 })
 

@@ -28,7 +28,7 @@ export const zadd = write({
     const results = keyspace.sortedSets.add(args[0]!, pairs, rule, rejectNotANumber)
     if (rule.isIncrement) {
       const [result] = results
-      return result!.outcome === 'rejected' ? nil : valueOrNil(scoreBytes(result!.score))
+      return result!.outcome === 'rejected' ? nil : valueOrNil(scoreBytes(result!.score, keyspace.level))
     }
     const counted = countsChanges ? ['added', 'updated'] : ['added']
     return count(results.filter(({ outcome }) => counted.includes(outcome)).length)

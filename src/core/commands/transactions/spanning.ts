@@ -107,11 +107,13 @@ function* scatter(statement: Statement, name: string, shardCount: number): Seque
   const { command, args } = statement
   for (const precondition of command.preconditions?.(args) ?? []) yield* send(precondition)
   const parts: GatherPart[] = []
-  for (const positions of keysByShard(statement, shardCount).values())
+  for (const positions of keysByShard(statement, shardCount).values()) {
+    if (command.isPageFull?.(parts) === true) break
     parts.push({
       positions,
       reply: yield* send({ command: name, args: argsOfPart(command, args, positions) }),
     })
+  }
   return command.gather?.(parts, args) ?? done
 }
 

@@ -28,6 +28,9 @@ import { decodeScore, numberKey, prefixes, readNumber, writeNumber, writeScore }
  * member's row name is limited (element-names.ts), so a node fits at least three items and typically about 50: a
  * million members need four levels. In-order appends, such as timestamps as scores, leave full nodes behind.
  *
+ * The caller can order a run of entries itself, with `insertAt` and `removeAt`. No bound that it searches for may then be
+ * inside that run.
+ *
  * The bound of a first child is ignored, because it receives everything smaller than its siblings. The rows depend only
  * on the sequence of calls, so replicas agree on them.
  *
@@ -70,6 +73,9 @@ interface Node {
   starts: number[] | null
 }
 
+/** Where an entry is inserted. Null means that it is searched for. */
+type Target = { readonly rank: number; readonly lowest: Bound } | 'highest' | null
+
 /** A new child to add to an inner node. */
 interface Child {
   readonly node: number
@@ -103,10 +109,19 @@ export class CountedTree {
 
   /** The entry must not be in the tree. With `isHighest`, the caller promises that it sorts last, which saves the search. */
   insert(entry: Entry, isHighest = false): void {
+    this.insertFromRoot(entry, isHighest ? 'highest' : null)
+  }
+
+  /** `lowest` is the bound before the run that the entry joins. */
+  insertAt(rank: number, entry: Entry, lowest: Bound): void {
+    this.insertFromRoot(entry, { rank, lowest })
+  }
+
+  private insertFromRoot(entry: Entry, target: Target): void {
     const { header } = this
     if (header.root === 0) header.root = this.create(Uint8Array.of(0, 0, 0))
     const left = header.root
-    const right = this.insertUnder(left, entry, true, isHighest)
+    const right = this.insertUnder(left, entry, true, target)
     if (right === null) return
     const node = this.node(left)
     const root = this.create(Uint8Array.of(1, 0, 0))
@@ -118,8 +133,18 @@ export class CountedTree {
 
   /** The entry must be in the tree. */
   remove(entry: Entry): void {
+    this.removeUnder(this.header.root, entry)
+    this.shrink()
+  }
+
+  /** The rank must be within the tree. */
+  removeAt(rank: number): void {
+    this.removeUnder(this.header.root, rank)
+    this.shrink()
+  }
+
+  private shrink(): void {
     const { header } = this
-    this.removeUnder(header.root, entry)
     let root = this.node(header.root)
     while (!isLeaf(root) && countOf(root) === 1) {
       this.drop(header.root)
@@ -192,18 +217,25 @@ export class CountedTree {
   }
 
   /** Returns the new right sibling if the node was split. `isLast` is true for the rightmost node of its level. */
-  private insertUnder(number: number, entry: Entry, isLast: boolean, isHighest: boolean): Child | null {
+  private insertUnder(number: number, entry: Entry, isLast: boolean, target: Target): Child | null {
     const node = this.node(number)
     let isAppended: boolean
     if (isLeaf(node)) {
-      const index = isHighest ? countOf(node) : entryFor(node, entry)
+      const index = target === 'highest' ? countOf(node) : (target?.rank ?? entryFor(node, entry))
       isAppended = index === countOf(node)
       splice(node, isAppended ? node.bytes.length : startsOf(node)[index]!, 0, entryBytes(entry), 1)
     } else {
-      const index = isHighest ? countOf(node) - 1 : childFor(node, entry, true)
+      let index = countOf(node) - 1
+      let below = target
+      if (target === null) index = childFor(node, entry, true)
+      else if (target !== 'highest') {
+        const found = childAt(node, target.rank, target.lowest)
+        index = found.index
+        below = { rank: found.rank, lowest: target.lowest }
+      }
       const at = startsOf(node)[index]!
       isAppended = index === countOf(node) - 1
-      const right = this.insertUnder(readNumber(node.bytes, at), entry, isLast && isAppended, isHighest)
+      const right = this.insertUnder(readNumber(node.bytes, at), entry, isLast && isAppended, below)
       addEntries(node, at, 1 - (right?.entries ?? 0))
       if (right === null) return null
       splice(node, keyEnd(node, at + childHeadBytes), 0, childBytes(right), 1)
@@ -235,19 +267,21 @@ export class CountedTree {
     return { node: number, entries: entriesOf(right), bound: boundOf(right) }
   }
 
-  private removeUnder(number: number, entry: Entry): void {
+  private removeUnder(number: number, entry: Entry | number): void {
     const node = this.node(number)
     if (isLeaf(node)) {
-      const index = entryFor(node, entry)
-      const at = startsOf(node)[index]
-      if (at === undefined || compareAt(node, at, entry) !== 0) throw this.damaged('its index lacks an entry')
+      const isRank = typeof entry === 'number'
+      const at = startsOf(node)[isRank ? entry : entryFor(node, entry)]
+      if (at === undefined || (!isRank && compareAt(node, at, entry) !== 0))
+        throw this.damaged('its index lacks an entry')
       splice(node, at, keyEnd(node, at) - at, nothing, -1)
       return
     }
-    const index = childFor(node, entry, true)
+    const found = typeof entry === 'number' ? childAt(node, entry, null) : null
+    const index = found?.index ?? childFor(node, entry as Entry, true)
     const at = startsOf(node)[index]!
     const child = readNumber(node.bytes, at)
-    this.removeUnder(child, entry)
+    this.removeUnder(child, found?.rank ?? entry)
     if (readNumber(node.bytes, at + 8) === 1) {
       this.drop(child)
       splice(node, at, keyEnd(node, at + childHeadBytes) - at, nothing, -1)
@@ -388,6 +422,22 @@ function childFor(inner: Node, bound: Bound, mayEqual: boolean): number {
     const order = compareAt(inner, starts[i + 1]! + childHeadBytes, bound)
     return order > 0 || (order === 0 && !mayEqual)
   })
+}
+
+/**
+ * Returns the child that has a rank, and the rank within it. A new entry of the run after `lowest` can fall between two
+ * children. It goes to the right one only if that child's bound is below the run, so that all bounds stay valid.
+ */
+function childAt(inner: Node, rank: number, lowest: Bound | null): { index: number; rank: number } {
+  const starts = startsOf(inner)
+  for (let index = 0, left = rank; ; index++) {
+    const entries = readNumber(inner.bytes, starts[index]! + 8)
+    const next = starts[index + 1]
+    if (left < entries || next === undefined) return { index, rank: left }
+    if (left === entries && lowest !== null && compareAt(inner, next + childHeadBytes, lowest) >= 0)
+      return { index, rank: left }
+    left -= entries
+  }
 }
 
 function boundOf(node: Node): Uint8Array {

@@ -14,6 +14,7 @@ import { prefixes } from './rows.ts'
  * The two forms differ in length, and names remain ordered by their first 512 bytes. Long names need feature level 3.
  */
 export const shortNameBytesMax = 512
+export const longRowNameBytes = shortNameBytesMax + 32
 
 export function rowNameOf(name: string): string {
   return name.length <= shortNameBytesMax ? name : name.slice(0, shortNameBytesMax) + sha256(name)

@@ -9,12 +9,19 @@
  * ```
  * Invariant: the 'f' rows and the tree hold the same members with the same scores.
  */
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { firstWhere } from '../../../base/lib/bisect.ts'
-import { type Bytes, compareRanges, copyOf, latin1Of, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, compareRanges, copyOf, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { Slices } from '../../../base/lib/slices.ts'
 import type { Keys } from '../keys.ts'
-import { type Bound, CountedTree, compareWithBound } from '../rows/counted-tree.ts'
-import { ElementRows, isLongName, isMemberRow, shortNameBytesMax } from '../rows/element-names.ts'
+import { type Bound, CountedTree, compareWithBound, type Entry } from '../rows/counted-tree.ts'
+import {
+  ElementRows,
+  isLongName,
+  isMemberRow,
+  longRowNameBytes,
+  shortNameBytesMax,
+} from '../rows/element-names.ts'
 import {
   decodeScore,
   encodeScore,
@@ -24,6 +31,7 @@ import {
   scoreBytes,
 } from '../rows/rows.ts'
 import type { Form, FormMakers } from './forms.ts'
+import { isHashedEntry, Tie } from './tied-members.ts'
 
 /** What a member of a range counts for a supervisor. A range of more than about 12,000 members then moves to a thread. */
 const meteredBytesPerMember = 1_600
@@ -166,23 +174,55 @@ class SortedSetRows implements SortedSetForm {
   set(name: Bytes, score: number, old: number | undefined): void {
     const member = this.elements.nameOf(name)
     if (old === undefined) this.header.members++
-    else this.tree.remove({ score: old, member })
+    else this.removeEntry(name, old)
     this.keys.rows.put(this.elements.rowOf(name), encodeScore(score, isLongName(member) ? name : undefined))
-    this.tree.insert({ score, member })
+    const tie = this.tieOf({ score, member })
+    if (tie?.isPlaced || (tie?.isEmpty && this.sortsTies)) tie.insert(name, member)
+    else this.tree.insert({ score, member })
   }
 
   remove(name: Bytes, score: number): void {
-    this.tree.remove({ score, member: this.elements.nameOf(name) })
+    this.removeEntry(name, score)
     this.keys.rows.delete(this.elements.rowOf(name))
     this.header.members--
   }
 
+  private removeEntry(name: Bytes, score: number): void {
+    const entry = { score, member: this.elements.nameOf(name) }
+    const tie = this.tieOf(entry)
+    if (tie?.isPlaced) this.tree.removeAt(tie.countBefore(name))
+    else this.tree.remove(entry)
+  }
+
   rank(name: Bytes, score: number): number {
-    return this.tree.countBefore({ score, member: this.elements.nameOf(name) })
+    const entry = { score, member: this.elements.nameOf(name) }
+    return this.orderedTieOf(entry)?.countBefore(name) ?? this.tree.countBefore(entry)
   }
 
   countBefore(bound: Bound): number {
-    return this.tree.countBefore(bound)
+    const { score, member } = bound
+    const tie = member === null ? null : this.orderedTieOf({ score, member })
+    return tie?.countBefore(fromLatin1(member!)) ?? this.tree.countBefore(bound)
+  }
+
+  private get sortsTies(): boolean {
+    return this.keys.level >= featureLevels.tiedMembers
+  }
+
+  private tieOf(entry: Entry): Tie | null {
+    return isLongName(entry.member) ? new Tie(this.tree, entry, each => this.fullName(each)) : null
+  }
+
+  /** Returns null if the order of the tree applies. */
+  private orderedTieOf(entry: Entry): Tie | null {
+    const tie = this.tieOf(entry)
+    return this.sortsTies || tie?.isPlaced ? tie : null
+  }
+
+  private fullName(entry: string): Bytes {
+    const row = this.keys.rows.get(this.elements.prefix + entry.slice(0, longRowNameBytes))
+    if (row === undefined) throw this.keys.damaged(this.name, 'one of its members is missing')
+    return row.subarray(scoreBytes)
   }
 
   range(from: number, to: number, onMember?: OnMember): ScoredRange {
@@ -197,19 +237,35 @@ class SortedSetRows implements SortedSetForm {
     // One row holds dozens of members, and the caller is about to sort or format each of them.
     this.keys.meter?.read(meteredBytesPerMember * scores.length)
     return {
-      members: hasLongName || onMember !== undefined ? this.withFullNames(inTree, onMember) : inTree,
+      members:
+        hasLongName || onMember !== undefined ? this.withFullNames(inTree, scores, from, onMember) : inTree,
       scores,
     }
   }
 
-  private withFullNames(inTree: Slices, onMember?: OnMember): Slices {
+  /** `from` is the rank of the first entry. */
+  private withFullNames(
+    inTree: Slices,
+    scores: readonly number[],
+    from: number,
+    onMember?: OnMember,
+  ): Slices {
     const members = new Slices()
-    for (const name of inTree) {
-      const isLong = name.length > shortNameBytesMax
-      const row = isLong ? this.keys.rows.get(this.elements.prefix + latin1Of(name, 0, name.length)) : name
-      if (row === undefined) throw this.keys.damaged(this.name, 'one of its members is missing')
-      onMember?.(isLong ? row.subarray(scoreBytes) : name)
-      members.add(row, isLong ? Math.min(scoreBytes, row.length) : 0, row.length)
+    const add = (name: Bytes) => {
+      onMember?.(name)
+      members.add(name, 0, name.length)
+    }
+    while (members.length < inTree.length) {
+      const i = members.length
+      const entry = inTree.source(i).subarray(inTree.from(i), inTree.to(i))
+      if (entry.length <= shortNameBytesMax) add(entry)
+      else if (!isHashedEntry(entry.length) || !this.sortsTies) add(this.fullName(toLatin1(entry)))
+      else {
+        const tie = this.tieOf({ score: scores[i]!, member: toLatin1(entry) })!
+        const names = tie.namesIn(from + i, from + inTree.length)
+        if (names.length === 0) throw this.keys.damaged(this.name, 'its index is out of order')
+        names.forEach(add)
+      }
     }
     return members
   }
