@@ -236,6 +236,28 @@ describe('the event log of a simulated cluster', () => {
     await check()
   })
 
+  it('counts the shards without a quorum as the verdict does, also when another node fails later', async () => {
+    const { machines, pass, events } = await boot(7, { shardCount: 32 })
+    const { meta, shards } = machines[0].node!.status()
+    // The meta shard keeps its quorum, because the nodes that are not its voters fail first.
+    const isVoter = ({ nodeId }: SimMachine) => Number(meta.voters.includes(nodeId))
+    const others = machines.slice(1).sort((a, b) => isVoter(a) - isVoter(b))
+    const crashed = new Set<string>()
+    const expected: string[] = []
+    for (const victims of [others.slice(0, 2), others.slice(2, 3)]) {
+      for (const machine of victims) {
+        machine.crash()
+        crashed.add(machine.nodeId)
+      }
+      await pass(15_000)
+      expected.push(
+        `${shards.filter(shard => shard.voters.filter(node => crashed.has(node)).length >= 2).length} of 32`,
+      )
+    }
+    const counts = (await events('shards_unavailable')).map(({ message }) => message.split(' shards')[0])
+    assert.deepEqual(counts, expected)
+  })
+
   it('records a hung disk, and shards that lose their quorum while the meta shard has one', async () => {
     const { machines, pass, start, events } = await boot(5, { shardCount: 8 })
     machines[1].disk.stall()

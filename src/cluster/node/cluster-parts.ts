@@ -148,6 +148,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     metadata: () => later().controller.metadata,
     disk: () => nodes.diskOf(nodeId),
     hasQuorum: group => later().view.hasQuorum(group),
+    isUnreachable: node => reachability.isUnreachable(node) || reachability.isOneWay(node),
   })
   const silentLeaders = new SilentLeaders({
     node: options,

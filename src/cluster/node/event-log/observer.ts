@@ -22,6 +22,8 @@ interface ObserverOptions {
   readonly metadata: () => ClusterMetadata | null
   readonly disk: () => DiskState
   readonly hasQuorum: (group: number) => boolean
+  /** Whether calls to the node fail now, which gossip learns only later. */
+  readonly isUnreachable: (node: string) => boolean
 }
 
 /** A member is down after this many heartbeats of silence. Gossip suspects it then. */
@@ -48,7 +50,8 @@ export class Observer {
   private quorumLostMs: number | null = null
   /** When this node was last without a quorum. */
   private cutOffMs: number
-  private areShardsUnavailable = false
+  /** The highest count of shards without a quorum that was reported in the current outage, or 0 outside one. */
+  private unavailableCount = 0
 
   constructor(options: ObserverOptions) {
     this.options = options
@@ -212,12 +215,12 @@ export class Observer {
 
   /** With more members than replicas, shards can lose their majority while the meta shard keeps its own. */
   private checkShards(metadata: ClusterMetadata): void {
-    if (this.down.size === 0 && !this.areShardsUnavailable) return
-    const { events, hasQuorum } = this.options
-    const shards = [...metadata.shards.keys()].filter(shard => shard !== metaGroup && !hasQuorum(shard))
-    if (shards.length > 0 === this.areShardsUnavailable) return
-    this.areShardsUnavailable = shards.length > 0
-    if (shards.length === 0) {
+    if (this.down.size === 0 && this.unavailableCount === 0) return
+    const { events, hasQuorum, isUnreachable, detector } = this.options
+    const all = [...metadata.shards.keys()].filter(shard => shard !== metaGroup)
+    if (all.every(shard => hasQuorum(shard))) {
+      if (this.unavailableCount === 0) return
+      this.unavailableCount = 0
       const cause = 'a majority of the voters of each shard responds'
       events.note({
         kind: 'shards_available',
@@ -227,16 +230,23 @@ export class Observer {
       })
       return
     }
-    const nodes = [...new Set(shards.flatMap(shard => votersOf(metadata, shard)))].filter(
-      node => this.down.has(node) || !this.options.detector.isResponsive(node, 2),
-    )
+    // Each shard notices the loss after its own timeout, so they are counted by their voters, as the verdict counts them.
+    const failedVoters = (shard: number) =>
+      votersOf(metadata, shard).filter(node => !detector.isResponsive(node) || isUnreachable(node))
+    const shards = all.filter(shard => 2 * failedVoters(shard).length >= votersOf(metadata, shard).length)
+    if (shards.length <= this.unavailableCount) return
+    const isFirst = this.unavailableCount === 0
+    this.unavailableCount = shards.length
+    const nodes = [...new Set(shards.flatMap(failedVoters))].sort()
+    const incarnations = nodes.map(node => `${node}/${detector.view.member(node)?.incarnation}`)
     const named = `${shards.slice(0, shardsNamedMax).join(', ')}${shards.length > shardsNamedMax ? ', …' : ''}`
     events.note({
       kind: 'shards_unavailable',
       nodes,
       message: `${shards.length} of ${metadata.settings.shardCount} shards lost their quorum: ${named}`,
       cause: `their voters on ${nodes.join(', ')} do not respond`,
-      isObserved: true,
+      // The log takes only the first observation of an outage. A key admits one report of each further failure.
+      ...(isFirst ? { isObserved: true } : { key: `unavailable ${shards.length} ${incarnations.join(' ')}` }),
     })
   }
 
