@@ -43,22 +43,28 @@ export async function startProxy(
   for (const [i, node] of nodes.entries()) replace(`node${i + 1}:8090`, node)
   const directory = join(parent, name)
   mkdirSync(directory)
+  return { name, address, process: (name === 'nginx' ? startNginx : startHaproxy)(directory, text) }
+}
+
+/** `text` goes into the http block. */
+export function startNginx(directory: string, text: string): OwnProcess {
   writeFileSync(join(directory, 'shipped'), text)
-  if (name === 'nginx') writeFileSync(join(directory, 'nginx.conf'), nginxMain)
-  const options = {
-    nginx: ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'],
-    haproxy: ['-db', '-n', '400', '-f', join(directory, 'shipped')],
-  }
+  writeFileSync(join(directory, 'nginx.conf'), nginxMain)
+  return start('nginx', ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'])
+}
+
+function startHaproxy(directory: string, text: string): OwnProcess {
+  writeFileSync(join(directory, 'shipped'), text)
+  return start('haproxy', ['-db', '-n', '400', '-f', join(directory, 'shipped')])
+}
+
+function start(name: ProxyName, options: readonly string[]): OwnProcess {
   const env = { PATH: process.env.PATH ?? '' }
-  return {
+  return new OwnProcess({
     name,
-    address,
-    process: new OwnProcess({
-      name,
-      command: [name, ...options[name]],
-      env,
-      isSupervised: false,
-      sharesProcessGroup: true,
-    }),
-  }
+    command: [name, ...options],
+    env,
+    isSupervised: false,
+    sharesProcessGroup: true,
+  })
 }

@@ -7,7 +7,7 @@ export type SlowPart = (typeof slowParts)[number]
 /** The number of calls that a query returns. */
 export const slowCallsLimit = { fallback: 100, max: 1_024 } as const
 
-/** Marks the HTTP requests with which the web UI loads its views. The slow log leaves them out. */
+/** Marks the HTTP requests with which the web UI loads its views. The slow log leaves them out, and they cause no prompt. */
 export const viewHeader = 'roundhouse-view'
 
 /** Newest first, which is the default, or slowest first. */

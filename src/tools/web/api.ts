@@ -26,6 +26,16 @@ export class Failure extends Error implements Problem {
   }
 }
 
+/** A denied request is not repeated soon: it would be denied and logged every time. */
+export function isDenial(problem: Problem | null): boolean {
+  return problem?.status === 401 || problem?.status === 403
+}
+
+/** Whether an edit was rejected because its key has changed. */
+export function isConflict(problem: Problem): boolean {
+  return problem instanceof Failure && problem.code === 'KEY_CHANGED'
+}
+
 /** Throws a Failure with the node's error message. */
 export async function call(path: string, options: RequestInit = {}): Promise<Response> {
   // A view loads with a signal, to stop when it is closed. What the user does, such as running a command, has none.
@@ -36,7 +46,8 @@ export async function call(path: string, options: RequestInit = {}): Promise<Res
     response = await fetch(path, { ...options, headers })
   } catch (error) {
     if (options.signal?.aborted) throw error
-    throw new Failure(0, 'UNREACHABLE', 'The node is not responding.')
+    const doubt = options.signal == null ? ' It may still have applied the request.' : ''
+    throw new Failure(0, 'UNREACHABLE', `The node is not responding.${doubt}`)
   }
   if (response.ok) return response
   const { error } = (await response.json().catch(() => ({}))) as {
@@ -76,10 +87,22 @@ export async function post<Value>(path: string, body: unknown, signal?: AbortSig
     body: JSON.stringify(body),
     signal: signal ?? null,
   })
-  return response.json()
+  return parseExactly(await response.text()) as Value
 }
 
-/** Runs a command, given as a list of arguments or as one line. */
-export function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
+/** An integer that a number would round becomes a string. */
+function parseExactly(json: string): unknown {
+  if (!/\d{16}/.test(json)) return JSON.parse(json)
+  const isRounded = (token: string) => /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token))
+  let isInString = false
+  return JSON.parse(
+    json.replace(/\\.|"|-?\d[\d.eE+-]*/g, token => {
+      if (token === '"') isInString = !isInString
+      return !isInString && isRounded(token) ? `"${token}"` : token
+    }),
+  )
+}
+
+export function run(command: readonly JsonBytes[], signal?: AbortSignal): Promise<Reply> {
   return post('/command', { command }, signal)
 }

@@ -2,7 +2,7 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { type Live, useLive } from './live.ts'
-import { ErrorMessage } from './parts.tsx'
+import { ErrorMessage, SignInLink } from './parts.tsx'
 import { type Choice, chooseTheme, chosenTheme } from './theme.ts'
 import { ClusterView } from './views/cluster.tsx'
 import { DatabasesView } from './views/databases.tsx'
@@ -49,8 +49,7 @@ export function App() {
   const [view = '', name = '', more = ''] = usePath()
   const main = useRef<HTMLElement>(null)
   const isFirst = useRef(true)
-  const tab =
-    { '': 'cluster', nodes: 'cluster', shards: 'cluster', places: 'geo', databases: 'keys' }[view] ?? view
+  const tab = { '': 'cluster', nodes: 'cluster', shards: 'cluster', databases: 'keys' }[view] ?? view
   useEffect(() => {
     document.title = [name, tabs.find(([id]) => id === tab)?.[1], 'Roundhouse'].filter(Boolean).join(' · ')
     // Move the focus to the new view, except in the key list, which keeps its focus and scroll position.
@@ -81,6 +80,7 @@ export function App() {
       </header>
       <main ref={main} tabIndex={-1}>
         <ConnectionLost live={live} />
+        {live.problem?.status === 401 && <SignedOut message={live.problem.message} />}
         {viewOf(view, name, more, live)}
       </main>
     </>
@@ -101,8 +101,9 @@ function viewOf(view: string, name: string, more: string, live: Live) {
         filters={name === 'node' || name === 'shard' ? { [name]: more } : {}}
       />
     )
-  if (view === 'geo' || view === 'places') return <GeoView namespace={name} />
+  if (view === 'geo') return <GeoView namespace={name} />
   if (overview === null) {
+    if (problem?.status === 401) return null
     if (problem?.status !== 403)
       return problem === null ? <p class="waiting">Connecting…</p> : <ErrorMessage problem={problem} />
     return (
@@ -110,7 +111,7 @@ function viewOf(view: string, name: string, more: string, live: Live) {
         <h1>You do not have access to the cluster view</h1>
         <p>{problem.message}. The other tabs show the streams and keys that you can read.</p>
         <p>
-          <a href="/login">Log in</a>
+          <SignInLink />
         </p>
       </div>
     )
@@ -119,6 +120,17 @@ function viewOf(view: string, name: string, more: string, live: Live) {
   if (view === 'nodes') return <NodeView name={name} overview={overview} />
   if (view === 'shards') return <ShardView shard={Number(name)} overview={overview} />
   return <ClusterView overview={overview} />
+}
+
+function SignedOut({ message }: { readonly message: string }) {
+  return (
+    <div class="statement warning signed-out" role="alert">
+      <h1>You are signed out</h1>
+      <p>
+        {message}. <SignInLink />
+      </p>
+    </div>
+  )
 }
 
 /** Names the connected node and its version, and shows whether it still responds. */

@@ -1,7 +1,7 @@
 /** The live state of the cluster. Follows `/page/events` while the tab is visible, and reconnects after any error. */
 import { useEffect, useState } from 'preact/hooks'
 import type { Overview, SecondRow } from '../../base/api/json/cluster-view.ts'
-import { call, type Problem, problemOf } from './api.ts'
+import { call, isDenial, type Problem, problemOf } from './api.ts'
 
 export interface Live {
   /** Null until the first message arrives. */
@@ -50,8 +50,10 @@ export async function followCluster(): Promise<never> {
       await read()
     } catch (error) {
       const problem = problemOf(error)
-      if (!document.hidden) set({ problem })
-      pauseMs = problem.status === 403 ? deniedRetryMs : retryMs
+      // The node responds, so the view is not outdated but forbidden.
+      if (isDenial(problem)) set({ problem, overview: null })
+      else if (!document.hidden) set({ problem })
+      pauseMs = isDenial(problem) ? deniedRetryMs : retryMs
     }
     if (pauseMs > 0) await new Promise(resolve => setTimeout(resolve, pauseMs))
   }

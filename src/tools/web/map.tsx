@@ -12,7 +12,8 @@ interface Frame {
 
 const degreesMax = 360
 const degreesMin = 0.02
-const cellPixels = 42
+/** The diameter of the largest marker. */
+const markerPixels = 30
 /** A pointer that moves no further than this has clicked, not dragged. */
 const clickPixelsMax = 4
 const wholeEarth: Frame = { x: -180, y: -90, width: degreesMax }
@@ -25,9 +26,19 @@ const arrows: Readonly<Record<string, readonly [number, number]>> = {
 
 export function WorldMap({ objects }: { readonly objects: readonly GeoObject[] }) {
   const [land, setLand] = useState('')
-  const [frame, setFrame] = useState(() => frameOf(objects))
+  const [frame, showFrame] = useState(() => frameOf(objects))
+  /** Until the user chooses a frame, it grows to include new objects. */
+  const isChosen = useRef(false)
+  const setFrame: typeof showFrame = next => {
+    isChosen.current = true
+    showFrame(next)
+  }
+  useEffect(() => {
+    if (!isChosen.current && (frame === wholeEarth || !objects.every(each => contains(frame, each))))
+      showFrame(frameOf(objects))
+  }, [objects])
   const [pixels, setPixels] = useState(1_000)
-  const [hovered, setHovered] = useState<Marker | null>(null)
+  const [hoveredId, setHoveredId] = useState<string | null>(null)
   const drag = useRef<{ x: number; y: number; frame: Frame } | null>(null)
   const svg = useRef<SVGSVGElement>(null)
   const zoom = (factor: number, at = { x: 0.5, y: 0.5 }) =>
@@ -82,7 +93,8 @@ export function WorldMap({ objects }: { readonly objects: readonly GeoObject[] }
     else return
     event.preventDefault()
   }
-  const markers = useMemo(() => markersOf(objects, cellPixels / scale), [objects, scale])
+  const markers = useMemo(() => markersOf(objects, markerPixels / scale), [objects, scale])
+  const hovered = markers.find(marker => marker.objects[0]!.id === hoveredId)
   return (
     <div class="map">
       <svg
@@ -106,16 +118,16 @@ export function WorldMap({ objects }: { readonly objects: readonly GeoObject[] }
         </g>
         {markers.map(marker => {
           const [x, y] = [(marker.x - frame.x) * scale, (marker.y - frame.y) * scale]
-          if (Math.min(x, y, pixels - x, pixels / 2 - y) < -cellPixels) return null
+          if (Math.min(x, y, pixels - x, pixels / 2 - y) < -markerPixels) return null
           const count = marker.objects.length
           return (
             <g
               key={marker.objects[0]!.id}
               class="marker"
               transform={`translate(${x} ${y})`}
-              onPointerEnter={() => setHovered(marker)}
+              onPointerEnter={() => setHoveredId(marker.objects[0]!.id)}
             >
-              <circle r={count === 1 ? 4 : Math.min(15, 7 + 3 * Math.log10(count))} />
+              <circle r={count === 1 ? 4 : Math.min(markerPixels / 2, 7 + 3 * Math.log10(count))} />
               {count > 1 && <text>{count < 1_000 ? count : `${(count / 1_000).toFixed(1)}k`}</text>}
             </g>
           )
@@ -128,11 +140,19 @@ export function WorldMap({ objects }: { readonly objects: readonly GeoObject[] }
         <button type="button" onClick={() => zoom(2)}>
           Zoom out
         </button>
-        <button type="button" onClick={() => setFrame(frameOf(objects))}>
+        <button
+          type="button"
+          onClick={() => {
+            isChosen.current = false
+            showFrame(frameOf(objects))
+          }}
+        >
           Show all
         </button>
         <span class="caption">
-          {hovered === null ? 'Point at a marker to see its IDs. Click to zoom in.' : markerText(hovered)}
+          {hovered === undefined
+            ? 'Point at a marker to see its IDs. Click to zoom in.'
+            : markerText(hovered)}
         </span>
         <span class="caption credit">Map data: Natural Earth</span>
       </p>
@@ -152,6 +172,10 @@ function frameOf(objects: readonly GeoObject[]): Frame {
   const [west, east, north, south] = [Math.min(...xs), Math.max(...xs), Math.min(...ys), Math.max(...ys)]
   const width = Math.min(degreesMax, Math.max(20, (east - west) * 1.3, (south - north) * 2.6))
   return clamped({ width, x: (west + east - width) / 2, y: (north + south - width / 2) / 2 })
+}
+
+function contains({ x, y, width }: Frame, object: GeoObject): boolean {
+  return object.x >= x && object.x <= x + width && object.y >= y && object.y <= y + width / 2
 }
 
 function clamped({ x, y, width }: Frame): Frame {

@@ -1,9 +1,11 @@
 /** Components and hooks that several views share. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
+import type { JsonBytes } from '../../base/api/json/bytes.ts'
 import type { PageNode } from '../../base/api/json/cluster-view.ts'
-import { type Problem, problemOf } from './api.ts'
+import { isDenial, type Problem, problemOf } from './api.ts'
 import { commandLine } from './command-line.ts'
+import { bytesOf, controls, escapedBytes, textOf } from './text.ts'
 import { useTheme } from './theme.ts'
 
 /** A command line with a copy button. `words` are the arguments of `roundhouse`. */
@@ -90,40 +92,29 @@ export function Heads({ heads }: { readonly heads: readonly Head[] }) {
   )
 }
 
-/** Wraps a user action and keeps the error of its last run. */
-export function useAction(work: () => Promise<unknown>): readonly [act: () => void, problem: Problem | null] {
-  const [problem, setProblem] = useState<Problem | null>(null)
-  const act = () =>
-    void work().then(
-      () => setProblem(null),
-      error => setProblem(problemOf(error)),
-    )
-  return [act, problem]
-}
-
-export function Form(props: {
-  readonly class: string
-  readonly onSubmit: () => void
-  readonly children: ComponentChildren
-}) {
-  const submit = (event: Event) => {
-    event.preventDefault()
-    props.onSubmit()
-  }
-  return (
-    <form class={props.class} onSubmit={submit}>
-      {props.children}
-    </form>
-  )
-}
-
 export function ErrorMessage({ problem }: { readonly problem: Problem }) {
   return (
     <p class="error-message" role="alert">
-      {problem.message}
+      {problem.message} {problem.status === 401 && <SignInLink />}
     </p>
   )
 }
+
+/** Makes the browser prompt for a password, and returns to this view. */
+export function SignInLink() {
+  return <a href={`/login${location.search}${location.hash}`}>Sign in</a>
+}
+
+/** Stored bytes as text. Control characters, which would be invisible, are shown as marked escapes. */
+export function Bytes({ bytes }: { readonly bytes: JsonBytes }) {
+  const pieces = textOf(bytes).split(controls)
+  const escaped = pieces.map((piece, i) => (i % 2 === 0 ? piece : escapedBytes(bytesOf(piece))))
+  if (pieces.length > markedPiecesMax) return <>{escaped.join('')}</>
+  return <>{escaped.map((piece, i) => (i % 2 === 0 ? piece : <mark key={i}>{piece}</mark>))}</>
+}
+
+/** More elements than this would make a large value slow to show. */
+const markedPiecesMax = 10_000
 
 /** A fraction, such as disk usage. */
 export function Meter({ share, label }: { readonly share: number; readonly label: string }) {
@@ -134,10 +125,14 @@ export function Meter({ share, label }: { readonly share: number; readonly label
 export interface Loaded<Value> {
   readonly value: Value | null
   readonly problem: Problem | null
-  readonly reload: () => void
+  /** Resolves when a load that started after the call has ended, or when the view is closed. */
+  readonly reload: () => Promise<void>
 }
 
-/** Loads when `key` changes, and every `everyMs` while the tab is visible. The last value is kept during a reload. */
+/**
+ * Loads when `key` changes, and every `everyMs` while the tab is visible. The last value is kept during a reload, and
+ * after an error that says nothing about it.
+ */
 export function useLoaded<Value>(
   key: string,
   load: (signal: AbortSignal) => Promise<Value>,
@@ -151,25 +146,38 @@ export function useLoaded<Value>(
   const [round, setRound] = useState(0)
   const current = useRef(load)
   current.current = load
+  /** The callers of `reload` that wait, or null once the view is closed. */
+  const waiting = useRef<(() => void)[] | null>([])
+  useEffect(
+    () => () => {
+      for (const resolve of waiting.current!) resolve()
+      waiting.current = null
+    },
+    [],
+  )
   useEffect(() => {
     const controller = new AbortController()
     let timer = 0
     let isDenied = false
+    let isFirst = true
     const again = async () => {
-      if (!document.hidden) {
+      const served = [...(waiting.current ?? [])]
+      // The first load does not wait for the tab, because a view that does not poll has no other.
+      if (!document.hidden || isFirst) {
+        isFirst = false
         try {
           const value = await current.current(controller.signal)
           if (!controller.signal.aborted) setState({ key, value, problem: null })
         } catch (error) {
           if (controller.signal.aborted) return
-          // Stop polling after a denial: it would be denied and logged every time.
-          isDenied = problemOf(error).status === 403
-          setState(before => ({
-            key,
-            value: before.key === key ? before.value : null,
-            problem: problemOf(error),
-          }))
+          const problem = problemOf(error)
+          isDenied = isDenial(problem)
+          const isKept = !isDenied && problem.status !== 404
+          setState(before => ({ key, value: before.key === key && isKept ? before.value : null, problem }))
         }
+        if (controller.signal.aborted) return
+        waiting.current = waiting.current?.filter(each => !served.includes(each)) ?? null
+        for (const resolve of served) resolve()
       }
       if (everyMs !== null && !controller.signal.aborted && !isDenied)
         timer = window.setTimeout(() => void again(), everyMs)
@@ -181,5 +189,11 @@ export function useLoaded<Value>(
     }
   }, [key, everyMs, round])
   const own = state.key === key ? state : { value: null, problem: null }
-  return { value: own.value, problem: own.problem, reload: () => setRound(before => before + 1) }
+  const reload = () =>
+    new Promise<void>(resolve => {
+      if (waiting.current === null) return resolve()
+      waiting.current.push(resolve)
+      setRound(before => before + 1)
+    })
+  return { value: own.value, problem: own.problem, reload }
 }

@@ -2,12 +2,19 @@
 import type { JsonBytes } from '../../base/api/json/bytes.ts'
 import { parseStartPosition } from '../../base/api/streams/start-position.ts'
 
+/** As `consume -o json` prints it. */
 export interface ShownRecord {
   readonly partition: number
   readonly offset: number
   readonly timestamp: string
   readonly key?: JsonBytes
   readonly value: JsonBytes
+  readonly null_value?: boolean
+  readonly headers?: Readonly<Record<string, JsonBytes | readonly JsonBytes[]>>
+  /** Indexes among the values of all headers. */
+  readonly null_headers?: readonly number[]
+  readonly type?: number
+  readonly producer_timestamp_ms?: number
 }
 
 /** The `from` of the next read in each partition. */

@@ -6,6 +6,28 @@ export function textOf(bytes: JsonBytes): string {
   return typeof bytes === 'string' ? bytes : `base64:${bytes.base64}`
 }
 
+export function bytesOf(value: JsonBytes): Uint8Array {
+  return typeof value === 'string'
+    ? new TextEncoder().encode(value)
+    : Uint8Array.from(atob(value.base64), each => each.charCodeAt(0))
+}
+
+/** The inverse of `bytesOf`. If the bytes are only the start of a value, a partial character at their end is dropped. */
+export function jsonBytesOf(bytes: Uint8Array, isStart = false): JsonBytes {
+  try {
+    return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes, { stream: isStart })
+  } catch {
+    return { base64: btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join('')) }
+  }
+}
+
+/** A run of characters that a browser does not show. */
+export const controls = /([^\P{Cc}\n\t]+)/u
+
+export function escapedBytes(bytes: Iterable<number>): string {
+  return Array.from(bytes, byte => `\\x${byte.toString(16).padStart(2, '0')}`).join('')
+}
+
 /** The URL fragment that opens a key. */
 export function keyAddress(key: JsonBytes): string {
   return typeof key === 'string'

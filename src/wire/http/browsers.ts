@@ -1,7 +1,7 @@
 /**
  * Protection against cross-site requests. Any web page can make a browser call localhost or an internal network.
- * - A request from another origin, identified by `Origin` or `Sec-Fetch-Site`, is rejected. The only exception is a
- *   link to the web UI at `/`.
+ * - A request from another origin, identified by `Origin` or `Sec-Fetch-Site`, is rejected. The only exceptions are a
+ *   link to the web UI at `/`, and the `Origin` of a request for its static files.
  * - DNS rebinding makes an attacker's page same-origin, and only its `Host` header reveals it. Host names that do not
  *   belong to the cluster are therefore rejected.
  */
@@ -31,9 +31,16 @@ export function rejectionOf(request: IncomingRequest, names: HostNames): HttpRes
   if (isLink(request)) return null
   const origin = request.header('origin')
   const site = request.header('sec-fetch-site')
-  const isForeign = origin !== undefined && hostOfOrigin(origin) !== host.toLowerCase()
+  // The web UI's script is no secret. Behind a proxy that rewrites Host, it must load to show the error below.
+  const isAsset = request.method === 'GET' && request.path.startsWith('/page/files/')
+  const isForeign = !isAsset && origin !== undefined && hostOfOrigin(origin) !== host.toLowerCase()
   if (!isForeign && site !== 'cross-site' && site !== 'same-site') return null
-  return errorResponse(403, 'FOREIGN_ORIGIN', `pages of ${origin ?? 'other sites'} may not call this cluster`)
+  const advice = isForeign ? ` at ${host}; a proxy must pass the Host header unchanged, with its port` : ''
+  return errorResponse(
+    403,
+    'FOREIGN_ORIGIN',
+    `pages of ${origin ?? 'other sites'} may not call this cluster${advice}`,
+  )
 }
 
 /** True for a navigation to the web UI, which changes nothing. */

@@ -1,5 +1,6 @@
 /** Dispatches a request to its route and converts the result or error to a response. */
 
+import { viewHeader } from '../../base/api/slow-calls.ts'
 import { isError } from '../../base/errors.ts'
 import { extended } from '../../base/lib/extended.ts'
 import { isExpected } from '../../base/net/grpc/status.ts'
@@ -75,10 +76,12 @@ export class HttpService {
     this.options = options
   }
 
-  private reject(error: unknown, { connection }: IncomingRequest): HttpResponse {
+  private reject(error: unknown, request: IncomingRequest): HttpResponse {
     if (!isExpected(error)) this.options.onUnexpected(error)
     const { headers, ...rest } = failure(error)
-    const needsPassword = connection.credentials.hasUsers && isError(error, 'UNAUTHENTICATED')
+    // Every poll of the web UI would open another prompt, and hang until it is closed. The UI offers to sign in instead.
+    const mayPrompt = request.connection.credentials.hasUsers && request.header(viewHeader) === undefined
+    const needsPassword = mayPrompt && isError(error, 'UNAUTHENTICATED')
     return { ...rest, headers: { ...headers, ...(needsPassword ? challenge : {}) } }
   }
 

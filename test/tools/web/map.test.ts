@@ -18,16 +18,18 @@ describe('the map', () => {
     }
   })
 
-  it('groups dense objects into markers that do not overlap, and loses none', () => {
+  it('groups dense objects into markers that are at an object and do not overlap, and loses none', () => {
     const dense = Array.from({ length: 5_000 }, (_, i) => ({
       id: `p${i}`,
       x: (i % 100) / 4,
       y: Math.floor(i / 100) / 4,
     }))
     const markers = markersOf([...dense, { id: 'alone', x: -71.5, y: 3.25 }], 10)
-    assert.deepEqual([markers.length, markers.flatMap(({ objects }) => objects).length], [7, 5_001])
-    assert.deepEqual([markers.at(-1)!.x, markers.at(-1)!.y], [-71.5, 3.25])
-    for (const a of markers)
-      for (const b of markers) assert.ok(a === b || Math.hypot(a.x - b.x, a.y - b.y) > 7)
+    assert.equal(new Set(markers.flatMap(({ objects }) => objects)).size, 5_001)
+    for (const a of markers) {
+      assert.ok(a.objects.some(({ x, y }) => x === a.x && y === a.y))
+      assert.ok(a.objects.every(({ x, y }) => Math.hypot(x - a.x, y - a.y) < 10))
+      for (const b of markers) assert.ok(a === b || Math.hypot(a.x - b.x, a.y - b.y) >= 10)
+    }
   })
 })

@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { resolve } from 'node:path'
-import { after, before, describe, it } from 'node:test'
-import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { describe, it } from 'node:test'
 import { programVersion } from '../../../src/base/lib/version.ts'
 import { connect } from '../../../src/client/client.ts'
 import { ByteBar } from '../../../src/tools/cli/backup/byte-bar.ts'
 import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { Cluster, fastFlags } from '../../support/cluster-harness.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
-import { findChromium, openChromium } from './chromium.ts'
+import { sharedBrowser } from './browser.ts'
+import { findChromium } from './chromium.ts'
+import { describeEditing } from './editing.ts'
+import { describeLiveViews } from './live-views.ts'
+import { describeSigningIn } from './signing-in.ts'
 
 const program = findChromium()
 const skip = program === null && 'there is no Chromium on PATH, and CHROMIUM names none'
@@ -17,35 +18,8 @@ const hostileKey = '<img src=x onerror=alert(1)>'
 
 describe('the web UI in a browser', { skip }, () => {
   const shared = Cluster.shared({ shardCount: 32, flags: [...fastFlags] })
-  let browser: Browser
-  /** Unexpected browser events: errors, dialogs and requests to other hosts. */
-  const mishaps: string[] = []
-  before(async () => {
-    execFileSync(process.execPath, [resolve(import.meta.dirname, '../../../scripts/build-web-ui.mjs')])
-    browser = await openChromium(program!)
-  })
-  after(() => browser?.close())
-
-  const open = async (address: string, hash = '', options: BrowserContextOptions = {}): Promise<Page> => {
-    const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options })
-    context.setDefaultTimeout(60_000)
-    const page = await context.newPage()
-    page.on('pageerror', error => mishaps.push(String(error)))
-    page.on('dialog', dialog => {
-      mishaps.push(`dialog ${dialog.message()}`)
-      void dialog.dismiss()
-    })
-    page.on('console', message => message.type() === 'error' && mishaps.push(message.text()))
-    page.on('request', request => {
-      if (new URL(request.url()).host !== address) mishaps.push(request.url())
-    })
-    await page.goto(`http://${address}/${hash}`)
-    return page
-  }
-  const end = async (page: Page) => {
-    await page.context().close()
-    assert.deepEqual(mishaps.splice(0), [])
-  }
+  const browsing = sharedBrowser(program)
+  const { open, end } = browsing
 
   it(
     'shows where the time of a slow call went, also on a phone',
@@ -357,6 +331,10 @@ describe('the web UI in a browser', { skip }, () => {
     }),
   )
 
+  describeEditing(browsing, shared)
+  describeLiveViews(browsing, shared)
+  describeSigningIn(browsing)
+
   it(
     'shows a joining node taking its share, and a node being killed',
     shared(async cluster => {
@@ -382,14 +360,46 @@ describe('the web UI in a browser', { skip }, () => {
       await page.getByText('Restart node2 with its data directory').waitFor()
       await page.getByText('roundhouse replace node2 node2').waitFor()
 
-      // Kill the node that serves the UI. The UI stays open and lists the other nodes.
-      await cluster.node(1).kill()
-      await page.getByText('node1 is not responding.').waitFor()
-      const other = page.getByRole('alert').getByRole('link', { name: 'node3' })
-      assert.match((await other.getAttribute('href'))!, new RegExp(`^http://${cluster.node(3).address}/`))
-      // The browser reports the broken connection as an error.
-      mishaps.splice(0)
       await end(page)
+    }),
+  )
+
+  it(
+    'counts the same unavailable shards in the verdict and in the events',
+    shared(async cluster => {
+      cluster.node(2).start()
+      const { meta, shards } = await cluster.settled()
+      // The meta shard keeps its quorum, so the event can be recorded.
+      const [voter, ...survivors] = cluster.nodes.filter(({ id }) => meta!.voters.includes(id))
+      const victims = [voter!, cluster.nodes.find(({ id }) => !meta!.voters.includes(id))!]
+      const lost = shards.filter(({ voters }) => victims.every(({ id }) => voters.includes(id))).length
+      const page = await open(survivors[0]!.address)
+      await page.getByRole('heading', { name: 'Healthy' }).waitFor()
+      await Promise.all(victims.map(node => node.kill()))
+      await page.getByRole('heading', { name: `${lost} of 32 shards have no quorum` }).waitFor()
+      await page.getByRole('link', { name: 'Events' }).click()
+      const event = page.getByRole('listitem').filter({ hasText: 'shards_unavailable' }).first()
+      await event.getByText(`${lost} of 32 shards lost their quorum`).waitFor()
+      await end(page)
+    }),
+  )
+
+  it(
+    'withdraws the verdict when the node that serves the page is killed, and lists the other nodes',
+    shared(async cluster => {
+      const [own, other] = cluster.awake
+      const page = await open(own!.address)
+      await page.getByText(`Live from ${own!.id}`).waitFor()
+      await own!.kill()
+      await page.getByText(`${own!.id} is not responding.`).waitFor()
+      const link = page.getByRole('alert').getByRole('link', { name: other!.id })
+      assert.match((await link.getAttribute('href'))!, new RegExp(`^http://${other!.address}/`))
+      for (const hash of ['#/', `#/nodes/${own!.id}`, '#/shards/0']) {
+        await page.goto(`http://${own!.address}/${hash}`)
+        await page.getByRole('heading', { name: 'State unknown' }).waitFor()
+        assert.equal(await page.locator('.statement').count(), 1)
+      }
+      await end(page, /net::ERR_/)
     }),
   )
 })

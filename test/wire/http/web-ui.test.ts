@@ -150,6 +150,32 @@ describe('the web UI', () => {
     for (const invalid of [{}, [7], Array(201).fill('k')]) assert.equal((await factsOf(invalid)).status, 400)
   })
 
+  it('applies an edit only to the revision that the user saw', async () => {
+    const edit = async (revision: unknown, ...commands: string[][]) => {
+      const { status, text } = await h.call(
+        'POST',
+        '/page/edit',
+        {},
+        JSON.stringify({ key: 'e', revision, commands }),
+      )
+      return status === 200 ? JSON.parse(text).reply : JSON.parse(text).error.code
+    }
+    await edit(0, ['HSET', 'e', 'a', '1'])
+    const seen = await edit(null, ['KEY.REVISION', 'e'])
+    assert.equal(await edit(seen, ['HSET', 'e', 'b', '2'], ['HDEL', 'e', 'a']), 1)
+    assert.equal(await edit(seen, ['del', 'e']), 'KEY_CHANGED')
+    assert.equal(await edit(seen, ['RENAME', '{e}other', 'e']), 'KEY_CHANGED')
+    assert.equal(
+      await edit(await edit(null, ['KEY.REVISION', 'e']), ['SET', 'e', 'x', 'NX']),
+      'CONDITION_NOT_MET',
+    )
+    assert.deepEqual(await edit(seen, ['HGETALL', 'e']), [{ key: 'b', value: '2' }])
+    assert.equal(await edit(null, ['DEL', 'e']), 1)
+    for (const revision of [undefined, '1', -1, 0.5])
+      assert.equal(await edit(revision, ['DEL', 'e']), 'INVALID_ARGUMENT')
+    assert.equal(await edit(0), 'INVALID_ARGUMENT')
+  })
+
   it('pauses a rebalance only by POST, and not for other sites', async () => {
     assert.equal((await h.call('GET', '/rebalance/pause')).status, 405)
     assert.equal((await h.call('POST', '/rebalance/pause', { origin: 'http://evil.example' })).status, 403)

@@ -17,6 +17,8 @@ export interface StreamSummary {
 }
 
 export interface StreamView extends StreamSummary {
+  /** A stream that is created again gets a new one. */
+  readonly id: number
   readonly parts: readonly {
     readonly partition: number
     readonly shard: number

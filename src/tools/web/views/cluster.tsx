@@ -7,11 +7,12 @@ import type { Action } from '../../../base/api/health/findings.ts'
 import { progressText } from '../../../base/api/health/lag.ts'
 import type { Overview, Size } from '../../../base/api/json/cluster-view.ts'
 import { amount } from '../../../base/lib/plural.ts'
+import { Button, useAction } from '../action.tsx'
 import { call } from '../api.ts'
 import { Chart } from '../chart.tsx'
 import { isCheckoutHost } from '../command-line.ts'
 import { bytesText, countText, durationText, latencyText, leaderlessText } from '../format.ts'
-import { ErrorMessage, Facts, Heads, Meter, NodeName, useAction } from '../parts.tsx'
+import { ErrorMessage, Facts, Heads, Meter, NodeName } from '../parts.tsx'
 import { Ring } from '../ring/ring.tsx'
 import { Actions, VerdictBanner } from '../verdict.tsx'
 import { BackupWarning } from './backup-warning.tsx'
@@ -219,7 +220,7 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
     cluster.rebalance
   const { isFullSpeed, limitedBy } = cluster.rebalance
   const isPaused = state === 'paused'
-  const [turn, problem] = useAction(() =>
+  const { start: turn, problem } = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
   )
   const progress = [
@@ -249,11 +250,7 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
         aria-label="Replicas moved"
         hidden={movesTotal === 0}
       />
-      {(isPaused || state === 'running') && (
-        <button type="button" onClick={turn}>
-          {isPaused ? 'Resume' : 'Pause'}
-        </button>
-      )}
+      {(isPaused || state === 'running') && <Button onClick={turn}>{isPaused ? 'Resume' : 'Pause'}</Button>}
       {problem !== null && <ErrorMessage problem={problem} />}
     </div>
   )

@@ -1,9 +1,10 @@
 /** The first elements of a hash, list, set, sorted set or stream key, as tables. */
+import type { ComponentChildren } from 'preact'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { Failure, type Reply, run } from '../api.ts'
 import { durationText } from '../format.ts'
-import { Heads } from '../parts.tsx'
+import { Bytes, Heads } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
 
 const rowsMax = 200
@@ -11,7 +12,7 @@ const rowsMax = 200
 const pendingGroupsMax = 10
 const pendingPerGroupMax = 20
 
-type Row = readonly JsonBytes[]
+export type Row = readonly JsonBytes[]
 
 export interface Table {
   readonly title?: string
@@ -103,7 +104,7 @@ function rowsOf({ type, reply }: Reply): Row[] {
 /** Shows the fields of a stream entry one per line. */
 function entryRow([id, fields]: readonly [string, readonly JsonBytes[]]): Row {
   const text = fields.map((each, i) => (i % 2 === 1 ? `: ${textOf(each)}\n` : textOf(each))).join('')
-  return [id, text.trimEnd()]
+  return [id, text.slice(0, -1)]
 }
 
 /** Adds a column if any of the fields expires. */
@@ -185,20 +186,29 @@ async function groupTables(key: JsonBytes, signal: AbortSignal): Promise<Table[]
   return tables.filter(({ rows }) => rows.length > 0)
 }
 
-export function TableView({ table: { title, heads, rows, caption } }: { readonly table: Table }) {
+/** `action` returns the content of a last column. */
+export function TableView(props: {
+  readonly table: Table
+  readonly action?: (row: number) => ComponentChildren
+}) {
+  const {
+    table: { title, heads, rows, caption },
+    action,
+  } = props
   return (
     <div class="scroll">
       {title !== undefined && <h3 class="table-title">{title}</h3>}
       <table class="wide" aria-label={title}>
-        <Heads heads={heads} />
+        <Heads heads={action === undefined ? heads : [...heads, ['', 'number', 'Actions']]} />
         <tbody>
           {rows.map((row, i) => (
             <tr key={i}>
               {row.map((each, column) => (
                 <td key={column} class="user-text">
-                  {readable(textOf(each))}
+                  <Bytes bytes={readable(textOf(each))} />
                 </td>
               ))}
+              {action !== undefined && <td class="number">{action(i)}</td>}
             </tr>
           ))}
         </tbody>

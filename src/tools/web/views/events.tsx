@@ -4,8 +4,9 @@ import { clusterEventsMax } from '../../../base/api/event-log/cluster-event.ts'
 import { parseEventTime } from '../../../base/api/event-log/filters.ts'
 import { type EventGroup, foldEvents, single } from '../../../base/api/event-log/fold.ts'
 import type { ClusterEventJson, EventPageJson } from '../../../base/api/json/cluster-events.ts'
+import { Form, useAction } from '../action.tsx'
 import { get } from '../api.ts'
-import { ErrorMessage, Form, useAction, useLoaded } from '../parts.tsx'
+import { ErrorMessage, useLoaded } from '../parts.tsx'
 
 const everyMs = 2_000
 const rowsPerPage = 100
@@ -35,7 +36,7 @@ export function EventsView({ filters }: { readonly filters: Filters }) {
   const [typed, setTyped] = useState(filters)
   const [query, setQuery] = useState(() => queryOf(filters))
   const entered = useRef(typed)
-  const [apply, problem] = useAction(async () => setQuery(queryOf(entered.current)))
+  const { start: apply, problem } = useAction(async () => setQuery(queryOf(entered.current)))
   const enter = (changed: Filters) => {
     entered.current = { ...entered.current, ...changed }
     setTyped(entered.current)

@@ -1,4 +1,5 @@
 /** The geo objects of one namespace on a map. */
+import { useRef } from 'preact/hooks'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { type Reply, run } from '../api.ts'
@@ -11,10 +12,17 @@ const objectsMax = 5_000
 const everyMs = 3_000
 
 export function GeoView({ namespace }: { readonly namespace: string }) {
-  const { value: namespaces, problem } = useLoaded('namespaces', async signal =>
-    pairsOf(await run(['GEO.LIST'], signal)).map(([name, count]) => ({ name, count: Number(count) })),
+  const { value: namespaces, problem } = useLoaded(
+    'namespaces',
+    async signal =>
+      pairsOf(await run(['GEO.LIST'], signal)).map(([name, count]) => ({ name, count: Number(count) })),
+    everyMs,
   )
-  const selected = namespace || namespaces?.[0]?.name || ''
+  // A new namespace that sorts first must not replace the one that the user is looking at.
+  const shown = useRef('')
+  const selected =
+    namespace || ((namespaces?.find(({ name }) => name === shown.current) ?? namespaces?.[0])?.name ?? '')
+  shown.current = selected
   return (
     <>
       <h1>Geo objects</h1>

@@ -1,13 +1,14 @@
 /** A list of keys filtered by prefix, next to the selected key. */
 
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { databaseCount } from '../../../base/api/databases.ts'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { type Problem, problemOf, run, selectedDatabase } from '../api.ts'
-import { ErrorMessage } from '../parts.tsx'
+import { Bytes, ErrorMessage } from '../parts.tsx'
 import { keyAddress, patternOf, textOf } from '../text.ts'
 import { KeyView } from './key.tsx'
+import { NewKey } from './key-actions.tsx'
 import { factsText, useKeyFacts } from './key-facts.ts'
 
 const pageKeys = 200
@@ -50,7 +51,10 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
   const [problem, setProblem] = useState<Problem | null>(null)
   const [round, setRound] = useState(0)
   const [facts, learn] = useKeyFacts(found.keys)
-  const load = async (from: Found, signal: AbortSignal) => {
+  /** It is aborted when the search changes, which also ends the loading of more keys. */
+  const searching = useRef(new AbortController())
+  const load = async (from: Found) => {
+    const { signal } = searching.current
     setSearching(true)
     try {
       const next = await search(prefix, from, signal)
@@ -65,13 +69,18 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
   }
   useEffect(() => {
     sessionStorage.setItem(storageKey, prefix)
-    const controller = new AbortController()
-    const timer = setTimeout(() => void load(nothing, controller.signal), typingMs)
+    searching.current = new AbortController()
+    const timer = setTimeout(() => void load(nothing), typingMs)
     return () => {
       clearTimeout(timer)
-      controller.abort()
+      searching.current.abort()
     }
   }, [prefix, round])
+  const searchAgain = () => {
+    searching.current.abort()
+    setSearching(true)
+    setRound(before => before + 1)
+  }
   const isSelected = selected !== ''
   return (
     <div class={isSelected ? 'keys has-selected' : 'keys'}>
@@ -96,7 +105,11 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
           aria-label="Key prefix"
           placeholder="Filter by prefix"
           value={prefix}
-          onInput={event => setPrefix(event.currentTarget.value)}
+          onInput={event => {
+            setPrefix(event.currentTarget.value)
+            setFound(nothing)
+            searchAgain()
+          }}
         />
         {problem !== null && <ErrorMessage problem={problem} />}
         <p class="caption" role="status">
@@ -105,27 +118,35 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
         <ul>
           {found.keys.map(key => (
             <li key={keyAddress(key)}>
-              <a href={keyAddress(key)} aria-current={textOf(key) === textOf(selected) ? 'true' : undefined}>
-                {textOf(key)}
+              <a
+                href={keyAddress(key)}
+                aria-current={keyAddress(key) === keyAddress(selected) ? 'true' : undefined}
+              >
+                <Bytes bytes={key} />
               </a>
               <small>{factsText(facts.get(keyAddress(key)))}</small>
             </li>
           ))}
         </ul>
         {found.cursor !== null && !isSearching && (
-          <button type="button" onClick={() => void load(found, new AbortController().signal)}>
+          <button type="button" onClick={() => void load(found)}>
             More keys
           </button>
         )}
       </section>
       <section class="selected">
-        <KeyView
-          key={keyAddress(selected)}
-          name={selected}
-          suggested={prefix}
-          onChange={() => setRound(round + 1)}
-          onLoad={loaded => learn([selected], [loaded])}
-        />
+        {isSelected ? (
+          <KeyView
+            key={keyAddress(selected)}
+            name={selected}
+            onLoad={loaded => {
+              learn([selected], [loaded])
+              if (loaded.type === 'none') searchAgain()
+            }}
+          />
+        ) : (
+          <NewKey suggested={prefix} onChange={searchAgain} />
+        )}
       </section>
     </div>
   )

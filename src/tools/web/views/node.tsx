@@ -5,7 +5,7 @@ import type { Overview } from '../../../base/api/json/cluster-view.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import { Command, Facts, Meter } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
-import { Actions } from '../verdict.tsx'
+import { Actions, Statement } from '../verdict.tsx'
 
 export function NodeView({ name, overview }: { readonly name: string; readonly overview: Overview }) {
   const theme = useTheme()
@@ -26,7 +26,7 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
   const color = theme.nodeColor(index)
   return (
     <>
-      <div class={`statement ${node.isDown ? 'bad' : 'good'}`}>
+      <Statement tone={node.isDown ? 'bad' : 'good'}>
         <h1>
           {name}{' '}
           {node.isDown
@@ -47,7 +47,7 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
           )}
         </p>
         {node.isDown && <Actions actions={actionsForDownNode(name)} />}
-      </div>
+      </Statement>
       <Facts
         facts={[
           ['State', stateWord(state, node.isDown)],

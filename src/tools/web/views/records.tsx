@@ -1,12 +1,11 @@
-/** Lists of a stream's records, and the form and pages for seeking. */
+/** The form and the pages for seeking in a stream. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { StreamView } from '../../../base/api/json/stream-view.ts'
+import { Form, useAction } from '../action.tsx'
 import { call } from '../api.ts'
-import { ErrorMessage, Form, useAction, useLoaded } from '../parts.tsx'
+import { ErrorMessage, useLoaded } from '../parts.tsx'
 import { type Cursor, cursorOf, mergedPartitionsMax, pageOf, pageRecords, type ShownRecord } from '../seek.ts'
-import { readable, textOf } from '../text.ts'
-
-const shortChars = 400
+import { RecordList } from './record-list.tsx'
 
 export async function readRecords(
   stream: string,
@@ -26,7 +25,7 @@ export function SeekForm(props: { readonly partitions: number; readonly onSeek: 
   const mayMerge = all.length <= mergedPartitionsMax
   const [text, setText] = useState('')
   const [selected, setSelected] = useState(mayMerge ? 'all' : '0')
-  const [seek, problem] = useAction(async () =>
+  const { start: seek, problem } = useAction(async () =>
     props.onSeek(cursorOf(text, selected === 'all' ? all : [Number(selected)], Date.now())),
   )
   return (
@@ -97,39 +96,8 @@ export function Pages(props: {
       ) : page === null || page.records.length === 0 ? (
         <p class="waiting">{page === null ? 'Loading…' : 'There are no records from this position on.'}</p>
       ) : (
-        <RecordList label="Records, oldest first" records={page.records} />
+        <RecordList label="Records, oldest first" records={page.records} isCompacted={stream.isCompacted} />
       )}
     </section>
-  )
-}
-
-export function RecordList(props: { readonly label: string; readonly records: readonly ShownRecord[] }) {
-  return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: the list scrolls
-    <ol tabIndex={0} aria-label={props.label}>
-      {props.records.map(({ partition, offset, timestamp, key, value }) => (
-        <li key={`${partition}/${offset}`}>
-          {/* The Swedish format is that of ISO 8601, which the form accepts. */}
-          <time dateTime={timestamp}>{new Date(timestamp).toLocaleString('sv')}</time>
-          <span class="offset">
-            {partition}/{offset}
-          </span>
-          <span class="key">{key === undefined ? '' : textOf(key)}</span>
-          <Value text={textOf(value)} />
-        </li>
-      ))}
-    </ol>
-  )
-}
-
-function Value({ text }: { readonly text: string }) {
-  const isJson = /^\s*[[{]/.test(text)
-  const [isOpen, setOpen] = useState(false)
-  if (text.length <= shortChars && !isJson) return <span class="value">{text}</span>
-  return (
-    <details class="value" onToggle={event => setOpen(event.currentTarget.open)}>
-      <summary>{text.length > shortChars ? `${text.slice(0, shortChars)}…` : text}</summary>
-      {isOpen && <pre class="user-text">{readable(text)}</pre>}
-    </details>
   )
 }

@@ -8,6 +8,7 @@ import { slotCount, slotsOfShard } from '../../../base/api/slot.ts'
 import { bytesText, countText, leaderlessText } from '../format.ts'
 import { Command, Facts, NodeName } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
+import { Statement } from '../verdict.tsx'
 import { Hottest } from './top.tsx'
 
 const hottestMax = 5
@@ -51,7 +52,7 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
   const neighbor = (step: number) => (shard + step + shards.length) % shards.length
   return (
     <>
-      <div class={`statement ${isAvailable(state) ? 'good' : 'bad'}`}>
+      <Statement tone={isAvailable(state) ? 'good' : 'bad'}>
         <h1>
           {leader < 0
             ? `Shard ${shard}: ${leaderlessText[state]}.`
@@ -61,7 +62,7 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
           Slots {from} to {to - 1}. <a href={`#/shards/${neighbor(-1)}`}>Shard {neighbor(-1)}</a>{' '}
           <a href={`#/shards/${neighbor(1)}`}>Shard {neighbor(1)}</a>
         </p>
-      </div>
+      </Statement>
       <Facts
         facts={[
           ['Leader', leader < 0 ? '–' : <NodeName nodes={cluster.nodes} name={name(leader)} />],

@@ -2,10 +2,11 @@
 import { useState } from 'preact/hooks'
 import type { StreamView as View } from '../../../base/api/json/stream-view.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { call, get } from '../api.ts'
+import { Button, Form, Line, useAction } from '../action.tsx'
+import { call, get, type Problem } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
-import { Command, ErrorMessage, Form, NodeName, useAction, useLoaded } from '../parts.tsx'
+import { Command, ErrorMessage, NodeName, useLoaded } from '../parts.tsx'
 import type { Cursor } from '../seek.ts'
 import { Table } from '../table.tsx'
 import { Group } from './group.tsx'
@@ -18,6 +19,24 @@ const everyMs = 1_000
 export function StreamView({ name, live }: { readonly name: string; readonly live: Live }) {
   const path = `/page/streams/${encodeURIComponent(name)}`
   const { value: stream, problem, reload } = useLoaded(path, signal => get<View>(path, signal), everyMs)
+  if (stream === null)
+    return (
+      <>
+        <h1>{name}</h1>
+        {problem === null ? <p class="waiting">Loading…</p> : <ErrorMessage problem={problem} />}
+      </>
+    )
+  // The offsets of a deleted stream mean nothing in a new one with its name, so the ID is the key.
+  return <Stream key={stream.id} stream={stream} problem={problem} live={live} reload={reload} />
+}
+
+function Stream(props: {
+  readonly stream: View
+  readonly problem: Problem | null
+  readonly live: Live
+  readonly reload: () => void
+}) {
+  const { stream, problem, live, reload } = props
   /** Empty while the live tail is shown. */
   const [cursors, setCursors] = useState<readonly Cursor[]>([])
   const [seeks, setSeeks] = useState(0)
@@ -26,14 +45,8 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
     // The new key makes the pages load again, even at the same position.
     setSeeks(seeks + 1)
   }
-  if (stream === null)
-    return (
-      <>
-        <h1>{name}</h1>
-        {problem === null ? <p class="waiting">Loading…</p> : <ErrorMessage problem={problem} />}
-      </>
-    )
-  const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted, partitioner } = stream
+  const { name, parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted, partitioner } =
+    stream
   const max = Math.max(1, ...parts.map(part => part.records))
   return (
     <>
@@ -49,7 +62,7 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
       {problem !== null && <ErrorMessage problem={problem} />}
       <SeekForm partitions={parts.length} onSeek={seek} />
       {cursors.length === 0 ? (
-        <Tail name={name} parts={parts} />
+        <Tail stream={stream} />
       ) : (
         <Pages key={seeks} stream={stream} cursors={cursors} onChange={setCursors} />
       )}
@@ -131,7 +144,11 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
 function Append({ name, onDone }: { readonly name: string; readonly onDone: () => void }) {
   const [value, setValue] = useState('')
   const [key, setKey] = useState('')
-  const [append, problem] = useAction(async () => {
+  const {
+    start: append,
+    isBusy,
+    problem,
+  } = useAction(async () => {
     const query = key === '' ? '' : `?key=${encodeURIComponent(key)}`
     await call(`/streams/${encodeURIComponent(name)}/records${query}`, {
       method: 'POST',
@@ -143,22 +160,16 @@ function Append({ name, onDone }: { readonly name: string; readonly onDone: () =
   })
   return (
     <Form class="line" onSubmit={append}>
-      <input
-        aria-label="Record"
-        placeholder="Append a record"
-        value={value}
-        onInput={event => setValue(event.currentTarget.value)}
-      />
-      <input
+      <Line label="Record" placeholder="Append a record" value={value} isBusy={isBusy} onInput={setValue} />
+      <Line
         class="short"
-        aria-label="Record key"
+        label="Record key"
         placeholder="Key (optional)"
         value={key}
-        onInput={event => setKey(event.currentTarget.value)}
+        isBusy={isBusy}
+        onInput={setKey}
       />
-      <button type="submit" disabled={value === ''}>
-        Append
-      </button>
+      <Button disabled={value === ''}>Append</Button>
       {problem !== null && <ErrorMessage problem={problem} />}
     </Form>
   )

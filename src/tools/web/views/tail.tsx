@@ -1,57 +1,47 @@
 /**
- * The live tail of a stream. For a busy stream it shows only the latest records of each second and reports how many offsets
- * it skipped, so that the browser is not flooded.
+ * The live tail of a stream. For a busy stream it reads only the latest records of each second, so that the browser is not
+ * flooded, and says what it leaves out.
  */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { StreamView } from '../../../base/api/json/stream-view.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { type Problem, problemOf } from '../api.ts'
+import { isDenial, type Problem, problemOf } from '../api.ts'
 import { ErrorMessage } from '../parts.tsx'
 import type { ShownRecord } from '../seek.ts'
-import { RecordList, readRecords } from './records.tsx'
+import { RecordList } from './record-list.tsx'
+import { readRecords } from './records.tsx'
 
-/** The most offsets read per partition and update. */
-const recordsAtOnce = 20
 const shownMax = 100
+/** The most offsets that one update reads from all partitions. It allows each of 1,024 partitions one. */
+const offsetsAtOnceMax = 2_000
 
-export function Tail({ name, parts }: { readonly name: string; readonly parts: StreamView['parts'] }) {
-  const [records, setRecords] = useState<readonly ShownRecord[]>([])
+export function Tail({ stream }: { readonly stream: StreamView }) {
+  const { name, parts } = stream
+  const [records, setRecords] = useState<readonly ShownRecord[] | null>(null)
   const [skipped, setSkipped] = useState(0)
   const [isPaused, setPaused] = useState(false)
   const [problem, setProblem] = useState<Problem | null>(null)
-  /** The next offset to read in each partition. */
-  const next = useRef(new Map<number, number>())
+  /** The next offset to read in each partition. Null until the first read has succeeded. */
+  const next = useRef<number[] | null>(null)
   const isReading = useRef(false)
 
   const read = async () => {
-    const cursor: string[] = []
-    let left = 0
-    let count = 0
-    for (const { partition, start, end, error } of parts) {
-      const known = next.current.get(partition)
-      const from = Math.max(start, known ?? 0, end - recordsAtOnce)
-      if (error !== null || from >= end) continue
-      if (known !== undefined) left += from - Math.max(known, start)
-      cursor.push(`${partition}:${from}`)
-      count += end - from
-    }
-    if (cursor.length === 0) return
-    // Partitions without new records start at their end.
-    const all = parts.map(
-      ({ partition, end }) => cursor.find(each => each.startsWith(`${partition}:`)) ?? `${partition}:${end}`,
-    )
-    const found = await readRecords(name, { max: String(count), from: all.join(',') })
-    for (const { partition, offset } of found) next.current.set(partition, offset + 1)
-    const newest = found.sort((a, b) =>
-      a.timestamp < b.timestamp ? 1 : a.timestamp > b.timestamp ? -1 : b.offset - a.offset,
-    )
-    setRecords(before => [...newest, ...before].slice(0, shownMax))
-    setSkipped(left)
+    const unread = parts.map(({ partition, start }) => Math.max(start, next.current?.[partition] ?? 0))
+    const activeCount = parts.filter(({ partition, end }) => unread[partition]! < end).length
+    const share = Math.min(shownMax, Math.floor(offsetsAtOnceMax / activeCount))
+    const from = parts.map(({ partition, end }) => Math.max(unread[partition]!, end - share))
+    const count = parts.reduce((sum, { partition, end }) => sum + Math.max(0, end - from[partition]!), 0)
+    const left = from.reduce((sum, offset, partition) => sum + offset - unread[partition]!, 0)
+    const cursor = from.map((offset, partition) => `${partition}:${offset}`).join(',')
+    const found = count === 0 ? [] : await readRecords(name, { max: String(count), from: cursor })
+    for (const { partition, offset } of found) from[partition] = offset + 1
+    if (next.current !== null) setSkipped(before => before + left)
+    next.current = from
+    setRecords(before => [...found, ...(before ?? [])].sort(newestFirst).slice(0, shownMax))
   }
 
   useEffect(() => {
-    // Stop polling after a denial: it would be denied and logged every time.
-    if (isPaused || isReading.current || problem?.status === 403) return
+    if (isPaused || isReading.current || isDenial(problem)) return
     isReading.current = true
     read()
       .then(
@@ -63,6 +53,9 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
       })
   }, [parts, isPaused])
 
+  // Retention or truncation may have deleted a record since it was read.
+  const shown = (records ?? []).filter(({ partition, offset }) => offset >= (parts[partition]?.start ?? 0))
+  const total = parts.reduce((sum, part) => sum + part.records, 0)
   return (
     <section class="tail">
       <header>
@@ -70,14 +63,22 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
         <button type="button" aria-pressed={isPaused} onClick={() => setPaused(!isPaused)}>
           {isPaused ? 'Resume' : 'Pause'}
         </button>
-        {skipped > 0 && <small>{amount(skipped, 'offset')} skipped in the last second</small>}
+        {records !== null && total > shown.length && (
+          <small role="note">
+            Showing {shown.length} of {amount(total, 'record')}
+            {skipped > 0 && `; ${amount(skipped, 'offset')} skipped to keep up`}. Seek to read all.
+          </small>
+        )}
       </header>
       {problem !== null && <ErrorMessage problem={problem} />}
-      {records.length === 0 ? (
+      {shown.length === 0 ? (
         <p class="waiting">No recent records. New ones appear here as they arrive.</p>
       ) : (
-        <RecordList label="Records, newest first" records={records} />
+        <RecordList label="Records, newest first" records={shown} isCompacted={stream.isCompacted} />
       )}
     </section>
   )
 }
+
+const newestFirst = (a: ShownRecord, b: ShownRecord) =>
+  Date.parse(b.timestamp) - Date.parse(a.timestamp) || b.offset - a.offset

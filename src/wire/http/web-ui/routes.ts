@@ -2,7 +2,9 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { NodeService } from '../../../cluster/node/node-service.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
+import { databaseOf, databaseQuery } from '../query.ts'
 import type { Route } from '../service.ts'
+import { editRoute } from './edit.ts'
 import { Feed } from './feed.ts'
 import { assetResponse } from './files.ts'
 import { keyFactsRoute } from './keys.ts'
@@ -26,12 +28,14 @@ export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): r
       // Not under /page, because browsers reuse credentials only within the directory that prompted for them.
       path: loginPath,
       summary: 'Prompts for a user and password, then redirects to the web UI',
+      query: databaseQuery,
       need: 'client',
       passesHold: true,
-      serve({ connection, principal }) {
+      serve({ connection, principal, query }) {
         if (connection.credentials.hasUsers && principal.user === null)
           throw new RoundhouseError('UNAUTHENTICATED', { why: 'give a user and a password' })
-        return { status: 303, headers: { location: '/' } }
+        const database = databaseOf(query)
+        return { status: 303, headers: { location: database === 0 ? '/' : `/?database=${database}` } }
       },
     },
     {
@@ -43,6 +47,7 @@ export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): r
       serve: (request, [name]) => assetResponse(request, name!),
     },
     keyFactsRoute(options),
+    editRoute(options),
     ...streamUiRoutes(options),
   ]
 }

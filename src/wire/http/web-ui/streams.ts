@@ -62,6 +62,7 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
     const description = await service.streams.describe(name)
     return {
       ...summaryOf(description.stream, description),
+      id: description.stream.id,
       parts: description.partitions.map(
         ({ replicas: _, hiddenRecords: __, timestampMs: lastMs, ...part }) => ({
           ...part,

@@ -1,0 +1,74 @@
+/** `POST /page/edit` runs the commands of a user who has a key open. They change that key only if it is still what the user saw. */
+import { bytesOfJson } from '../../../base/api/json/bytes.ts'
+import { hasCode, invalid } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import { atomicArgs, replyAt } from '../../../core/commands/server/atomic.ts'
+import { integerBytes } from '../../../core/commands/shared/integer.ts'
+import { commands as table } from '../../../core/commands/table.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
+import { commandBodyBytesMax } from '../command.ts'
+import { commandsOf } from '../command-words.ts'
+import type { HttpRequest } from '../exchange.ts'
+import { errorResponse } from '../failure.ts'
+import { fieldsOf } from '../fields.ts'
+import { jsonOfBody } from '../json-body.ts'
+import { databaseQuery } from '../query.ts'
+import { commandJson, respondWith } from '../reply-json.ts'
+import { runner } from '../run.ts'
+import type { Route } from '../service.ts'
+
+const commandsMax = 8
+const accepted = `{"key": …, "revision": …, "commands": […]} with 1 to ${commandsMax} commands; a null revision skips the check`
+
+export function editRoute(options: ProtocolOptions): Route {
+  const { clock } = options
+  const run = runner(options)
+  /** Returns the result of the last operation. */
+  const runAll = async (request: HttpRequest, key: Bytes, operations: readonly Operation[]) => {
+    if (operations.length === 1) return run(request, operations[0]!.command, operations[0]!.args)
+    const result = await run(request, 'ATOMIC', atomicArgs(key, operations))
+    return { ...result, reply: replyAt(result.reply, operations.length - 1) }
+  }
+  return {
+    method: 'POST',
+    path: '/page/edit',
+    summary: 'Changes a key unless another client has changed it, for the web UI',
+    query: databaseQuery,
+    takes: ['application/json'],
+    need: 'client',
+    async serve(request) {
+      const { key, revision, given } = parse(await jsonOfBody(request, commandBodyBytesMax, accepted, clock))
+      const operations = await commandsOf(request, given, accepted, clock)
+      // The guard is in the same transaction as the writes, so no other write can come between them.
+      if (revision !== null && operations.some(each => mayChange(each, key)))
+        operations.unshift({ command: 'KEY.GUARD', args: [key, integerBytes(revision)] })
+      try {
+        const result = await runAll(request, key, operations)
+        return await respondWith(clock, request, result.reply, commandJson(result, {}))
+      } catch (error) {
+        if (revision === null || !hasCode(error, 'CONDITION_NOT_MET')) throw error
+        // Nothing was written. This read only tells the guard from a command's own condition, such as NX.
+        const { reply } = await run(request, 'KEY.REVISION', [key])
+        if (reply.kind === 'count' && Number(reply.count) === revision) throw error
+        return errorResponse(412, 'KEY_CHANGED', 'another client has changed the key; nothing was written')
+      }
+    },
+  }
+}
+
+function parse(body: unknown) {
+  const { revision, commands, ...fields } = fieldsOf(body, ['key', 'revision', 'commands'], 'the body')
+  const key = bytesOfJson(fields.key)
+  const isRevision = revision === null || (Number.isSafeInteger(revision) && (revision as number) >= 0)
+  const count = Array.isArray(commands) ? commands.length : 0
+  if (key === null || !isRevision || count === 0 || count > commandsMax) throw invalid('body', accepted)
+  const given = (commands as unknown[]).map((given, i) => ({ given, where: `command ${i + 1}` }))
+  return { key, revision: revision as number | null, given }
+}
+
+/** A command that cannot be in a transaction, such as GEO.DROP, names no key that the web UI can open. */
+function mayChange({ command: name, args }: Operation, key: Buffer): boolean {
+  const command = table.get(name.toUpperCase())
+  return command?.access === 'write' && command.mayBeAtomic !== false && args.some(arg => key.equals(arg))
+}
