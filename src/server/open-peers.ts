@@ -26,7 +26,7 @@ const firstLookupMsMax = 2_000
 
 export type Security = Awaited<ReturnType<typeof openSecurity>>
 
-export async function openSecurity({ settings, log, opened }: Startup) {
+export async function openSecurity({ settings, log, opened, failures }: Startup) {
   const dns = splitAddress(settings.clusterDns)
   const clusterName = dns === undefined ? null : new ClusterName(dns.host, name => names.resolve(name))
   const discoverSeeds =
@@ -45,6 +45,7 @@ export async function openSecurity({ settings, log, opened }: Startup) {
     log,
   })
   opened.push(() => access.close())
+  failures.push(() => access.auditFailure())
   return { tls, haveCertificates, access, discoverSeeds }
 }
 

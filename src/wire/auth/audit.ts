@@ -17,6 +17,8 @@ export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, ti
 const sessionMsMax = 40 * 60_000
 /** Shards reject a session that is further ahead of the cluster time. */
 const aheadMsMax = 5 * 60_000
+/** An election fails fewer attempts in a row. */
+const lastingAttempts = 10
 
 export interface AuditOptions {
   readonly stream: string
@@ -27,6 +29,8 @@ export interface AuditOptions {
 }
 
 export class AuditTrail {
+  /** Why the stream has long been unwritable, as a clause for the status. Null if it has not. */
+  failure: string | null = null
   private readonly options: AuditOptions
   private readonly queue: Uint8Array[] = []
   private lost = 0
@@ -80,19 +84,23 @@ export class AuditTrail {
     const records = values.map(value => ({ value, key: null, headers: [], type: 0 }))
     let createdMs = this.timeMs()
     let session = this.newSession(createdMs)
-    let isReported = false
+    let failedAttempts = 0
     while (!this.isClosed) {
       try {
         // A single partition keeps all events in one order.
         await streams.produce({ stream, partition: 0, records, session, timeoutMs: auditLimits.timeoutMs })
+        this.failure = null
         return
       } catch (error) {
         const isMissing = (error as { readonly code?: string }).code === 'NO_SUCH_STREAM'
         if (isMissing && (await this.create(streams))) continue
         // A restore holds off all writes, and `status` reports it.
-        if (!isReported && !hasCode(error, 'RESTORING')) {
-          log.warn('cannot write to the audit stream; retrying', { error: (error as Error).message })
-          isReported = true
+        if (!hasCode(error, 'RESTORING')) {
+          const { message } = error as Error
+          if (++failedAttempts === 1)
+            log.warn('cannot write to the audit stream; retrying', { error: message })
+          if (failedAttempts === lastingAttempts)
+            this.failure = `cannot write to the audit stream: ${message}`
         }
         await sleep(clock, auditLimits.retryMs)
         const nowMs = this.timeMs()

@@ -36,6 +36,8 @@ export interface Access {
   digest(): string
   /** The kinds of files that have changed and could not be reloaded. */
   failedReloads(): readonly string[]
+  /** See `AuditTrail.failure`. */
+  auditFailure(): string | null
   /** Starts writing the audit stream. Called once the node is running. */
   open(streams: StreamService, clusterMs: () => number): void
   close(): void
@@ -91,6 +93,7 @@ export async function openAccess(options: Options): Promise<Access> {
       peerProofs: () => noProofs,
       digest: () => bareDigest,
       failedReloads: () => [],
+      auditFailure: () => null,
       open: () => {},
       close: () => {},
     }
@@ -145,7 +148,8 @@ export async function openAccess(options: Options): Promise<Access> {
   }
   const open: Access['open'] = (streams, clusterMs) => audit?.open(streams, clusterMs)
   const peerProofs = () => proofs?.sent ?? certificateProofs
-  return { control, peerProofs, digest: () => digest, failedReloads: watch.failed, open, close }
+  const auditFailure = () => audit?.failure ?? null
+  return { control, peerProofs, digest: () => digest, failedReloads: watch.failed, auditFailure, open, close }
 }
 
 /** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */

@@ -165,6 +165,33 @@ describe('a bootstrapping node', () => {
       assert.deepEqual([again.code, first.node!.status().clusterId], [undefined, ''])
     })
 
+  it('remembers a cluster that has rejected it, even if DNS no longer leads there', async () => {
+    const created = await cluster(2, 3)
+    const first = withNewVolume(created, created.machines[0]!)
+    let addresses = created.machines.map(machine => machine.address)
+    const options = { isBootstrap: true, discoverSeeds: () => Promise.resolve(addresses) }
+    const started = start(first, options)
+    await until(created, 'it is not rejected', () => started.code === 'STORE_MISMATCH')
+    first.crash()
+    created.network.isolate(first.address)
+    addresses = [first.address]
+    start(first, options)
+    await run(created, 30_000)
+    assert.equal(first.node!.status().clusterId, '')
+  })
+
+  it('that was replaced joins the cluster that calls it, without seeds', async () => {
+    const created = await cluster(2, 3)
+    const { clusterId } = created.machines[0]!.node!.status()
+    const first = withNewVolume(created, created.machines[0]!)
+    await run(created, 30_000)
+    void created.machines[1]!.node!.controller.execute('META.REPLACE', { nodeId: first.nodeId })
+    await run(created, 5_000)
+    start(first, alone)
+    await until(created, 'it does not rejoin', () => created.isSettled(3))
+    assert.equal(first.node!.status().clusterId, clusterId)
+  })
+
   /** The first node has lost its volume, and has created a cluster while the others could not reach it. */
   async function besideFormerCluster(options: Parameters<SimMachine['start']>[0]) {
     const created = await cluster(2, 3)

@@ -65,8 +65,13 @@ describe('the audit trail', () => {
     await until('it is tried again', () => target.tries.length > 2)
     const ids = new Set(target.tries.map(({ session }) => Buffer.from(session!.id).toString('hex')))
     assert.equal(ids.size, 1)
+    await until(
+      'it is reported',
+      () => audit.failure?.startsWith('cannot write to the audit stream: ') === true,
+    )
     target.failure = null
     await until('all is written', () => target.records.length === auditLimits.queueMax)
+    assert.equal(audit.failure, null)
     audit.note(event('last'))
     await until('the last is written', () => target.records.at(-1)!.what === 'last')
     assert.equal(target.records.at(-1)!.lost_before, 5)

@@ -79,7 +79,7 @@ describe('a connection that reaches the wrong node', () => {
     [{ ...me, nodeId: 'n3' }, 'n3'],
     [{ ...me, nodeId: 'n1', clusterId: 'c2' }, 'a node outside this cluster'],
   ] as const)
-    it(`carries nothing to ${reached}, and its successor reaches the right node`, async () => {
+    it(`carries no call to ${reached}, and its successor reaches the right node`, async () => {
       const { right, wrong, address, peers, reports, reachesRight, fixDns } = await misdirect(other)
       let served = 0
       wrong.peerService.onRequest = async () => `${++served}`
@@ -91,10 +91,13 @@ describe('a connection that reaches the wrong node', () => {
       await assert.rejects(peers.request(address, 'sync', '{}', 5_000), { code: 'UNREACHABLE' })
       await assert.rejects(peers.execute(address, call()), { code: 'UNREACHABLE' })
       await assert.rejects(peers.fetchChunk(address, transfer, 5_000), { code: 'UNREACHABLE' })
-      await assert.rejects(peers.heartbeat(address, gossip, 5_000, 'n1'), { code: 'UNREACHABLE' })
+      // A heartbeat tells a node with the same ID that it may have lost its directory.
+      const isNamesake = other.nodeId === 'n1'
+      const exchange = peers.heartbeat(address, gossip, 5_000, 'n1')
+      await (isNamesake ? exchange : assert.rejects(exchange, { code: 'UNREACHABLE' }))
       assert.deepEqual(
         [served, wrong.heartbeats, wrong.service.calls, wrong.peerService.admitted],
-        [0, 0, [], []],
+        [0, Number(isNamesake), [], []],
       )
       for (const each of reports) assert.deepEqual(each, { node: 'n1', address, reached })
 

@@ -5,7 +5,7 @@
  * cluster. If the others were silent while it waited, and it has created one, it stops as soon as they are back. It remembers
  * the caller durably in both cases, because a supervisor restarts it, and the others may be silent again by then.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import type { MemberRecord } from '../../../core/gossip/member.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -32,6 +32,12 @@ export class FormerCluster {
   /** Checks a heartbeat that a node without a cluster has received. */
   observeAsNew({ view }: Heartbeat): void {
     if (this.options.isBootstrap && this.formerSelfIn(view) !== undefined) this.remember(view[0]!.peerAddress)
+  }
+
+  /** A seed that rejects the join of a node without a cluster for its store lists it too. */
+  observeRejection(seed: string, error: unknown): void {
+    const { isBootstrap, startsEmpty } = this.options
+    if (isBootstrap && startsEmpty !== true && hasCode(error, 'STORE_MISMATCH')) this.remember(seed)
   }
 
   /** Checks a heartbeat that a member has received. Sets `address` if the node must stop. */

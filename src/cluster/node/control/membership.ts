@@ -323,6 +323,7 @@ export class Membership {
           this.parent.onMembers(nodes)
           return node
         } catch (error) {
+          if (this.clusterId === null) this.former.observeRejection(seed, error)
           if (!isTransient(error) && !this.relaxHold(error, request)) throw error
           if (round % 20 === 0) options.log.info('waiting to join', { seed, why: (error as Error).message })
         }
