@@ -66,6 +66,7 @@ export function openServer(
     diskSpace: () => ({ totalBytes: diskBytes, usableBytes: space.freeBytes }),
     forbidden: settings.forbid,
     allowedHosts: settings.httpAllowedHost,
+    hasUnorderedPipelines: settings.redisUnorderedPipelines,
     loggerhead: {
       connectionsMax: settings.loggerheadConnectionsMax,
       eofWaitMs: settings.loggerheadEofWaitMs,

@@ -12,9 +12,10 @@ import type { NodeEnd, NodeOptions } from './node-options.ts'
 import type { NodeService } from './node-service.ts'
 import { peerCommands } from './peer-commands.ts'
 import { PeerRequests } from './peer-requests.ts'
-import type { Call, PeerService } from './ports.ts'
+import { type Call, type OrderHost, outcomeOf, type PeerService } from './ports.ts'
 import { executeOnNode } from './pubsub/commands.ts'
 import { Trace } from './slow-log/trace.ts'
+import { startCall } from './start-call.ts'
 
 /** Client protocols use a node as `Service`, and other nodes as `PeerService`. */
 export type Node = NodeParts &
@@ -65,7 +66,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     else call.trace = new Trace()
   }
   const isHealthy = () => phase.isReady && !host.isDiskHung && !host.recovery.isReplaying
-  return {
+  const now: Pick<ClientCalls, 'execute' | 'submit'> = {
     execute(call) {
       if (phase.isStopping) return Promise.reject(new RoundhouseError('SHUTTING_DOWN', {}))
       try {
@@ -83,6 +84,26 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       admit(call)
       return router.submit(fitKeys(call), receiver)
     },
+  }
+  const orderHost: OrderHost = {
+    commands: thisRelease.commands,
+    clock: parts.options.clock,
+    shardCount: parts.context.shardCount,
+    start: (call, receiver) => startCall(now, call, receiver),
+    execute: now.execute,
+    count: (...args) => router.countBatched(...args),
+    isUnreachable: shard => router.shards.isPartitioned(shard),
+    staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',
+  }
+  const submit: ClientCalls['submit'] = (call, receiver) => {
+    if (call.totalOrder === undefined) return now.submit(call, receiver)
+    call.totalOrder.add(orderHost, fitKeys(call), receiver)
+    return true
+  }
+  return {
+    submit,
+    execute: call =>
+      call.totalOrder === undefined ? now.execute(call) : outcomeOf(receiver => submit(call, receiver)),
     heartbeat(heartbeat) {
       heartbeats.receive(heartbeat)
       parts.reachability.reached()

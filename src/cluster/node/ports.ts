@@ -1,8 +1,9 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
-import type { Reply } from '../../core/commands/command.ts'
+import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
 import type { ScriptFlush } from '../../core/commands/scripts/calls.ts'
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
@@ -10,6 +11,34 @@ import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { CallOrder, KeptTicket } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
 import type { Trace } from './slow-log/trace.ts'
+
+/** Implemented by total-order/total-order.ts. */
+export interface CallQueue {
+  add(host: OrderHost, call: Call, receiver: CallReceiver): void
+}
+
+/** What a total order needs from its node. */
+export interface OrderHost {
+  readonly commands: CommandTable
+  readonly clock: Clock
+  shardCount(): number | null
+  /** Runs one call in the order of its shard. If this throws, the receiver gets no outcome. */
+  start(call: Call, receiver: CallReceiver): void
+  /** Runs the transaction of a batch. */
+  execute(call: Call): Promise<CallResult>
+  /** Adds a call that has ended in a batch to the node's statistics. */
+  count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
+  isUnreachable(shard: number): boolean
+  /** Whether the script certainly uses no shard but that of its keys. */
+  staysInShard(command: Command, args: readonly Bytes[]): boolean
+}
+
+/** What the transaction of a batch has found out, so that the batch can fail only the calls concerned. */
+export interface BatchReport {
+  readonly unavailable: Set<number>
+  /** Null unless the transaction has reached the scheduler, which commits it. */
+  mayBeApplied: boolean | null
+}
 
 export interface Call {
   /** The name as the client wrote it. Names are case-insensitive. */
@@ -38,6 +67,10 @@ export interface Call {
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
   readonly order?: CallOrder
+  /** With `order`, which holds only within each shard: these calls also keep their order across shards. */
+  readonly totalOrder?: CallQueue | undefined
+  /** The call is the transaction of a batch of such calls (total-order/batch.ts). */
+  readonly batch?: BatchReport
   /** With `order`: the client starts no other call until this one has ended, so it may pause before it takes its position. */
   readonly isAlone?: boolean
   /** With `order`: the call is one attempt of several, which share a position in their shard. */
@@ -124,6 +157,13 @@ export interface Heartbeat {
 /** Takes the outcome of a call, exactly once and never before `submit` has returned. It must not throw. */
 export interface CallReceiver {
   receive(outcome: CallResult | Error): void
+}
+
+/** Starts a call with a receiver, for a caller that wants a promise. */
+export function outcomeOf(start: (receiver: CallReceiver) => void): Promise<CallResult> {
+  return new Promise((resolve, reject) =>
+    start({ receive: outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)) }),
+  )
 }
 
 /** Translates between scan positions and the integers that Redis clients use (routing/scan-cursors.ts). */

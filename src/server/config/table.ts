@@ -171,6 +171,12 @@ export const table = {
     ['mymaster'] as readonly string[],
     'Master names that the node lists and announces to Sentinel clients, besides db1 to db15.',
   ),
+  redisUnorderedPipelines: setting(
+    'redis_unordered_pipelines',
+    boolean,
+    false,
+    'Let the commands of a Redis connection pass each other if their keys are in different shards. Pipelines in database 0 are then faster.',
+  ),
   loggerheadReadPort: extraPort(
     'loggerhead_read_port',
     'Port for Loggerhead read queries (19998 in Loggerhead). 0 disables it.',

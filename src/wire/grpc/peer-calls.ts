@@ -8,12 +8,12 @@ import { RoundhouseError } from '../../base/errors.ts'
 import { shortList } from '../../base/lib/short-list.ts'
 import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
 import type { Call, CallReceiver } from '../../cluster/node/ports.ts'
+import { startCall } from '../../cluster/node/start-call.ts'
 import type { Outcome } from '../../core/commands/machine/call-codec.ts'
 import { bytesOfReply } from '../../core/commands/machine/operations.ts'
 import { decodeCalls, inFlightCallsMax, PackedWriter } from '../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { startCall } from '../shared/start-call.ts'
 import type { Call as GrpcCall } from './call.ts'
 
 type CallsStream = GrpcCall<Buffer>

@@ -10,6 +10,7 @@ import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { valueBytes } from '../../cluster/node/top/reply-bytes.ts'
+import { TotalOrder } from '../../cluster/node/total-order/total-order.ts'
 import type { Aggregate, RedisValue } from '../../core/commands/redis/value.ts'
 import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { isLongValue } from '../../core/commands/shared/pages.ts'
@@ -29,13 +30,14 @@ import type { Tally } from './client-totals.ts'
 import { failedBeforeExecution } from './command-stats.ts'
 import { KeyCall } from './key-call.ts'
 import { ProtocolError, RespParser, respLimits } from './parser.ts'
-import type {
-  DispatcherPort,
-  RedisMode,
-  RedisRequest,
-  RespReply,
-  TrackingPort,
-  TransactionPort,
+import {
+  type DispatcherPort,
+  type RedisMode,
+  type RedisRequest,
+  type RespReply,
+  scriptsAcrossGroup,
+  type TrackingPort,
+  type TransactionPort,
 } from './ports.ts'
 import { redisFactsOf } from './slow-words.ts'
 import { Subscriptions } from './subscriptions.ts'
@@ -55,6 +57,7 @@ export class RespClient implements PipelineProtocol<Request> {
   readonly isDense = true
   readonly id: number
   readonly order = new CallOrder()
+  private ownTotalOrder: TotalOrder | null = null
   /** Aborts when the connection is closed. */
   readonly signal: AbortSignal
   /** Also aborts once replies no longer reach the client. It is for commands whose only effect is their reply. */
@@ -138,6 +141,27 @@ export class RespClient implements PipelineProtocol<Request> {
 
   set clientName(name: string) {
     this.connection.clientName = name
+  }
+
+  /** Whether its commands keep their order across shards. The other databases have one shard, and Redis Cluster has no such order. */
+  get isOrderTotal(): boolean {
+    return (
+      this.database === 0 &&
+      this.mode === 'standalone' &&
+      this.dispatcher.options.hasUnorderedPipelines !== true
+    )
+  }
+
+  /** The order that the command which is starting must enter, besides that of its shards. One that runs alone needs none. */
+  get totalOrder(): TotalOrder | undefined {
+    const { pipeline, dispatcher } = this
+    if (this.isOrderTotal ? pipeline.isExclusive : pipeline.runningGroup !== scriptsAcrossGroup)
+      return undefined
+    this.ownTotalOrder ??= new TotalOrder({
+      takeSequence: () => dispatcher.takeSequence(),
+      isBackedUp: () => pipeline.isBackedUp,
+    })
+    return this.ownTotalOrder
   }
 
   get isBlocked(): boolean {
@@ -249,10 +273,10 @@ export class RespClient implements PipelineProtocol<Request> {
     return this.connection.costs.expectedMs(us / 1_000, request.name)
   }
 
-  /** In these states, a command depends on the one before it. The databases other than 0 have only one shard. */
   shardOf(request: Request): number | null {
-    if (this.transaction !== null || this.tracking !== null || this.replies === 'skip' || this.database !== 0)
-      return null
+    if (this.isOrderTotal || this.database !== 0) return null
+    // In these states, a command depends on the one before it.
+    if (this.transaction !== null || this.tracking !== null || this.replies === 'skip') return null
     if (request.kind !== 'command' || request.known?.isOwn !== false || isScan(request.name)) return null
     return this.dispatcher.shards.ofCall(request.known.command, request.args[0], request.args.length)
   }
@@ -321,7 +345,12 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   abandoned(): void {
+    this.ownTotalOrder?.abandon()
     this.pipeline.abandon()
+  }
+
+  sent(): void {
+    this.ownTotalOrder?.resume()
   }
 
   /** For other clients it is gone at once, although its socket stays open until its client has read the last replies. */
@@ -341,6 +370,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.dispatcher.totals.noteClosed(this)
     this.gone()
     this.abort.abort()
+    this.ownTotalOrder?.abandon()
     this.queued?.close()
   }
 

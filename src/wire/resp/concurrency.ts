@@ -1,10 +1,7 @@
 /**
- * Decides which commands of a pipeline may overlap. Those that take their position in all of their shards as they start can,
- * because the router keeps that order (node/routing/call-order.ts). Every other command waits for its predecessors and blocks
- * its successors.
- *
- * Libraries send unrelated requests through one connection, and a strict order across shards would limit it to one Raft
- * round at a time.
+ * Decides which commands of a pipeline may overlap. Those that take their position as they start can, because the node keeps that
+ * order: across shards (node/total-order), or only in each shard (node/routing/call-order.ts). Every other command waits for its
+ * predecessors and blocks its successors.
  */
 
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
@@ -20,7 +17,7 @@ import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { type ConcurrencyClass, exclusiveClass, exclusiveWorkClass, localClass } from '../shared/pipeline.ts'
 import type { RespClient } from './client.ts'
 import { withKnownPosition } from './cursors.ts'
-import type { RedisRequest } from './ports.ts'
+import { type RedisRequest, scriptsAcrossGroup } from './ports.ts'
 
 const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
@@ -30,7 +27,7 @@ const script = { returnsData: true }
 const scriptClasses: Readonly<Record<ScriptMode, ConcurrencyClass>> = {
   'one-shard': { group: 'keys', otherGroup: scripts, ...script },
   'one-shard-so-far': { group: scripts, ...script },
-  across: { group: 'scripts across shards', ...script },
+  across: { group: scriptsAcrossGroup, ...script },
   alone: exclusiveWorkClass,
 }
 
@@ -80,12 +77,12 @@ export function concurrencyOf({ name, known, args }: RedisRequest, client: RespC
 function scriptClassOf(
   command: Command,
   args: readonly Bytes[],
-  { database, dispatcher }: RespClient,
+  { database, dispatcher, isOrderTotal }: RespClient,
 ): ConcurrencyClass {
   if (database !== 0) return scriptClasses['one-shard']
   // A script without keys finds its shard only by running.
   if (keysOf(command, args).length === 0) return exclusiveWorkClass
-  return scriptClasses[dispatcher.options.node.scripts.modeOf(command, args)]
+  return scriptClasses[isOrderTotal ? 'one-shard' : dispatcher.options.node.scripts.modeOf(command, args)]
 }
 
 function reachesShardsAtOnce(command: Command, args: readonly Bytes[], database: number): boolean {

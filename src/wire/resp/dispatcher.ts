@@ -219,8 +219,8 @@ export class Dispatcher {
   }
 
   /**
-   * A connection's calls keep their order on each shard. Redis clients cannot retry a write safely, so writes use a
-   * session of this node, which lets the router retry them without applying them twice.
+   * Redis clients cannot retry a write safely, so writes use a session of this node, which lets the router retry them without
+   * applying them twice.
    */
   private callOf(
     client: RespClient,
@@ -249,6 +249,7 @@ export class Dispatcher {
       shard: null,
       shards,
       order: client.order,
+      totalOrder: name === 'PING' || name === 'ECHO' ? undefined : client.totalOrder,
       isAlone: client.pipeline.isExclusive,
       timeoutMs: this.options.messageTimeoutMs,
       signal,
@@ -257,7 +258,7 @@ export class Dispatcher {
   }
 
   /** Returns null if too many writes are pending. The write then gets a single attempt. */
-  private takeSequence(): SequenceNumber | null {
+  takeSequence(): SequenceNumber | null {
     const { time } = this.sessions
     if (time.isOutdated) time.set(this.options.node.status().timeMs)
     return this.sessions.take()

@@ -2,10 +2,10 @@ import type { SequenceNumber } from '../../base/api/sessions.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Call, CallReceiver, CallResult } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
+import { startCall } from '../../cluster/node/start-call.ts'
 import type { Command } from '../../core/commands/command.ts'
 import { redisValue } from '../../core/commands/redis/reply.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
-import { startCall } from '../shared/start-call.ts'
 import { rejectLostReply } from './lost-replies.ts'
 
 /**

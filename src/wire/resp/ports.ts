@@ -3,6 +3,7 @@
  * it is the type parameter `Client` here. The classes that implement these ports document their members.
  */
 
+import type { SequenceNumber } from '../../base/api/sessions.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import type { Trace } from '../../cluster/node/slow-log/trace.ts'
@@ -23,6 +24,9 @@ import type { Sentinel } from './sentinel/sentinel.ts'
 
 /** How the node appears to a client: as one server that has all keys, as a member of a Redis Cluster, or as a sentinel. */
 export type RedisMode = 'standalone' | 'cluster' | 'sentinel'
+
+/** The concurrency group of scripts across shards on a connection whose order is not total (concurrency.ts). */
+export const scriptsAcrossGroup = 'scripts across shards'
 
 /** A command's name, with what it refers to. The dispatcher looks it up once per request. */
 export interface CommandName {
@@ -106,6 +110,7 @@ export interface DispatcherPort<Client> {
     shards?: ReadonlySet<number>,
     trace?: Trace,
   ): Promise<Reply>
+  takeSequence(): SequenceNumber | null
   checkRedirect(client: Client, keys: readonly Bytes[]): void
   find(name: string, args: readonly Bytes[]): ReturnType<typeof redisCommand>
   errorText(error: Error): string

@@ -115,7 +115,9 @@ function publishCommand(info: OwnCommand['info'], isSharded: boolean): OwnComman
   const runQueued = publish(isSharded)
   const run: OwnCommand['run'] = (client, args) => {
     const { trace } = client
-    return publishInOrder(client, () => runQueued(client, args, trace))
+    return publishInOrder({ order: client.totalOrder ?? client.order, signal: client.signal }, () =>
+      runQueued(client, args, trace),
+    )
   }
   return { info, run, runQueued }
 }

@@ -226,7 +226,8 @@ export class Transaction {
     const applying = this.runKeyed(flushes.length > 0 ? new Map() : watched, responses, trace)
     const later = commands.filter((command, i) => command.kind === 'single' && !isAhead(command, i))
     // Later commands may be running, so the messages take their position now.
-    const publishing = later.length > 0 && this.isOneEntry ? client.order.enterPublish() : null
+    const publishing =
+      later.length > 0 && this.isOneEntry ? (client.totalOrder ?? client.order).enterPublish() : null
     let published: Promise<void>[] = []
     try {
       if (!(await applying)) return changed

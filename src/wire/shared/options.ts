@@ -85,6 +85,8 @@ export interface ProtocolOptions {
   readonly diskSpace?: () => { readonly totalBytes: number; readonly usableBytes: number }
   /** Whether the nodes at these peer addresses reject this node's credentials. */
   readonly isLockedOut?: (addresses: readonly string[]) => Promise<boolean>
+  /** Whether the commands of a Redis connection keep their order only in each shard. */
+  readonly hasUnorderedPipelines?: boolean
   /** Defaults to `loggerheadLimits`. */
   readonly loggerhead?: LoggerheadLimits
   /** Defaults to `kafkaSettings`. */

@@ -95,6 +95,8 @@ export interface PipelineProtocol<Request> {
   isListening?(): boolean
   /** The client has ended its input while this node was paused, so it has probably given up the requests that have not started. */
   abandoned?(): void
+  /** The client has taken responses. */
+  sent?(): void
   /** No further request starts, and nothing more may be pushed. */
   ending?(): void
   closed(): void
@@ -216,9 +218,19 @@ export class Pipeline<Request> implements Session {
     return this.departure.isGone
   }
 
+  /** Whether so much waits only for the client to read it that no further work should start. */
+  get isBackedUp(): boolean {
+    return this.unsentBytes >= pipelineLimits.responseBytesMax && this.state !== 'closed'
+  }
+
+  /** The group of the running requests. */
+  get runningGroup(): string | null {
+    return this.running > 0 ? this.group : null
+  }
+
   /** Whether the running request overlaps with no other. */
   get isExclusive(): boolean {
-    return this.running > 0 && this.group === exclusiveClass.group
+    return this.runningGroup === exclusiveClass.group
   }
 
   /** Input that has been received and is not yet part of a complete request. */
@@ -690,6 +702,7 @@ export class Pipeline<Request> implements Session {
     this.cancelTimers()
     this.isStalled = false
     if (this.isSharedDue) this.flushSoon()
+    this.protocol.sent?.()
     onSent?.()
   }
 

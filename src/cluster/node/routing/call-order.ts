@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
-import { PublishTicket } from './publish-ticket.ts'
+import { type PublishPosition, PublishTicket } from './publish-ticket.ts'
 
 /** The weight of the latest reply in `readBytes`. */
 const latestWeight = 1 / 8
@@ -98,7 +98,7 @@ export class CallOrder {
 
 /** Calls `publish`, which must pass its messages on before it returns, when the client's earlier calls have settled. */
 export async function publishInOrder<Result>(
-  { order, signal }: { readonly order?: CallOrder; readonly signal?: AbortSignal },
+  { order, signal }: { readonly order?: { enterPublish(): PublishPosition }; readonly signal?: AbortSignal },
   publish: () => Promise<Result>,
 ): Promise<Result> {
   const publishing = order?.enterPublish()

@@ -1,5 +1,8 @@
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 
+/** The position of messages among the calls of their client. Its owner must leave it. */
+export type PublishPosition = Pick<PublishTicket, 'previous' | 'leave'>
+
 /**
  * The position of a call that publishes messages. It is reached when the client's earlier calls have settled in all shards, and
  * its earlier messages have been passed on. Only later tickets of this kind wait for it.

@@ -1,6 +1,7 @@
 /** Hands calls and batches to the local replica of their shard. Nothing is retried here. */
 
-import { type ErrorKind, isError } from '../../../base/errors.ts'
+import { type ErrorKind, hasCode, isError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
@@ -10,6 +11,7 @@ import { levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { isBatchStep } from '../../shard/writes/brief-steps.ts'
 import type { ReadClaim, Settled, Write } from '../../shard/writes/proposal.ts'
 import type { CallResult } from '../ports.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
@@ -101,7 +103,7 @@ export class ReplicaCalls {
   ): void {
     const { command, args, call, deadline, isAtFollower, readSession, successor, trace } = located
     const settle = (result: Settled) => {
-      if (!result.ok) this.countProposal(command, result.error)
+      if (!result.ok) this.countProposal(command, args, result.error)
       else if (command.access === 'read')
         for (const reply of result.replies) replica.work.noteReadReply(reply, args.length, trace)
       else if (trace !== undefined) for (const reply of result.replies) this.options.replies.keep(reply)
@@ -164,7 +166,9 @@ export class ReplicaCalls {
   }
 
   /** Counts a failed proposal. A rejection by the command itself is not a failure to commit. */
-  private countProposal(command: Command, error: Error): void {
+  private countProposal(command: Command, args: readonly Bytes[], error: Error): void {
+    // The commands of a batch that a shard turns down run again.
+    if (hasCode(error, 'OVERLOADED', 'STALLED') && isBatchStep({ command: command.name, args })) return
     const { failures } = this.proposals
     if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
     failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)

@@ -13,7 +13,14 @@ import { parseCall, parseSpanningCall } from '../../../core/commands/table.ts'
 import { Keyspace } from '../../../core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../../core/keyspace/rows/memory-rows.ts'
 import type { Evictor } from '../eviction/evictor.ts'
-import { type Call, type CallReceiver, type CallResult, changedCall, type Session } from '../ports.ts'
+import {
+  type Call,
+  type CallReceiver,
+  type CallResult,
+  changedCall,
+  outcomeOf,
+  type Session,
+} from '../ports.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
@@ -122,11 +129,7 @@ export class Router {
     run?: () => Promise<CallResult>,
     parsed?: ResolvedCall,
   ): Promise<CallResult> {
-    return new Promise((resolve, reject) => {
-      const receive = (outcome: CallResult | Error) =>
-        outcome instanceof Error ? reject(outcome) : resolve(outcome)
-      this.start(call, { receive }, run, parsed)
-    })
+    return outcomeOf(receiver => this.start(call, receiver, run, parsed))
   }
 
   /** See `Service.submit`. */
@@ -218,7 +221,7 @@ export class Router {
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
-    this.counters.calls++
+    if (call.batch === undefined) this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
     const startedMs = this.options.clock.now()
@@ -226,11 +229,18 @@ export class Router {
     return { command, call, bytes, startedMs, receiver, cohort, outcome: null }
   }
 
-  private release({ command, bytes, startedMs, cohort }: AdmittedCall, nowMs: number): void {
+  private release({ command, call, bytes, startedMs, cohort }: AdmittedCall, nowMs: number): void {
     this.inFlight--
     this.inFlightBytes -= bytes
-    if (cohort === null) this.durations.observe(command.name, nowMs - startedMs)
-    else cohort.count--
+    if (cohort !== null) cohort.count--
+    else if (call.batch === undefined) this.durations.observe(command.name, nowMs - startedMs)
+  }
+
+  /** The statistics have the calls in a batch instead of its transaction. */
+  countBatched(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void {
+    this.counters.calls++
+    this.durations.observe(command.name, tookMs)
+    if (outcome instanceof Error) this.countFailure(command, call, outcome)
   }
 
   /** The number of calls in flight. */
@@ -249,7 +259,7 @@ export class Router {
 
   private countFailure(command: Command, call: Call, error: unknown): void {
     // Only the node that the client called counts the failure.
-    if (call.hops > 0) return
+    if (call.hops > 0 || call.batch !== undefined) return
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
     if (!call.forward && error instanceof Error && mayResend(failureOf(error), isRepeatable)) return

@@ -1,6 +1,7 @@
 /** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { type Budget, compile, type Program, scriptError } from '../../../core/commands/scripts/engine.ts'
 import { finishedReply } from '../../../core/commands/scripts/outcome.ts'
@@ -21,7 +22,7 @@ import { runInTrial, TrialBudget, type TrialContext } from './trial-run.ts'
 const budgets = new WeakMap<Trial, TrialBudget>()
 
 type AcrossOptions = SizeCheckOptions &
-  Pick<NodeContext, 'random' | 'subscribers'> &
+  Pick<NodeContext, 'random' | 'subscribers' | 'clock'> &
   Pick<TrialContext, 'recallPosition'>
 
 export interface AcrossRun extends Pick<TrialContext, 'onSteps'> {
@@ -41,10 +42,15 @@ export function procedureOf(
   // Every pass of a trial must draw the same numbers.
   const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
   const evaluate = async (trial: Trial, script: Evaluation, isDatabaseFull: boolean): Promise<Reply> => {
-    const budget = budgets.get(trial) ?? new TrialBudget()
+    const budget = (call.batch === undefined && budgets.get(trial)) || new TrialBudget()
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)
+    if (call.batch !== undefined) {
+      // A long script must not hold the locks of a connection's batch. It ends the batch, and then runs alone.
+      budget.limitToOneIncrement()
+      if (trial.mayPause && turnBudgetOf(options.clock).isSpent) await trial.pause(0)
+    }
     const seed = seeds.get(script)!
     const context = {
       trial,

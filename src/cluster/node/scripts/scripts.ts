@@ -71,14 +71,6 @@ export interface ScriptsOptions
 /** The attempts of one call, besides those for cursors. Only a custom access model needs more than three. */
 const attemptsMax = 64
 
-/** The scripts across shards of one connection. */
-interface ScriptQueue {
-  /** Its transactions claim this name in the node's queue as if it were a key, which keeps them in order. */
-  readonly name: Bytes
-  /** Settles once its transactions so far have entered that queue. */
-  queued: Promise<unknown>
-}
-
 /** A call's place among those of its client: in its shard, and for its messages. */
 interface Position {
   readonly kept: KeptTicket
@@ -107,8 +99,6 @@ interface ScriptState {
 export class Scripts {
   private readonly options: ScriptsOptions
   readonly bodies: ScriptBodies
-  private readonly queues = new WeakMap<CallOrder, ScriptQueue>()
-  private lineCount = 0
   /** The price of the scripts across shards that this node has run. */
   spentUs = 0
   private readonly modes: ScriptModes
@@ -224,22 +214,8 @@ export class Scripts {
 
   /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
   private mustRunAlone(scriptCall: ScriptCall): boolean {
-    const { call } = scriptCall
-    const mode = this.modes.of(scriptCall, call.database ?? 0)
-    if (mode === 'across') return this.queueOf(call) === null
-    return mode === 'alone'
-  }
-
-  /** Returns null unless the call is from a Redis connection, which runs nothing else while scripts across shards are in flight. */
-  private queueOf({ order, isSessionOwn }: Call): ScriptQueue | null {
-    if (order === undefined || isSessionOwn !== true) return null
-    let queue = this.queues.get(order)
-    if (queue === undefined) {
-      const name = fromLatin1(`\0connection ${this.lineCount++}`)
-      queue = { name, queued: Promise.resolve() }
-      this.queues.set(order, queue)
-    }
-    return queue
+    const mode = this.modes.of(scriptCall, scriptCall.call.database ?? 0)
+    return mode === 'across' || mode === 'alone'
   }
 
   /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
@@ -500,39 +476,31 @@ export class Scripts {
 
   private async interact(scriptCall: ScriptCall, state: ScriptState): Promise<CallResult> {
     const { call, scripts, transaction, isGuarded } = scriptCall
-    const queue = this.queueOf(call)
-    const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [state.routingKey]
-    if (queue !== null) keys.push(queue.name)
+    const keys = scriptCall.keys.length > 0 ? scriptCall.keys : [state.routingKey]
     const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
     // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
     const isSessionOwn = this.modes.spansShards(scriptCall.keys, call.database ?? 0)
       ? call.isSessionOwn
       : undefined
-    const fetching = this.sourcesOf(scripts, state)
-    const queued = Promise.allSettled([fetching, queue?.queued]).then(async () => {
-      const onSteps = (steps: number) => {
-        this.spentUs += steps * prices.step
-        call.trace?.charge(steps * prices.step)
-      }
-      const procedure = procedureOf(scriptCall, { ...state, sources: await fetching, onSteps }, this.options)
-      const within = changedCall(call, {
-        session,
-        isSessionOwn,
-        timeoutMs: this.timeLeft(state),
-        startWithinMs: state.position.startLeftMs?.(),
-      })
-      return {
-        result: this.options.interact({
-          call: within,
-          keys,
-          primaryShard: state.shard,
-          procedure,
-          isGuarded,
-        }),
-      }
+    const sources = await this.sourcesOf(scripts, state)
+    const onSteps = (steps: number) => {
+      this.spentUs += steps * prices.step
+      call.trace?.charge(steps * prices.step)
+    }
+    const procedure = procedureOf(scriptCall, { ...state, sources, onSteps }, this.options)
+    const within = changedCall(call, {
+      session,
+      isSessionOwn,
+      timeoutMs: this.timeLeft(state),
+      startWithinMs: state.position.startLeftMs?.(),
     })
-    if (queue !== null) queue.queued = queued.then(ignore, ignore)
-    return (await queued).result
+    return await this.options.interact({
+      call: within,
+      keys,
+      primaryShard: state.shard,
+      procedure,
+      isGuarded,
+    })
   }
 
   /** An EVALSHA also finds the script of an EVAL in the same transaction. */
@@ -553,8 +521,6 @@ export class Scripts {
 function mayInvolveScripts({ redis, isRouted, operations }: Command): boolean {
   return redis?.group === 'scripting' || isRouted === true || operations !== undefined
 }
-
-function ignore(): void {}
 
 function shardOf(key: Bytes, { database = 0 }: Call, shardCount: number): number {
   return database === 0 ? shardOfSlot(slotOf(key), shardCount) : shardOfDatabase(database, shardCount)

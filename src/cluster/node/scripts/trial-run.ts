@@ -37,8 +37,17 @@ export class TrialBudget extends Budget {
   /** The work of commands that every replica would do without a pause, and the rows that they hold in memory. */
   private unpacedSteps = 0
 
+  /** Set by `limitToOneIncrement`. */
+  mayPause = true
+
   constructor() {
     super(null, 'supervised')
+  }
+
+  /** A longer script fails with SCRIPT_LIMIT instead of pausing. */
+  limitToOneIncrement(): void {
+    this.steps = trialScriptLimits.incrementSteps
+    this.mayPause = false
   }
 
   /** Throws SCRIPT_LIMIT. */
@@ -79,7 +88,9 @@ export async function runInTrial(
   // A pause copies the script's memory, so a larger one pauses less often.
   let heldBytes = 0
   const wantsPause = (stepsLeft: number) =>
-    scriptStepsMax - stepsLeft > trialScriptLimits.incrementSteps + heldBytes / 4 && trial.mayPause
+    scriptStepsMax - stepsLeft > trialScriptLimits.incrementSteps + heldBytes / 4 &&
+    trial.mayPause &&
+    budget.mayPause
   const run = runPausingScript(program, script, calls, budget, wantsPause)
   for (;;) {
     const next = counted(run, context.onSteps)

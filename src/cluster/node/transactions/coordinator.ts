@@ -392,12 +392,13 @@ export class Coordinator {
     }
   }
 
-  private progressOf({ deadline, renewedDeadline, trace }: StepScope): TransactionState {
+  private progressOf({ deadline, renewedDeadline, trace, batch }: StepScope): TransactionState {
     return {
       deadline,
       renewedDeadline,
       preparedCount: 0,
       trace,
+      batch,
       primaryClockMs: 0,
       mayBeApplied: false,
       revisions: new Map(),

@@ -52,8 +52,6 @@ export class Scheduler {
   )
   /** The members of running batches that may reach their deadline before their batch ends. */
   private readonly members = new Set<Job>()
-  /** By connection, the end of its last parked procedure. Only the queue orders scripts, so its later ones are parked too. */
-  private readonly parked = new Map<object, Promise<void>>()
 
   constructor(coordinator: Coordinator, steps: Steps) {
     this.coordinator = coordinator
@@ -66,7 +64,17 @@ export class Scheduler {
   }
 
   add(job: Job): void {
-    this.queue.add(job)
+    const { batch } = job.call
+    if (batch === undefined) {
+      this.queue.add(job)
+      return
+    }
+    const settle = (outcome: CallOutcome<never>) => {
+      batch.mayBeApplied ||= outcome.status === 'applied' || outcome.status === 'unknown'
+      job.settle(outcome)
+    }
+    // Shards limit the steps of a connection's batch, so it shares no commit with a transaction that a client has asked for.
+    this.queue.add({ ...job, batchKind: job.batchKind && `${job.batchKind} of a connection`, settle } as Job)
   }
 
   /** Fails the transactions that are out of time. Must be called every few ticks. */
@@ -83,7 +91,9 @@ export class Scheduler {
       const why = 'the transaction did not commit in time'
       // The batch continues for its other members, and may still apply this one.
       job.settle(
-        failureOf(new RoundhouseError(job.batchKind === 'read' ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why })),
+        failureOf(
+          new RoundhouseError(job.batchKind?.startsWith('read') ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why }),
+        ),
       )
     }
   }
@@ -107,7 +117,7 @@ export class Scheduler {
 
   private async run(queued: readonly Job[]): Promise<void> {
     for (const job of queued) this.dequeued(job)
-    const jobs = queued.filter(job => !this.failIfOver(job) && !this.parkIfBehind(job))
+    const jobs = queued.filter(job => !this.failIfOver(job))
     if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0])
     // The batch takes the deadline and the session of its most patient member. An earlier deadline would fail the others
     // with it, and the session of a call that has returned may be acknowledged while the batch still needs it.
@@ -124,14 +134,13 @@ export class Scheduler {
     for (const job of jobs) {
       if (failure.status === 'unknown') job.settle(failure)
       // Nothing was applied. One member must not fail the others, so each gets its own run.
-      else if (!this.failIfOver(job) && !this.parkIfBehind(job))
-        await this.runAlone(job === owner ? withoutSession(job) : job)
+      else if (!this.failIfOver(job)) await this.runAlone(job === owner ? withoutSession(job) : job)
     }
   }
 
   private async runAlone(job: Job): Promise<void> {
     const stalled = await this.runUnlessStalled(job, true)
-    if (stalled !== null) this.park(job, stalled)
+    if (stalled !== null) void this.runParked(job, stalled).catch(error => failAll([job], error))
   }
 
   /** Returns the shard that is stalled, or null if the job is settled. */
@@ -147,39 +156,16 @@ export class Scheduler {
       : settle(await this.coordinator.runSplit(job.run), job.settle)
   }
 
-  private parkIfBehind(job: Job): boolean {
-    const isBehind = this.parked.size > 0 && this.parked.has(orderOf(job))
-    if (isBehind) this.park(job, null)
-    return isBehind
-  }
-
-  private park(job: Job, stalled: number | null): void {
-    const order = orderOf(job)
-    const ended = this.runParked(job, stalled, this.parked.get(order))
-      .catch(error => failAll([job], error))
-      .then(() => {
-        if (this.parked.get(order) === ended) this.parked.delete(order)
-      })
-    this.parked.set(order, ended)
-  }
-
   /** As for a write in one shard, the time behind a long job does not count toward the deadline. */
-  private async runParked(
-    job: Job,
-    first: number | null,
-    previous: Promise<void> | undefined,
-  ): Promise<void> {
+  private async runParked(job: Job, first: number): Promise<void> {
     const { clock } = this.options
     const leftMs = job.run.deadline - clock.now()
-    await previous
-    let stalled = first
-    for (let waits = 1; ; waits++) {
-      const waited = stalled === null ? null : await this.steps.awaitWritable(stalled, job.call)
-      if (waited !== null && waited.status !== 'applied') return job.settle(notSent(stalledError(stalled!)))
+    for (let waits = 1, stalled: number | null = first; stalled !== null; waits++) {
+      const waited = await this.steps.awaitWritable(stalled, job.call)
+      if (waited.status !== 'applied') return job.settle(notSent(stalledError(stalled)))
       const resumed = { ...job, run: { ...job.run, deadline: clock.now() + leftMs } } as Job
       if (this.failIfOver(resumed)) return
       stalled = await this.runUnlessStalled(resumed, waits < stallsMax)
-      if (stalled === null) return
     }
   }
 
@@ -217,6 +203,7 @@ export class Scheduler {
       retried: null,
       deadline: owner.run.deadline,
       trace: traceOf(jobs),
+      batch: owner.run.batch,
     })
     if (outcome.status !== 'applied') return outcome
     const { result } = outcome
@@ -230,11 +217,6 @@ const traceOf = (jobs: readonly Job[]) => new SharedTrace(jobs.map(({ call }) =>
 /** The job's session may have stored the rejection of its batch. */
 function withoutSession(job: Job): Job {
   return job.kind === 'split' ? { ...job, run: { ...job.run, session: null } } : job
-}
-
-/** Jobs with the same result must keep their order. The call order (routing/call-order.ts) does that for all others. */
-function orderOf(job: Job): object {
-  return (job.kind === 'procedure' && job.call.order) || job
 }
 
 /** Only a bug gets here. The queue must still release the keys. */

@@ -27,6 +27,7 @@ import {
   encodeFinish,
   encodeIds,
   type Finish,
+  markAsOfBatch,
   readResponse,
 } from '../../../core/commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../../core/commands/transactions/transfer.ts'
@@ -34,10 +35,10 @@ import { decodeOutcome, type Outcome } from '../../../core/keyspace/transactions
 import { levelIn } from '../../../core/metadata/feature-level.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import type { SizeCheckOptions } from '../eviction/size-check.ts'
-import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
+import { type BatchReport, type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { isPatient } from '../routing/busy-shards.ts'
-import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
+import { applied, type CallOutcome, isWithoutLeader, notSent, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { Leases } from './leases.ts'
@@ -75,12 +76,20 @@ export interface StepScope {
   /** Returns the deadline of a call that has just made progress. It is in the past if the caller would rather fail. */
   readonly renewedDeadline?: (() => number) | undefined
   readonly trace?: Trace | undefined
+  readonly batch?: BatchReport | undefined
 }
 
 const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
+/** A step with less time may have failed only because earlier steps have used the rest. */
+const conclusiveMsMin = 1_000
+const markedStepsLevel = 14
 const drainPollMs = 10
 /** Checking a request of this size takes a few milliseconds. */
 const unpausedBytesMax = 64 * 1024
+
+const isOutage = (outcome: CallOutcome) =>
+  outcome.status === 'unknown' ||
+  (outcome.status === 'notSent' && (isWithoutLeader(outcome) || hasCode(outcome.error, 'NO_LEADER')))
 
 export class Steps {
   readonly options: TransactionOptions
@@ -121,10 +130,15 @@ export class Steps {
   ): Promise<CallOutcome> {
     const { clock, timeoutMsMax } = this.options
     const timeoutMs = Math.max(1, scope.deadline - clock.now())
+    const { batch } = scope
+    const hasPiece = command === prepare || command === commit || command === readPiece
+    if (batch !== undefined && hasPiece && this.level >= markedStepsLevel) markAsOfBatch(args)
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session, scope.trace)
     return this.shards.call({ shard, command, args }, call).then(outcome => {
       this.inFlight--
+      if (batch !== undefined && timeoutMs >= conclusiveMsMin && isOutage(outcome))
+        batch.unavailable.add(shard)
       // The step itself has not timed out there, and would otherwise leave the next one no time.
       if (outcome.status === 'applied' && isPatient(timeoutMs, timeoutMsMax) && this.shards.busy.has(shard))
         scope.deadline = Math.max(scope.deadline, clock.now() + timeoutMs)

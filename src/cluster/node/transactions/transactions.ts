@@ -133,7 +133,7 @@ export class Transactions {
         ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
       if (call.args.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
-      const hasSession = !isRead && call.session !== null
+      const hasSession = !isRead && call.session !== null && call.batch === undefined
       return moved(await this.steps.pass(resultOf(parsed.command, split, unwrap(outcome), hasSession)))
     } finally {
       for (const ticket of tickets) ticket.leave()
@@ -181,8 +181,11 @@ export class Transactions {
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
     // A node of 0.13.0 that gets the retry of an MSET or DEL would apply it again, shard by shard, if the reply were not stored.
+    // The commands of a batch would not lose their replies at a change of leader if they ran alone.
     const takes =
-      (isRetried && command.gather !== undefined) || statements.some(each => each.command.takes === true)
+      call.batch !== undefined ||
+      (isRetried && command.gather !== undefined) ||
+      statements.some(each => each.command.takes === true)
     const run = {
       split,
       isIndependent,
@@ -192,6 +195,7 @@ export class Transactions {
       deadline,
       renewedDeadline: this.renewalOf(call),
       trace: call.trace,
+      batch: call.batch,
     }
     const mayFail =
       statements.some(statement => statement.command.isGuard === true) ||
@@ -272,6 +276,7 @@ export class Transactions {
           retried: session && { session, primary },
           deadline,
           trace: call.trace,
+          batch: call.batch,
         },
         locks,
         batchKind: statements !== null && session === null ? 'procedure' : null,

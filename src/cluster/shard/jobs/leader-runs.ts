@@ -103,10 +103,13 @@ export class LeaderRuns {
     return uncommittedBytes === 0 || uncommittedBytes + phase.transfer.next.value.length <= bytesMax
   }
 
+  get hasLongJob(): boolean {
+    return this.longSinceMs !== null && hasBatch(this.replica.phase)
+  }
+
   /** Whether a long job has had the shard for `stallMs`. */
   get isOverdue(): boolean {
-    if (this.longSinceMs === null || !hasBatch(this.replica.phase)) return false
-    return this.options.clock.now() - this.longSinceMs >= stallMs
+    return this.hasLongJob && this.options.clock.now() - this.longSinceMs! >= stallMs
   }
 
   /** Commits are also slow on a saturated thread, so only the time that it has been idle since the last batch counts. */

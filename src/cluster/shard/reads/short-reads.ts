@@ -14,7 +14,9 @@ import {
   unsupervisedRows,
 } from '../../../core/commands/scripts/supervision.ts'
 import { readPiece } from '../../../core/commands/transactions/commands.ts'
+import { hasFlag } from '../../../core/commands/transactions/messages.ts'
 import { runShort } from '../jobs/short-runs.ts'
+import { readBriefly } from '../writes/brief-steps.ts'
 
 export type ShortResult = ReadResult | typeof outlasted
 
@@ -71,6 +73,7 @@ export class ShortReads {
   /** Sets `meter` or `supervisor` in `given`. */
   run(command: Command, args: readonly Bytes[], given: Mutable<ReadOptions>): ShortResult {
     const { machine } = this.options
+    if (command === readPiece && hasFlag(args, 'isOfBatch')) return readBriefly(machine, command, args, given)
     if (mayBeLarge(command, args)) return this.supervise(command, args, given)
     if (!mayMoveToThread(command, args)) given.meter = unsupervisedRows
     // KEYS reads many shards at once, and the other reads of each would wait for all those short runs.

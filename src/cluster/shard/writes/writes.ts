@@ -27,6 +27,7 @@ import { acceptsWrite, type ShardSpace } from '../loop/full-disk.ts'
 import type { Configuration } from '../replica/configuration.ts'
 import { batchPhaseOf, hasBatch } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
+import { checkBrief, isBatchStep } from './brief-steps.ts'
 import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
 import { chargeWrites } from './entry-cost.ts'
 import { EntryStages, EntryTimes } from './entry-times.ts'
@@ -134,6 +135,12 @@ export class Writes {
     return this.replica.rules.step === 'yield' && this.runs.isOverdue
   }
 
+  /** A client has not asked for the transaction of a batch, so its locks wait for no long job at all. */
+  private mustYield(write: Write): boolean {
+    if (this.replica.rules.step !== 'yield' || !this.runs.hasLongJob) return false
+    return isBatchStep(write.operations[0]!) || (isStep(write) && this.runs.isOverdue)
+  }
+
   /** Whether the entry has only writes that were rehearsed here. */
   isRehearsed(index: number): boolean {
     const writes = this.proposed.get(index)?.writes ?? []
@@ -145,11 +152,16 @@ export class Writes {
   }
 
   private admit(write: Write): void {
-    if (this.isStalled && isStep(write)) reject([write], stalledError(this.replica.group))
+    const { table } = this.options
+    const machine = this.replica.rules.read === 'go' ? this.options.machine : null
+    const error = this.mustYield(write)
+      ? stalledError(this.replica.group)
+      : machine !== null && isBatchStep(write.operations[0]!)
+        ? checkBrief(write, table, machine)
+        : null
+    if (error !== null) reject([write], error)
     else {
-      const { table, machine } = this.options
-      if (hasHeavyReads(write, table, this.replica.rules.read === 'go' ? machine : null))
-        this.heavy.add(write)
+      if (hasHeavyReads(write, table, machine)) this.heavy.add(write)
       this.queued.push(write)
     }
   }
@@ -482,10 +494,10 @@ export class Writes {
     const { replica } = this
     if (replica.rules.resolve === 'pass')
       this.queued = this.queued.filter(write => !(mayPass(write) && this.passWrite(write)))
-    if (!this.isStalled) return
-    const steps = this.queued.filter(isStep)
+    if (!this.runs.hasLongJob) return
+    const steps = this.queued.filter(write => this.mustYield(write))
     if (steps.length === 0) return
-    this.queued = this.queued.filter(write => !isStep(write))
+    this.queued = this.queued.filter(write => !steps.includes(write))
     reject(steps, stalledError(replica.group))
   }
 

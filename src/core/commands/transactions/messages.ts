@@ -74,11 +74,17 @@ export interface Finish {
 
 const sessionIdBytes = 16
 
-const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8 } as const
+/** `isOfBatch` is only for the leader (cluster/shard/writes/brief-steps.ts). Applying a request ignores it. */
+const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8, isOfBatch: 16 } as const
 
 /** Reads one flag of an encoded request. */
 export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits): boolean {
   return ((request?.[transactionIdBytes] ?? 0) & flagBits[flag]) !== 0
+}
+
+/** Sets `isOfBatch` in an encoded request. */
+export function markAsOfBatch([request]: readonly Bytes[]): void {
+  request![transactionIdBytes]! |= flagBits.isOfBatch
 }
 
 const workFlagsOf = ([request]: readonly Bytes[]) =>

@@ -259,6 +259,14 @@ export class Participant {
     return drawnReply(lists)
   }
 
+  /** Runs a piece regardless of locks, and changes nothing. The encoded replies serve only to estimate those of a real run. */
+  tryOut(piece: Piece): Reply {
+    return {
+      kind: 'value',
+      value: runToEnd(this.dryRunner().runAll(this.timed(piece, 0), Number.MAX_SAFE_INTEGER)),
+    }
+  }
+
   /** Returns the writes of a prepared piece that has some. */
   private storedPiece(id: string): Piece {
     return readPiece(new ByteReader(withoutLocks(this.rows.get(prefixes.prepared + id)!).writes))

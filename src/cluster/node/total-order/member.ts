@@ -1,0 +1,85 @@
+import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import type { Command } from '../../../core/commands/command.ts'
+import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
+import { exec } from '../../../core/commands/server/exec.ts'
+import { keysOf } from '../../../core/commands/shared/scatter.ts'
+import { unitsOf } from '../../../core/commands/shared/work.ts'
+import type { Call, CallReceiver, OrderHost } from '../ports.ts'
+
+/** A call that waits in a total order, or runs. */
+export interface Member {
+  readonly kind: 'call'
+  readonly call: Call
+  readonly receiver: CallReceiver
+  /** Null until it is needed, which it never is for a client that waits for each reply. */
+  shape: Shape | null
+  /** Its batch has timed out, and a second one probably would too. */
+  mustRunAlone: boolean
+}
+
+/** What decides with which other calls a call can run. */
+export interface Shape {
+  /** The shard of each key. It is empty if the call is malformed, which it reports when it runs. */
+  readonly shards: readonly number[]
+  /** The shard whose order gives the call its position among others, or null if none does. */
+  readonly onlyShard: number | null
+  readonly mayJoinBatch: boolean
+  readonly hasScript: boolean
+  /** Its estimated work (commands/shared/work.ts). */
+  readonly units: number
+  readonly bytes: number
+}
+
+/** The work of a script is unknown. This lets about a hundred share a batch. */
+const unitsPerScript = 64
+
+const unknownShape: Shape = {
+  shards: [],
+  onlyShard: null,
+  mayJoinBatch: false,
+  hasScript: false,
+  units: 0,
+  bytes: 0,
+}
+
+export function shapeOf(member: Member, host: OrderHost): Shape {
+  try {
+    member.shape ??= findShape(member.call, host)
+  } catch {
+    member.shape = unknownShape
+  }
+  return member.shape
+}
+
+function findShape(call: Call, host: OrderHost): Shape {
+  const shardCount = host.shardCount()
+  const outer = host.commands.get(call.command)
+  if (shardCount === null || outer === undefined) return unknownShape
+  const shards: number[] = []
+  let [mayJoinBatch, hasScript, mayLeaveShard] = [
+    outer.operations === undefined || outer === exec,
+    false,
+    false,
+  ]
+  let units = 0
+  for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
+    const command = host.commands.get(name)!
+    const keys = keysOf(command, args)
+    if (keys.length === 0) return unknownShape
+    for (const key of keys) shards.push(shardOfSlot(slotOf(key), shardCount))
+    mayJoinBatch &&= isIndependent(command)
+    units += unitsOf(command, args)
+    if (!isEvaluation(command)) continue
+    hasScript = true
+    units += unitsPerScript
+    // A script that writes keeps its ticket if it turns to other shards. One that only reads would be passed by the reads behind it.
+    mayLeaveShard ||= name.endsWith('_RO') && !host.staysInShard(command, args)
+  }
+  let bytes = 0
+  for (const { length } of call.args) bytes += length
+  const onlyShard = !mayLeaveShard && shards.every(shard => shard === shards[0]) ? shards[0]! : null
+  return { shards, onlyShard, mayJoinBatch, hasScript, units, bytes }
+}
+
+/** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */
+const isIndependent = ({ redis, mayBeAtomic }: Command) => redis !== undefined && mayBeAtomic !== false

@@ -1,0 +1,270 @@
+/**
+ * Makes the calls of one connection take effect in the order of their arrival, in whichever shards their keys are.
+ *
+ * Invariant: the running calls are either all in one shard, whose order they keep (routing/call-order.ts), or they are one *batch*,
+ * which is a transaction and takes effect at one instant (batch.ts). Nothing else starts until they have ended. Whatever has taken
+ * effect is therefore a prefix of the calls, apart from those that have failed.
+ *
+ *     arrived    a1 · a2 a3 · b1 c1 a4 PUBLISH b2 · c2
+ *     runs as    a1 a2 a3, overlapping · one batch of b1 c1 a4 b2 · PUBLISH · c2
+ *
+ * A batch takes what has arrived and never waits for more. One that is rejected has applied nothing, so its calls run again in
+ * smaller batches, and finally alone. They then get the results that they would have had without batches.
+ */
+import type { SequenceNumber } from '../../../base/api/sessions.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { deferred } from '../../../base/lib/deferred.ts'
+import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
+import { parseSpanningCall } from '../../../core/commands/table.ts'
+import type { Call, CallQueue, CallReceiver, CallResult, OrderHost } from '../ports.ts'
+import type { PublishPosition } from '../routing/publish-ticket.ts'
+import { type BatchedCall, runBatch } from './batch.ts'
+import { type Member, shapeOf } from './member.ts'
+
+export interface OrderedConnection {
+  /** Returns null if too many writes are pending. The batch then gets a single attempt. */
+  readonly takeSequence: () => SequenceNumber | null
+  /** Whether so many replies wait for the client that no further call should start. The connection must `resume` the order afterward. */
+  readonly isBackedUp: () => boolean
+}
+
+/** Each shard also bounds the work and the replies of its piece (shard/writes/brief-steps.ts). */
+export const orderedBatchLimits = { callsMax: 1_024, bytesMax: 1024 * 1024 } as const
+
+/** After a rejection, the size of batches grows by this factor each time that calls have started. */
+const growth = 1.25
+
+/** The position of a PUBLISH. */
+interface Message {
+  readonly kind: 'message'
+  readonly reach: () => void
+  hasLeft: boolean
+}
+
+export class TotalOrder implements CallQueue {
+  private readonly connection: OrderedConnection
+  private host: OrderHost | null = null
+  /** The members of a running batch stay at the front until it has ended. */
+  private waiting: (Member | Message)[] = []
+  /** The calls that run outside of a batch, and the first of them. */
+  private running = 0
+  private firstRunning: Member | null = null
+  /** The members of the running batch. */
+  private batch: readonly Member[] | null = null
+  private callsMax: number = orderedBatchLimits.callsMax
+  private isAdvanceDue = false
+  private isAbandoned = false
+
+  constructor(connection: OrderedConnection) {
+    this.connection = connection
+  }
+
+  /** The call must be in database 0, and have the connection's `order`. */
+  add(host: OrderHost, call: Call, receiver: CallReceiver): void {
+    this.host = host
+    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone: false })
+    this.resume()
+  }
+
+  /** The position is reached once all earlier calls have ended. Later ones that are not in the same batch wait until it is left. */
+  enterPublish(): PublishPosition {
+    const isIdle = this.waiting.length + this.running === 0
+    const reached = isIdle ? null : deferred<void>()
+    const message: Message = { kind: 'message', reach: () => reached?.resolve(), hasLeft: false }
+    this.waiting.push(message)
+    return {
+      previous: reached?.promise ?? null,
+      leave: () => {
+        message.hasLeft = true
+        this.resume()
+      },
+    }
+  }
+
+  /** Starts what may start, once the calls that arrive together have all been added. */
+  resume(): void {
+    if (this.isAdvanceDue || this.waiting.length === 0) return
+    this.isAdvanceDue = true
+    void Promise.resolve().then(this.advance)
+  }
+
+  /** Fails every call that has not started, now or later. */
+  abandon(): void {
+    this.isAbandoned = true
+    this.resume()
+  }
+
+  private readonly advance = (): void => {
+    this.isAdvanceDue = false
+    while (this.batch === null && this.waiting.length > 0 && this.startNext());
+    if (this.waiting.length === 0) this.callsMax = orderedBatchLimits.callsMax
+  }
+
+  /** Returns false if the first waiting call or message has to go on waiting. */
+  private startNext(): boolean {
+    const first = this.waiting[0]!
+    if (first.kind === 'message') {
+      if (this.running > 0) return false
+      first.reach()
+      if (first.hasLeft) this.waiting.shift()
+      return first.hasLeft
+    }
+    if (this.isAbandoned) {
+      this.fail(() => new RoundhouseError('NOT_READY', { why: 'the caller has gone' }))
+      return true
+    }
+    if (this.connection.isBackedUp()) return false
+    if (this.running > 0) return this.join()
+    const members = this.waiting.length === 1 ? [first] : this.nextMembers(first)
+    this.callsMax = Math.min(orderedBatchLimits.callsMax, this.callsMax * growth)
+    if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
+    else this.startBatch(members)
+    return true
+  }
+
+  /** Starts the waiting calls that are in the shard of the running ones, up to the first that is not. */
+  private join(): boolean {
+    const { waiting } = this
+    const shard = shapeOf(this.firstRunning!, this.host!).onlyShard
+    if (shard === null) return false
+    const end = waiting.findIndex(
+      each => each.kind !== 'call' || shapeOf(each, this.host!).onlyShard !== shard,
+    )
+    if (end !== 0) this.startEach((end === -1 ? waiting : waiting.slice(0, end)) as Member[])
+    return end !== 0
+  }
+
+  /** Returns the calls that can take effect together, starting with `first`. */
+  private nextMembers(first: Member): Member[] {
+    const members: Member[] = []
+    let [units, bytes, hasMessage] = [0, 0, false]
+    for (const each of this.waiting) {
+      if (each.kind === 'message') {
+        hasMessage = true
+        continue
+      }
+      const shape = shapeOf(each, this.host!)
+      units += shape.units
+      bytes += shape.bytes
+      const fits =
+        members.length + 1 <= this.callsMax && units <= lightUnitsMax && bytes <= orderedBatchLimits.bytesMax
+      // The messages of a script would be published before the earlier one.
+      if (!fits || !shape.mayJoinBatch || each.mustRunAlone || (hasMessage && shape.hasScript)) break
+      members.push(each)
+    }
+    // Without keys in two shards, the calls would run as one entry, and any other would then wait for a long script.
+    const shard = shapeOf(first, this.host!).shards[0]
+    const spansShards = members.some(each => each.shape!.shards.some(other => other !== shard))
+    return members.length > 1 && (spansShards || this.areInOneShard(members)) ? members : [first]
+  }
+
+  private areInOneShard(members: readonly Member[]): boolean {
+    const shard = members[0]!.shape!.onlyShard
+    return shard !== null && members.every(({ shape }) => shape!.onlyShard === shard)
+  }
+
+  private startEach(members: readonly Member[]): void {
+    this.remove(members)
+    if (this.running === 0) this.firstRunning = members[0]!
+    this.running += members.length
+    for (const { call, receiver } of members) {
+      const receive = (outcome: CallResult | Error) => {
+        if (--this.running === 0) {
+          this.firstRunning = null
+          this.resume()
+        }
+        receiver.receive(outcome)
+      }
+      try {
+        this.host!.start(call, { receive })
+      } catch (error) {
+        receive(error as Error)
+      }
+    }
+  }
+
+  /** Starts nothing if some of the calls fail at once, because the others may then need no batch. */
+  private startBatch(members: readonly Member[]): void {
+    const host = this.host!
+    const calls: BatchedCall[] = []
+    const errors = new Map<Member, Error>()
+    const unreachable = new Set(members.flatMap(({ shape }) => shape!.shards))
+    for (const shard of unreachable) if (!host.isUnreachable(shard)) unreachable.delete(shard)
+    for (const member of members)
+      try {
+        const { call } = member
+        const error = unavailableError(member, unreachable)
+        if (error !== undefined) throw error
+        if (call.signal?.aborted === true)
+          throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+        calls.push({ call, parsed: parseSpanningCall(call.command, call.args, host.commands) })
+      } catch (error) {
+        errors.set(member, error as Error)
+      }
+    if (errors.size > 0) this.fail(member => errors.get(member))
+    else void this.runBatch(members, calls)
+  }
+
+  private async runBatch(members: readonly Member[], calls: readonly BatchedCall[]): Promise<void> {
+    const host = this.host!
+    const startedMs = host.clock.now()
+    this.batch = members
+    const outcome = await runBatch(host, this.connection.takeSequence, calls)
+    this.batch = null
+    this.resume()
+    switch (outcome.kind) {
+      case 'ended': {
+        const tookMs = host.clock.now() - startedMs
+        this.remove(members)
+        for (const [i, { call, receiver, shape }] of members.entries()) {
+          for (const shard of shape!.shards) call.trace?.visit(shard)
+          host.count(calls[i]!.parsed.command, call, outcome.outcomes[i]!, tookMs)
+          receiver.receive(outcome.outcomes[i]!)
+        }
+        return
+      }
+      case 'unavailable': {
+        const tried = new Set(members)
+        this.fail(member => (tried.has(member) ? unavailableError(member, outcome.shards) : undefined))
+        // A shard that only a script has used is not among those of any call.
+        if (!members.some(member => unavailableError(member, outcome.shards))) this.isolate(members)
+        return
+      }
+      case 'timed out':
+        this.isolate(members)
+        return
+      case 'rejected':
+        this.callsMax = members.length / 2
+    }
+  }
+
+  private isolate(members: readonly Member[]): void {
+    for (const member of members) member.mustRunAlone = true
+  }
+
+  /** Ends the waiting calls for which `errorOf` returns an error. They have taken no effect, so their position does not matter. */
+  private fail(errorOf: (member: Member) => Error | undefined): void {
+    const failed = new Map<Member | Message, Error>()
+    for (const each of this.waiting) {
+      const error = each.kind === 'call' ? errorOf(each) : undefined
+      if (error !== undefined) failed.set(each, error)
+    }
+    this.waiting = this.waiting.filter(each => !failed.has(each))
+    for (const [member, error] of failed as Map<Member, Error>) {
+      const command = this.host!.commands.get(member.call.command)
+      if (command !== undefined) this.host!.count(command, member.call, error, 0)
+      member.receiver.receive(error)
+    }
+  }
+
+  /** Removes the first waiting calls, and leaves the messages between them. */
+  private remove({ length }: readonly Member[]): void {
+    let left = length
+    this.waiting = this.waiting.filter(({ kind }) => kind === 'message' || left-- <= 0)
+  }
+}
+
+function unavailableError({ shape }: Member, shards: ReadonlySet<number>): Error | undefined {
+  const shard = shards.size === 0 ? undefined : shape!.shards.find(each => shards.has(each))
+  return shard === undefined ? undefined : new RoundhouseError('NO_LEADER', { shard })
+}
