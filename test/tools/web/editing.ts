@@ -179,6 +179,8 @@ export function describeEditing({ open, end }: Browsing, shared: Shared): void {
       'neither overwrites nor deletes what another client has changed',
       async (page, run) => {
         await run('HSET', 'shared', 'owner', 'first')
+        await page.getByRole('searchbox', { name: 'Key prefix' }).fill('shared')
+        await page.getByText('1 key', { exact: true }).waitFor()
         await show(page, 'shared')
         await editRow(page, 'owner')
         await field(page, 'Value').fill('mine')
@@ -208,6 +210,7 @@ export function describeEditing({ open, end }: Browsing, shared: Shared): void {
         assert.equal(await run('HGET', 'shared', 'owner'), 'third')
         await button(page, 'Delete it anyway').click()
         await page.getByRole('heading', { name: 'New key' }).waitFor()
+        await page.getByText('0 keys', { exact: true }).waitFor()
         assert.equal(await run('TYPE', 'shared'), 'none')
 
         await run('SET', 'gone', 'first')

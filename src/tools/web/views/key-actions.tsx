@@ -48,17 +48,20 @@ export function CommandLine({ open, type }: { readonly open: OpenKey; readonly t
   )
 }
 
-export function Delete({ open }: { readonly open: OpenKey }) {
+export function Delete({ open, onDone }: { readonly open: OpenKey; readonly onDone: () => void }) {
   const [isSure, setSure] = useState(false)
   const { apply, notice } = useEdit(open, () => setSure(false))
-  const address = keyAddress(open.name)
+  const { hash } = location
   const remove = () =>
     apply({
       commands: () => [['DEL', open.name]],
       revision: open.revision,
       force: 'Delete it anyway',
-      // The user may have opened another key meanwhile.
-      onDone: () => location.hash === address && location.assign('#/keys'),
+      onDone() {
+        onDone()
+        // The user may have opened another key meanwhile.
+        if (location.hash === hash) location.hash = '#/keys'
+      },
     })
   return (
     <div class="delete">

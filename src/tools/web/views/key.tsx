@@ -54,10 +54,11 @@ async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal)
 
 interface Props {
   readonly name: JsonBytes
+  readonly onDelete: () => void
   readonly onLoad: (facts: KeyFacts) => void
 }
 
-export function KeyView({ name, onLoad }: Props) {
+export function KeyView({ name, onLoad, onDelete }: Props) {
   const [isWholeWanted, setWholeWanted] = useState(false)
   const {
     value: content,
@@ -114,7 +115,7 @@ export function KeyView({ name, onLoad }: Props) {
         <Elements key={type} open={open} table={tables[0]!} commands={commands} />
       )}
       <CommandLine open={open} type={type} />
-      <Delete open={open} />
+      <Delete open={open} onDone={onDelete} />
     </>
   )
 }

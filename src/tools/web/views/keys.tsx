@@ -139,6 +139,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
           <KeyView
             key={keyAddress(selected)}
             name={selected}
+            onDelete={searchAgain}
             onLoad={loaded => {
               learn([selected], [loaded])
               if (loaded.type === 'none') searchAgain()
