@@ -74,6 +74,7 @@ describe('config check', () => {
       out: `${shared} ${own}: ok, 4 settings; only the environment can set AWS_REGION\n`,
       err: '',
     })
+    assert.match((await run(['config', 'check', shared])).err, /name them all/)
     assert.match((await run(['config', 'show', '--config-file', shared])).err, /AWS_REGION is not a setting/)
   })
 

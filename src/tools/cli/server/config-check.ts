@@ -35,7 +35,8 @@ export const configCheckSubcommand: Subcommand = {
   notes: filesNote,
   async run(input, shell) {
     const path = input.positionals.join(' ')
-    const own = checkFiles(...input.positionals.map(each => readSettingsFile(each)!))
+    const files = input.positionals.map(each => readSettingsFile(each)!)
+    const own = checkFiles(...files)
     const { count, settings } = own
     const named = input.options['settings-only'] === true ? null : await checkNamedFiles(settings)
     const trust = missingTrust(settings, named?.allowsAnonymous === true)
@@ -47,6 +48,8 @@ export const configCheckSubcommand: Subcommand = {
       own.variables.length === 0 ? '' : `; only the environment can set ${own.variables.join(', ')}`
     const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}${also}` : problems.join('\n')
     printResult(input, shell, { file: path, ok, settings: count, errors: problems, notes }, text)
+    if (!ok && files.length === 1 && files[0]!.format === 'env')
+      shell.stderr.write('If the node reads more files, as under systemd, name them all in one command.\n')
     return ok ? exitCodes.done : exitCodes.badConfig
   },
 }
