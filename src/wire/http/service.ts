@@ -103,11 +103,11 @@ export class HttpService {
     const { path, connection } = request
     // HEAD runs as GET, and its body is not sent.
     const method = request.method === 'HEAD' ? 'GET' : request.method
-    const existing = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
+    const matching = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
       const parts = partsOf(route.path, path)
       return parts === null ? [] : [{ route, parts }]
     })
-    const found = existing.find(({ route }) => route.method === method)
+    const found = matching.find(({ route }) => route.method === method)
     if (found?.route.need !== 'anyone') {
       const rejection = rejectionOf(request, this.names)
       if (rejection !== null) {
@@ -126,10 +126,10 @@ export class HttpService {
       `${method} ${found?.route.path ?? path}`,
       found === undefined || found.route.passesHold,
     )
-    if (existing.length === 0)
+    if (matching.length === 0)
       return errorResponse(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {
-      const allow = existing.map(({ route }) => route.method).join(', ')
+      const allow = matching.map(({ route }) => route.method).join(', ')
       return errorResponse(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
     }
     // The node may have closed the connection while the password was checked.
@@ -149,7 +149,7 @@ export class HttpService {
     const authorized = Object.assign(request, { principal })
     const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
     if (conditions === null) return found.route.serve(authorized, found.parts)
-    const exists = existing.some(({ route }) => route.method === 'GET')
+    const exists = matching.some(({ route }) => route.method === 'GET')
     return serveIf(conditions, found.route, authorized, found.parts, exists)
   }
 }

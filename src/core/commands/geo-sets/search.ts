@@ -57,9 +57,10 @@ export function readUnit(text: Bytes): number {
 /** Throws NOT_FLOAT, SYNTAX. */
 export function readPosition(longitudeText: Bytes, latitudeText: Bytes): Position {
   const [longitude, latitude] = [readScore(longitudeText), readScore(latitudeText)]
-  const exists =
+  const isInRange =
     longitude >= world.west && longitude <= world.east && latitude >= world.south && latitude <= world.north
-  if (!exists) rejectOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
+  if (!isInRange)
+    rejectOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
   return { longitude, latitude }
 }
 

@@ -140,7 +140,7 @@ function groupView(
 
 class Shared {
   private readonly clock: Clock
-  private readonly created = new Map<string, { readonly atMs: number; readonly value: Promise<unknown> }>()
+  private readonly results = new Map<string, { readonly atMs: number; readonly value: Promise<unknown> }>()
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -148,11 +148,11 @@ class Shared {
 
   get<Value>(key: string, create: () => Promise<Value>): Promise<Value> {
     const nowMs = this.clock.now()
-    for (const [old, { atMs }] of this.created) if (nowMs - atMs >= sharedMs) this.created.delete(old)
-    const found = this.created.get(key)
+    for (const [old, { atMs }] of this.results) if (nowMs - atMs >= sharedMs) this.results.delete(old)
+    const found = this.results.get(key)
     if (found !== undefined) return found.value as Promise<Value>
     const value = create()
-    this.created.set(key, { atMs: nowMs, value })
+    this.results.set(key, { atMs: nowMs, value })
     return value
   }
 }
