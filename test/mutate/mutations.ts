@@ -485,7 +485,7 @@ export const mutations: readonly Mutation[] = [
     name: 'torn-tail-is-rot',
     reason: 'A torn last frame, never acknowledged, counts as corruption: every power loss costs replicas.',
     file: 'src/storage/journal/journal-recovery.ts',
-    find: 'if (!started.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {',
+    find: 'if (!lastFrame.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {',
     replace: 'if (journalId < 0) {',
   },
   {
