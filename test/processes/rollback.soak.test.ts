@@ -1,18 +1,19 @@
 /** An upgrade from the previous release, which is built from the Git history, and the way back. */
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { it } from 'node:test'
+import { promisify } from 'node:util'
+import { levelMin, supportedLevel } from '../../src/base/feature-levels.ts'
+import { previousCommit, reachesLevel, underLoad } from '../compatibility/under-load.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
-import { checkShards, dataBytes, keyBytes, loadShards, writeKeys } from './shard-data.ts'
+import { checkShards, dataBytes, loadShards } from './shard-data.ts'
 
-const previous = { commit: 'e50d3e2', level: 3 }
-const hasHistory = hasCommit(previous.commit)
-/** Release 0.5.0. */
-const latest = 'e74840d2'
+const skip = !hasCommit(previousCommit)
+const held = { FEATURE_LEVEL_MAX: String(levelMin) }
 
 /** Retries under one idempotency key, so the request is applied once. */
 function send(node: NodeProcess, method: string, path: string, body?: string): Promise<string> {
@@ -29,8 +30,8 @@ function send(node: NodeProcess, method: string, path: string, body?: string): P
   })
 }
 
-it('a cluster held by feature_level_max returns to the previous release', { skip: !hasHistory }, async () => {
-  const old = buildCommit(previous.commit)
+it('a cluster held by feature_level_max returns to the previous release under load', { skip }, async () => {
+  const old = buildCommit(previousCommit)
   await Cluster.with({ nodes: 3, shardCount: 4, program: old }, async cluster => {
     let rounds = 0
     const work = async (node: NodeProcess) => {
@@ -59,31 +60,31 @@ it('a cluster held by feature_level_max returns to the previous release', { skip
         await work(node)
       }
     }
-    const status = () => cluster.status(cluster.node(1))
     await send(cluster.node(1), 'PUT', '/streams/s')
     await work(cluster.node(1))
 
-    await restartAll(programPath(), { FEATURE_LEVEL_MAX: String(previous.level) })
-    const held = await status()
-    assert.equal(held.featureLevel, previous.level)
-    assert.ok(held.nodes.every(node => node.releaseFeatureLevel! > previous.level))
+    await underLoad(cluster, async writesMore => {
+      await restartAll(programPath(), held)
+      await writesMore()
+      const { featureLevel, nodes } = await cluster.status(cluster.node(1))
+      assert.equal(featureLevel, levelMin)
+      assert.ok(nodes.every(node => node.releaseFeatureLevel === supportedLevel))
 
-    await restartAll(old, {})
-    execFileSync(process.execPath, [old, 'verify', '--node', cluster.node(1).address])
+      await restartAll(old, {})
+      await writesMore()
+      await promisify(execFile)(process.execPath, [old, 'verify', '--node', cluster.node(1).address])
 
-    await restartAll(programPath(), {})
-    await eventually('the level rises', 30_000, async () => (await status()).featureLevel > previous.level)
-    await work(cluster.node(2))
+      await restartAll(programPath(), {})
+      await reachesLevel(cluster, supportedLevel)
+      await work(cluster.node(2))
+    })
   })
 })
 
-it('snapshots pass from release 0.5 to this one and back', { skip: !hasCommit(latest) }, async () => {
-  const old = buildCommit(latest)
-  const env = { FEATURE_LEVEL_MAX: '5' }
-  await Cluster.with({ nodes: 1, shardCount: 2, program: old, env }, async cluster => {
+it('snapshots pass from the previous release to this one and back', { skip }, async () => {
+  const old = buildCommit(previousCommit)
+  await Cluster.with({ nodes: 1, shardCount: 2, program: old, env: held }, async cluster => {
     await loadShards(cluster)
-    // The old release sends a snapshot only for a log that has outgrown the journal.
-    for (let bytes = 0; bytes < 100 * 2 ** 20; bytes += keyBytes) await writeKeys(cluster.node(1))
     for (const program of [programPath(), old]) {
       const sender = cluster.nodes.at(-1)!
       const receiver = await cluster.add()

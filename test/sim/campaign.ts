@@ -33,7 +33,7 @@ import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
 import { probeReads } from './probes.ts'
 import { rareStateNames, runRareState } from './rare-states.ts'
-import { nextRelease } from './releases.ts'
+import { nextRelease, previousRelease } from './releases.ts'
 import { checkRetries } from './retries.ts'
 import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
@@ -318,9 +318,9 @@ async function run(
   const rolling = faults.find(({ kind }) => kind === 'rolling-upgrade')
   if (rolling !== undefined) injector.newest = nextRelease
   const beforeStart = (machine: SimMachine, i: number) => {
-    // The bootstrap node runs this release, because it sets the cluster's initial feature level.
-    const isNew = rolling !== undefined && i > rolling.pick % swarm.nodes
-    if (isNew) machine.release = nextRelease
+    // The bootstrap node runs the previous release, because it sets the cluster's initial feature level.
+    if (rolling !== undefined)
+      machine.release = i > rolling.pick % swarm.nodes ? nextRelease : previousRelease
     if (i === olderIndex) injector.age(machine, isVersion ? null : swarm.newCommand)
   }
   const probing = world.random.fork()

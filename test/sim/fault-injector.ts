@@ -14,7 +14,7 @@ import { type ClusterSettings, metaGroup } from '../../src/core/metadata/metadat
 import { decodeHeader, type FrameHeader, frameAlignment, sealFlag } from '../../src/storage/journal/frame.ts'
 import { loseLastPage } from './lost-pages.ts'
 import { goodNetwork } from './network.ts'
-import { releaseWithout } from './releases.ts'
+import { previousRelease, releaseWithout } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import type { Fault, FaultKind } from './swarm.ts'
 import { goodClock } from './world.ts'
@@ -152,7 +152,7 @@ export class FaultInjector {
   private rollUpgrades(forMs: number, amount: number, random: Prng): boolean {
     if (this.newest === thisRelease) return false
     for (const machine of this.cluster.machines)
-      if (machine.release === thisRelease)
+      if (machine.release !== this.newest)
         this.later(random.next() * forMs, () => this.change(machine, this.newest))
     if (amount < 0.4)
       this.later((0.5 + 0.5 * random.next()) * forMs, () => {
@@ -162,7 +162,7 @@ export class FaultInjector {
         if (machine.release !== this.newest || this.older !== null || !this.canLose(machine)) return
         this.victim = machine
         machine.mayMisread = true
-        if (this.change(machine, thisRelease)) this.cluster.coverage.see('releaseSetBack')
+        if (this.change(machine, previousRelease)) this.cluster.coverage.see('releaseSetBack')
       })
     return true
   }

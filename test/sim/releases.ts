@@ -6,7 +6,7 @@
  * format), an older replica must stop at the first entry that it does not understand, and skip nothing.
  */
 
-import { supportedLevel } from '../../src/base/feature-levels.ts'
+import { levelMin, supportedLevel } from '../../src/base/feature-levels.ts'
 import type { Bytes } from '../../src/base/lib/bytes.ts'
 import type { Random } from '../../src/base/lib/prng.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
@@ -15,6 +15,12 @@ import { isImageEntry } from '../../src/core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
 import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
 import { incr } from '../../src/core/commands/strings/strings.ts'
+
+/** It stands for the release from which a rolling upgrade starts: it lacks the newer commands, and holds the level down. */
+export const previousRelease: Release = {
+  level: levelMin,
+  commands: new Map([...thisRelease.commands].filter(([, { since = 1 }]) => since <= levelMin)),
+}
 
 /** A counter like INCR that needs the next feature level. */
 export const nextCommand = 'NEXT.INCR'

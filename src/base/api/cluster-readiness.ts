@@ -61,7 +61,7 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
   return short === undefined ? missingVoters(status) : describe(short)
 }
 
-/** Leaders follow their replicas, so they still move when rebalancing is idle. Releases before 0.11 do not count them. */
+/** Leaders follow their replicas, so they still move when rebalancing is idle. */
 export function movingLeadersReason({ rebalance }: StatusResponse): string | null {
   const count = rebalance?.leadersToMove ?? 0
   return count === 0 ? null : `${amount(count, 'leader')} must still move`

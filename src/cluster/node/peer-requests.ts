@@ -1,6 +1,7 @@
 import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { levelMin } from '../../base/feature-levels.ts'
 import { type JoinRequest, metaCommands } from '../../core/metadata/commands.ts'
-import { levelOfNode } from '../../core/metadata/feature-level.ts'
+import { levelIn, levelOfNode } from '../../core/metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../../core/metadata/metadata.ts'
 import { machineAt } from './control/membership.ts'
 import type { NodeParts } from './feature-parts.ts'
@@ -151,6 +152,13 @@ export class PeerRequests {
     requireJoined(membership.clusterId)
     const expected = expectedOf(request.expected)
     const level = levelOfNode(request)
+    // META.JOIN compares with the recorded level, which is lower while an old member is down.
+    if (level < levelMin)
+      throw new RoundhouseError('RELEASE_TOO_OLD', {
+        node: nodeId,
+        supported: level,
+        level: levelIn(controller.metadata),
+      })
     const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
     const node = await controller.execute<NodeRecord>('META.JOIN', {
       ...joiner,
