@@ -59,7 +59,7 @@ export class ProgressMeter {
   }
 }
 
-/** Passes progress to a node for the web UI, one call at a time. A failure, as at an earlier release, ends the reports. */
+/** Passes progress to a node for the web UI, one call at a time. A failure ends the reports. */
 export function jobReporter(
   kind: Job['kind'],
   send: (job: Job) => Promise<unknown>,

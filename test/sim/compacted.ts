@@ -1,9 +1,3 @@
-/**
- * A partition that arbitrary clients compact under load, based on what any replica reports. An offset must never have
- * two contents, offsets must increase, and a record may disappear only if a later one has the same key. Once a
- * change of its settings is acknowledged, no step that was planned under earlier settings may be applied.
- */
-import { featureLevels } from '../../src/base/feature-levels.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import { pack } from '../../src/base/lib/packed.ts'
 import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/record.ts'
@@ -15,9 +9,6 @@ const partitionArgs = ['compacted/0', '1', '99'] as const
 const keys = ['a', 'b', 'c'] as const
 const recordsMax = 4
 const readBytesMax = 400
-
-const checksSettings = ({ machines }: SimCluster) =>
-  machines.some(({ node }) => (node?.controller.metadata?.level ?? 1) >= featureLevels.settingsRevisions)
 
 export class CompactedStream {
   private readonly cluster: SimCluster
@@ -86,7 +77,7 @@ export class CompactedStream {
     if (from === to) return
     const retained = requested.reply.items.flatMap(({ key, value }) => [key!, value!])
     const step = [from!, to!, '0', ...retained]
-    const isChecked = this.tokens % 2 === 0 && checksSettings(this.cluster)
+    const isChecked = this.tokens % 2 === 0
     // The node is slow, and the settings change before it proposes its step.
     if (isChecked && this.tokens % 4 === 0) await this.changeSettings(client)
     const { acknowledged } = this.revisions

@@ -141,7 +141,6 @@ export interface SizeReport {
   readonly shards: readonly (readonly [shard: number, bytes: number, withUnflushedBytes?: number])[]
   /** The size of its replicas plus the space into which they can grow. Null if unknown. */
   readonly capacityBytes: number | null
-  /** Absent before release 0.11. */
   readonly load?: LoadReport
 }
 

@@ -18,10 +18,10 @@ export const memberStates = ['joining', 'alive', 'leaving', 'suspect', 'dead', '
 export type MemberState = (typeof memberStates)[number]
 
 export interface Load {
-  /** The number of replicas that had received their data when the node measured them. Releases before 0.13 count all. */
+  /** The number of replicas that had received their data when the node measured them. */
   readonly replicas: number
   readonly leaders: number
-  /** The size of those replicas. Releases before 0.6 report that of their state file. */
+  /** The size of those replicas. */
   readonly storedBytes: number
   readonly freeBytes: number
   readonly operationsPerSecond: number
@@ -64,7 +64,7 @@ export interface MoveProgress {
   readonly doneBytes: number
   readonly leftBytes: number
   readonly bytesPerSecond: number
-  /** A shard that the node cannot send or receive, and why. Releases before 0.10 neither send nor relay it. */
+  /** A shard that the node cannot send or receive, and why. */
   readonly obstacle?: string
 }
 
@@ -113,7 +113,7 @@ export interface MemberDetails {
   readonly disk?: DiskState
   /** True if the node is shutting down and should not be given leadership. */
   readonly isStopping?: boolean
-  /** True if a Redis Sentinel client has queried the node since its start. Releases before 0.8 do not relay it. */
+  /** True if a Redis Sentinel client has queried the node since its start. */
   readonly isSentinelQueried?: boolean
   /** True while its clients send many single calls, which pipelines at other nodes must not crowd out (wire/shared/fair-shares.ts). */
   readonly hasQuietClients?: boolean
@@ -121,11 +121,11 @@ export interface MemberDetails {
   readonly redisClusterPort?: number
   /** The feature level of its release, if `feature_level_max` makes it register a lower one. */
   readonly releaseLevel?: number
-  /** The version of its program. Releases before 0.5 neither send nor relay it. */
+  /** The version of its program. */
   readonly version?: string
   /** A digest of the node's access rules, if it has any. */
   readonly rules?: string
-  /** The kinds of credential files that it could not reload. Empty or absent if there are none, and before release 0.8. */
+  /** The kinds of credential files that it could not reload. Empty or absent if there are none. */
   readonly failedReloads?: string
   /**
    * The kinds of its work that keep failing. Each is a clause to follow the node's ID, and names the cause. Releases before 0.14
@@ -134,25 +134,25 @@ export interface MemberDetails {
   readonly failures?: readonly string[]
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
-  /** Its memory limit, or else the memory of its machine. Absent before release 0.11. */
+  /** Its memory limit, or else the memory of its machine. */
   readonly memoryBytes?: number
   /** Where a second process with a copy of its data directory was recently rejected. Empty or absent if none was. */
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
-  /** The groups in which its replica has committed entries and applies none. Releases before 0.10 neither send nor relay them. */
+  /** The groups in which its replica has committed entries and applies none. */
   readonly stuckGroups?: readonly number[]
   /** One item for each shard that it leads and that has such locks. */
   readonly overdueLocks?: readonly OverdueLocks[]
-  /** The lagging replicas of the shards that it leads. Releases before 0.6 neither send nor relay them. */
+  /** The lagging replicas of the shards that it leads. */
   readonly lags?: readonly ReplicaLag[]
-  /** Null or absent while nothing moves. Releases before 0.6 neither send nor relay it. */
+  /** Null or absent while nothing moves. */
   readonly moves?: MoveProgress | null
-  /** Null or absent at the full share, unless the node receives replicas. Releases before 0.9 neither send nor relay it. */
+  /** Null or absent at the full share, unless the node receives replicas. */
   readonly pace?: PaceReport | null
-  /** Null or absent on an idle node. Releases before 0.11 neither send nor relay it. */
+  /** Null or absent on an idle node. */
   readonly work?: WorkReport | null
-  /** Absent without `backup_dir`. Release 0.8.0 and earlier ones neither send nor relay it. */
+  /** Absent without `backup_dir`. */
   readonly backups?: BackupSettings
 }
 

@@ -71,9 +71,8 @@ export interface PlaceStreamRequest extends CreateStreamRequest {
   readonly slots: readonly number[]
   /** Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** Absent for the default. The sender must have checked that the cluster is at `featureLevels.partitioners`. */
+  /** Absent for the default. */
   readonly partitioner?: Partitioner
-  /** The sender must have checked that the cluster is at `featureLevels.streamAlteration`. */
   readonly configs?: TopicConfigs
   /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
@@ -89,7 +88,7 @@ export interface FindStreamRequest {
   readonly name: string
 }
 
-/** An absent field is left unchanged, and null removes the setting. All but the retention need `featureLevels.streamAlteration`. */
+/** An absent field is left unchanged, and null removes the setting. */
 export interface ChangedSettings {
   readonly retentionMs?: number | null
   readonly retentionBytes?: number | null

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { featureLevels } from '../../../src/base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { compressRecords } from '../../../src/cluster/node/streams/compress.ts'
@@ -25,7 +24,7 @@ function packed(texts: readonly string[]) {
 }
 
 class Bench {
-  readonly shard = Object.assign(new Shard(), { level: featureLevels.kafkaTransactions })
+  readonly shard = Object.assign(new Shard(), { level: 11 })
   readonly deadlineMs = this.shard.nowMs + timeoutMs
   private readonly sequences = new Map<number, number>()
 

@@ -26,7 +26,7 @@ const limited = (name: keyof typeof transactionalLimits, value: number) =>
   setLimits(new Map([[`core/keyspace/producers/rows:transactionalLimits.${name}`, value]]))
 
 class Fixture extends Shard {
-  override level: number = featureLevels.kafkaTransactions
+  override level: number = 11
 
   run<Request, Result>(command: ProducerCommand<Request, Result>, key: string, request: Request): Result {
     return command.decode(fromUtf8(this.call(command.command.name, key, JSON.stringify(request)) as string))
@@ -220,7 +220,7 @@ describe('the offsets of a transaction', () => {
 describe('an ended transaction', () => {
   for (const [level, count] of [
     [featureLevels.shortEndedTransactions, 1],
-    [featureLevels.kafkaTransactions, 3],
+    [featureLevels.shortEndedTransactions - 1, 3],
   ] as const)
     it(`keeps ${count} of its three partitions at feature level ${level}`, () => {
       const shard = Object.assign(new Fixture(), { level })

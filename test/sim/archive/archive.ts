@@ -16,7 +16,6 @@ import { prune } from '../../../src/backup/archive/pruning.ts'
 import { rangesOf } from '../../../src/backup/archive/ranges.ts'
 import { survey } from '../../../src/backup/archive/survey.ts'
 import { Storage } from '../../../src/backup/objects/storage.ts'
-import { featureLevels } from '../../../src/base/feature-levels.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import type { HostLimits, HostOptions } from '../../../src/cluster/shard/loop/host-options.ts'
@@ -156,8 +155,7 @@ export class SimArchive {
       log: cluster.logOf(machine.nodeId),
       compresses: false,
       onStored: (...stored) => merger.noteStored(...stored),
-      isResponsible: () =>
-        isChosen() && node.isHealthy() && node.controller.metadata!.level >= featureLevels.archives,
+      isResponsible: () => isChosen() && node.isHealthy(),
       onRun: () => {
         this.runs.add(archiver.run!)
         if (this.runs.size > this.gaps.length)

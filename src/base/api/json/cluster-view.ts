@@ -79,7 +79,7 @@ export interface PageNode {
     readonly operations: number
     /** CPU use, where 1 is one full core. */
     readonly cpu: number
-    /** The sum over all its replicas. Null for a node of an older release. */
+    /** The sum over all its replicas. Null if it is unknown. */
     readonly size: Size | null
     readonly memoryBytes: number
     readonly uptimeSeconds: number

@@ -16,7 +16,7 @@ export interface DatabaseStatus extends DatabaseUsage {
   readonly isKnown: boolean
 }
 
-/** `ageMs` is that of the shard's next victims, or -1 if it will not evict soon. Release 0.10.0 omits the optional fields. */
+/** `ageMs` is that of the shard's next victims, or -1 if it will not evict soon. */
 export type ShardReport = readonly [
   shard: number,
   bytes: number,

@@ -41,7 +41,7 @@ export type Admission = (stream: number, partition: number) => NonNullable<Encod
 export interface ProducerService {
   /** Fences the earlier producers of the ID, and aborts their transaction. */
   init(options: InitOptions): Promise<Producer>
-  /** Starts a transaction if none is open. Returns its number, or null below `featureLevels.transactionNumbers`. */
+  /** Starts a transaction if none is open. Returns its number, or null if an entry below `featureLevels.transactionNumbers` has replied. */
   add(producer: Producer, participants: Participants): Promise<number | null>
   /** Reads the open transaction, for the batches of one request. */
   admit(producer: Producer): Promise<Admission>

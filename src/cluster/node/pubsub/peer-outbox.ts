@@ -20,7 +20,6 @@ import type { Message } from './ports.ts'
 /**
  * The node-to-node command. It has three arguments per message: the namespace, the channel and the message. It replies with a list
  * of the receivers of each. Without arguments, it replies at once with the count of the messages that the node has yet to deliver.
- * Releases up to 0.11.0 deliver in one turn, and reply to that with an empty list.
  */
 export const deliverCommand = 'CHANNEL.DELIVER'
 

@@ -61,7 +61,7 @@ export const durationUsOf = (fromMs: number, toMs: number) => Math.round((toMs -
 
 /**
  * A leader's account of a forwarded call, in order: pairs of a cause's index and microseconds. While `top` runs, the call's cost
- * follows as an unpaired number, which releases up to 0.11.0 ignore.
+ * follows as an unpaired number.
  */
 export function reportOf(timeline: Timeline): number[] {
   return segmentsOf(timeline).flatMap(({ cause, us }) => [causes.indexOf(cause), us])

@@ -42,7 +42,7 @@ interface StaleReadsOptions {
   readonly lastAtStart: { readonly index: number; readonly term: number }
 }
 
-/** Tells a follower that the shard is not settled. Raft leaves this field of a heartbeat unused, and older nodes ignore it. */
+/** Tells a follower that the shard is not settled. Raft leaves this field of a heartbeat unused. */
 export function markUnsettled(heartbeat: { reject: boolean }): void {
   heartbeat.reject = true
 }

@@ -7,10 +7,7 @@ import { amountOf } from '../shared/stream-arguments.ts'
 
 export type { CheckCursor, CheckPage, Owner }
 
-/**
- * For `roundhouse verify`. The cursor and the reply are JSON. It needs no feature level, so that keys can be checked before an
- * upgrade is final; a node of an earlier release rejects it as unknown.
- */
+/** For `roundhouse verify`. The cursor and the reply are JSON. */
 export const checkShard = read({
   name: 'SHARD.CHECK',
   summary: "Checks the next part of a shard's rows, and returns their owners and any damage",

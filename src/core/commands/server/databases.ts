@@ -5,10 +5,7 @@ import { type Reply, read } from '../command.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { done } from '../shared/replies.ts'
 
-/**
- * A node of an earlier release ignores the database of a request, so a client sends this first. Such a node does not know the
- * command, and the others reject the database while it is a member.
- */
+/** The client of release 0.13.0 sends this when it connects to a database. */
 export const databaseCheck = read({
   name: 'DATABASE.CHECK',
   summary: 'Succeeds if every node supports the database of the call',

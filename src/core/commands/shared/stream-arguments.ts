@@ -1,9 +1,7 @@
 import { invalid } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import type { PartitionId } from '../../keyspace/streams/partitions.ts'
 import { validateRecord } from '../../keyspace/streams/record.ts'
-import { hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import type { Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
 
@@ -40,13 +38,6 @@ export function checkRecord(bytes: Bytes, from = 0, to = bytes.length): void {
   } catch {
     throw invalid(`record of ${to - from} bytes`, 'a record with its checksum')
   }
-}
-
-/** Returns the feature level that records need. The arguments at `from`, `from + step` and so on are the records. */
-export function levelOfRecords(args: readonly Bytes[], from: number, step: number): number {
-  for (let i = from; i < args.length; i += step)
-    if (hasExtensionsAt(args[i]!, 0)) return featureLevels.recordExtensions
-  return 1
 }
 
 export function texts(...values: readonly (number | string)[]): Reply {

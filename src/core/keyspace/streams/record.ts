@@ -96,9 +96,6 @@ function flagsOf({ value, key, headers, producerTimestampMs, isNull }: RecordBod
   return headers.some(isNullHeader) ? flags | recordFlags.nullHeaders : flags
 }
 
-/** Whether the record needs `featureLevels.recordExtensions`. */
-export const hasExtensions = (record: RecordBody): boolean => flagsOf(record) > recordFlags.key
-
 function nullBitsOf(headers: readonly RecordHeader[]): Bytes {
   const bits = new Uint8Array(Math.ceil(headers.length / 8))
   for (const [i, header] of headers.entries()) if (isNullHeader(header)) bits[i >> 3]! |= 1 << (i & 7)

@@ -181,7 +181,6 @@ export function stateText(colors: Colors, node: NodeStatus): string {
   return color(state) + diskText(colors, disk)
 }
 
-/** A node of an older release reports an empty disk state. */
 function diskText(colors: Colors, disk: string): string {
   return disk === '' || disk === 'ok' ? '' : colors.red(`, disk ${disk.replace('_', ' ')}`)
 }

@@ -62,7 +62,6 @@ export class ProgressBar {
 export function detailOf(rebalance: RebalanceStatus): string {
   const bytes = `${bytesText(Number(rebalance.bytesDone))} of ${bytesText(Number(rebalance.bytesTotal))}`
   if (rebalance.state === 'paused') return `paused (run "roundhouse rebalance resume"), ${bytes}`
-  // Leaders of release 0.5 report no bytes.
   const hasBytes = rebalance.bytesTotal > 0n
   const parts = hasBytes ? [bytes] : []
   if (rebalance.state === 'running') {

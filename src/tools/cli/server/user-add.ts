@@ -40,7 +40,7 @@ const userAddSubcommand: Subcommand = {
     ['user add app --file users --keep-old', 'starts a rotation: both passwords log in'],
   ],
   notes:
-    'Nodes started with --users-file pick up the change within seconds, and close the connections that logged in with a replaced password. Releases up to 0.6 reject a file in which a user has two passwords.',
+    'Nodes started with --users-file pick up the change within seconds, and close the connections that logged in with a replaced password.',
   async run(input, shell) {
     const { name, path, hashes, save } = openUser(input, shell)
     const keepsOld = input.options['keep-old'] === true

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
+import { levelMin } from '../../../../src/base/feature-levels.ts'
 import { sum } from '../../../../src/base/lib/lists.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import {
@@ -47,7 +47,7 @@ export class LoadedCluster {
     this.zones = zones
     this.random = new Prng(seed)
     const settings = { shardCount, replicationFactor, vNodeCount: 4 }
-    this.metadata = { ...this.founded, settings, level: featureLevels.loads, nodes: [], shards: new Map() }
+    this.metadata = { ...this.founded, settings, level: levelMin, nodes: [], shards: new Map() }
     this.add(nodes)
     this.moved = { plans: 0, transfers: 0, copies: 0 }
   }

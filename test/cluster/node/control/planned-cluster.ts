@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
+import { levelMin } from '../../../../src/base/feature-levels.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { nextSizes, type Survey } from '../../../../src/cluster/node/control/next-sizes.ts'
 import { pinsAfterMove } from '../../../../src/cluster/node/control/pins.ts'
@@ -52,11 +52,11 @@ export class PlannedCluster {
 
   private grow(nodes: string, replicationFactor: number, shardCount: number): void {
     const [first, ...others] = nodes.split(' ') as [string, ...string[]]
-    this.meta.level = featureLevels.placement
+    this.meta.level = levelMin
     this.meta.found({
       settings: { ...settings, shardCount, replicationFactor },
       node: {
-        ...joinRequest(first, { zone: zoneOf(first), level: featureLevels.placement }),
+        ...joinRequest(first, { zone: zoneOf(first), level: levelMin }),
         metaReplica: 1,
       },
     })
@@ -98,7 +98,7 @@ export class PlannedCluster {
   }
 
   add(nodeId: string): this {
-    this.meta.join(nodeId, { zone: zoneOf(nodeId), level: featureLevels.placement })
+    this.meta.join(nodeId, { zone: zoneOf(nodeId), level: levelMin })
     this.measure(true)
     this.meta.run('META.STATE', { nodeId, state: 'member' })
     return this
