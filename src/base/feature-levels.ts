@@ -20,14 +20,10 @@ export const supportedLevel = 14
  */
 export const levelMin = 13
 
-/** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
+/** The level that introduced each feature. Up to `levelMin`, it lists only those on which stored entries depend. */
 export const featureLevels = {
   /** `largeLimits`, long element names and more than 20,001 arguments. */
   largeLimits: 3,
-  /** The stream catalog records the slots of partitions. */
-  recordedSlots: 3,
-  /** META.REPLACE names the store that is lost. */
-  replacedStores: 3,
 
   /** Several envelopes in one entry. */
   batches: 4,
@@ -37,10 +33,6 @@ export const featureLevels = {
   transactions: 4,
   /** Sessions have receipts and origins. */
   sessionReceipts: 4,
-  /** Reads on followers. An earlier release closes a stream that carries a round. */
-  readRounds: 4,
-  /** Entries of the meta shard record the level. */
-  metadataLevels: 4,
   /** A small collection is deleted at once instead of by a sweep. */
   smallDeletions: 4,
   /** OBJECT IDLETIME is rejected. */
@@ -66,23 +58,13 @@ export const featureLevels = {
   scriptErrors: 5,
   /** Writes keep the counters of a stream key's groups as Redis 8 does, instead of Redis 7.0. */
   streamKeyCounters: 5,
-  /** A record may have a flag other than `key`. */
-  recordExtensions: 5,
-  /** A stream can have a partitioner other than the default. */
-  partitioners: 5,
-  /** An earlier release would close a Kafka connection. */
-  kafka: 5,
 
   /** VERIFY and TXN.RESOLVE keep the chunks of effects that precede them, and a stalled shard rejects steps. */
   passingEntries: 6,
-  /** An entry can load an image. */
-  images: 6,
   /** FLUSHDB and FLUSHALL take one entry. */
   flushes: 6,
   /** STREAM.PRODUCE reports the time of the append. */
   appendTime: 6,
-  /** A partition can hold compressed batches. */
-  compressedBatches: 6,
   /** An idempotent producer is remembered until its shard needs the space. */
   producerEviction: 6,
   /** `largeGroupLimits`: a group can read every stream of a cluster, and empty groups give way to new ones. */
@@ -90,18 +72,8 @@ export const featureLevels = {
   /** Stalls extend the timeouts of Kafka groups. */
   groupStalls: 6,
   pagedCatalog: 6,
-  /** A stream has Kafka configs, and its partitions and compaction can change. */
-  streamAlteration: 6,
-  /** Changes of the replication factor, pins, and recorded sizes and targets. */
-  placement: 6,
   eventLog: 6,
-  /** An earlier release reports no operations, however busy it is. */
-  operationCounts: 6,
-  /** An earlier release would close the stream on which it gets a report for the slow log. */
-  slowLogReports: 6,
 
-  /** A shard rejects retention and compaction that follow outdated settings, and the event `maintenance_failed`. */
-  settingsRevisions: 7,
   /** A copy with gaps keeps every record, even if a later one has the same key. */
   exactCopies: 7,
   /** META.STATE checks the members that its request was based on, and META.STAY cancels a leave. */
@@ -112,22 +84,12 @@ export const featureLevels = {
   kafkaFields: 7,
   /** DAMAGED_KEY, also for damage that an earlier release passes over. A deletion spares the rows of other owners. */
   damagedKeys: 7,
-  /** An idempotent producer continues its sequence in a restored or re-created stream. */
-  resumedProducers: 7,
   /** An image has a kind: only keys, or partitions for any shard. */
   imageKinds: 7,
   /** A restore has an ID, cannot continue once it has ended, and fills streams before it publishes them. */
   stagedStreams: 7,
-  /** IMAGE.*, and entries that load the keys of an open image. */
-  openImages: 7,
-  /** The events `election` and `node_paused`. */
-  pauseEvents: 7,
-  /** META.ARCHIVE.*, their events, and the calls that read the logs. */
-  archives: 7,
   /** An event has the time to restore to, and the outcome of a script reports its flush. */
   restoreTimes: 7,
-  /** GEO.GET WITHEXPIRY and GEO.FENCE.NAMESPACES, which a copy of the geo objects and fences needs. */
-  geoReads: 7,
   /** META.OPEN ignores a plan that names a removed replica, and META.REPORT ends an operation that its group ignores. */
   latePlans: 7,
   /** META.JOIN rejects the lost store of a node that was replaced and has left since. */
@@ -147,23 +109,9 @@ export const featureLevels = {
   orderedChoices: 8,
   /** A scan returns a set whole that Redis 7.4 would keep in a listpack. */
   listpackSets: 8,
-  /** Nodes announce their subscribers to each other, and PUBLISH in a script counts them. */
-  scriptReceivers: 8,
-  /** Requests to the meta shard carry a session instead of an epoch (node/control/meta-requests.ts). */
-  metaSessions: 8,
-  /** The nodes merge the files of their archive, which a node of an earlier release could then not continue. */
-  mergedArchives: 8,
-  /** The record of a backup says why older ones could not be deleted. */
-  retentionErrors: 8,
 
-  /** META.SPEED. */
-  fullSpeedMoves: 9,
   /** An election extends the timeouts of Kafka groups instead of restarting them. */
   groupElections: 9,
-  /** The cluster records the location and key of its backups. */
-  backupTargets: 9,
-  /** A forwarded batch can have reads, transactions and writes without a session (node/routing/call-batch.ts). */
-  mixedBatches: 9,
   /** XREAD takes `+`, and BLOCK in a script. A distant expiry is accepted, and malformed calls get the errors of Redis 7.4. */
   redis74Forms: 9,
   /** Set operations look members up, draws go by rank, and long strings and HyperLogLogs are edited instead of rebuilt. */
@@ -171,36 +119,16 @@ export const featureLevels = {
 
   /** `changedBytesMax`, and checkpoints and snapshots within a batch (commands/machine/split-batch.ts). */
   boundedWrites: 10,
-  /** A scan cursor in a script has 14 digits. */
-  scriptCursors: 10,
-  /** A forwarded script carries its caller's deadline. */
-  scriptDeadlines: 10,
   /** Size limits of databases, and eviction. */
   databaseLimits: 10,
   /** A piece carries the elements that one replica has drawn for it (TXN.DRAW). */
   givenDraws: 10,
-  /** EXPIRE, compaction and consumer groups on nearly full disks. A full follower of an earlier release would drop them. */
-  laterFreeing: 10,
 
-  /** Kafka's transactions. */
-  kafkaTransactions: 11,
-  /** Nodes measure their load, and META.LOADS records it for balancing. */
-  loads: 11,
   /** Envelopes and pieces record how much memory a write may take (keyspace/rows/write-size.ts). */
   writeMemory: 11,
-  /** A script asks its node for the position of an unknown cursor. */
-  sharedCursors: 11,
-  /** The coordinator of an interactive transaction decides OOM, instead of each leader. */
-  oomPerCall: 11,
 
   /** The error of OBJECT FREQ names `roundhouse top`. */
   hotKeysHint: 12,
-  /** A new leader announces itself to all nodes at once, so a router need not search for it. */
-  leaderNews: 12,
-  /** META.LOADS records what each node would forward if it did not lead a shard. */
-  forwardingLoads: 12,
-  /** Kafka's consumer protocol (KIP-848). */
-  kafkaConsumers: 12,
   /** The offsets of a stream that a group no longer uses expire. */
   offsetExpiry: 12,
   /** An ended Kafka transaction keeps one partition per shard. */
@@ -216,8 +144,6 @@ export const featureLevels = {
   postponedRebalances: 13,
   /** A large classic group has a tally of its members, so that a join need not read them all. */
   memberTallies: 13,
-  /** The event `wrong_node`. */
-  wrongNodeEvents: 13,
   /** The event log recognizes the reports of one silence by their time, even if their keys differ. */
   oneEventPerSilence: 13,
 

@@ -1,6 +1,6 @@
 /** Builds another commit from the Git history, with the dependencies and the compiler of this checkout. */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { existsSync, symlinkSync } from 'node:fs'
+import { readFileSync, symlinkSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { temporaryDirectory } from '../../src/tools/bench/own-process.ts'
 
@@ -16,8 +16,10 @@ export function buildCommit(commit: string, directory = temporaryDirectory('roun
   execFileSync('git', ['archive', '-o', archive, commit], { cwd: root })
   execFileSync('tar', ['xf', archive], { cwd: directory })
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'))
-  // Releases up to 0.11.0 have this file in Git.
-  if (!existsSync(join(directory, 'src/base/gen/image.ts')))
+  // Releases up to 0.11.0 have the result of this script in Git.
+  if (
+    readFileSync(join(directory, 'package.json'), 'utf8').includes('"build": "node scripts/write-image.mjs')
+  )
     execFileSync(process.execPath, ['scripts/write-image.mjs'], { cwd: directory })
   const compiler = join(root, 'node_modules/typescript/bin/tsc')
   execFileSync(process.execPath, [compiler, '-p', 'tsconfig.build.json', '--noCheck'], { cwd: directory })

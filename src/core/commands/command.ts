@@ -41,11 +41,6 @@ export interface Command {
   readonly returns?: ResultKind | 'custom' | ({ readonly default: ResultKind } & Record<string, ResultKind>)
   /** The keyspace notifications of a write. `write()` defaults it to the command's name in lowercase. */
   readonly events?: EventRule
-  /**
-   * Returns the fields and members among the arguments of a level-1 command. Long ones require feature level 3
-   * (element-names.ts).
-   */
-  readonly names?: (args: readonly Bytes[]) => readonly Bytes[]
   /** The command's Redis metadata and reply shape. Absent if Redis has no such command. */
   readonly redis?: RedisFacts
   /** The feature level that introduced the command (machine/release.ts). The default is 1. */
@@ -174,7 +169,7 @@ export const write = (about: Description): Command => describe('write', about)
 const blank: Record<keyof Command, undefined> = {
   name: undefined, summary: undefined, usage: undefined, arity: undefined, keys: undefined,
   access: undefined, events: undefined, run: undefined, destination: undefined, rights: undefined,
-  returns: undefined, names: undefined, redis: undefined, since: undefined, sinceOf: undefined,
+  returns: undefined, redis: undefined, since: undefined, sinceOf: undefined,
   frees: undefined, takes: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
   touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,

@@ -20,15 +20,14 @@ export const limits = {
   replyElementsMax: 1024 * 1024,
   /** In one entry. A sorted set command of this size blocks a busy node for half an election timeout. */
   argumentsMax: 65_536,
-  /** The argument limit below feature level 3, and for one STREAM.BATCH: 10,000 pairs. */
+  /** The records of one packed call. */
   firstArgumentsMax: 20_001,
   /** Total size of a command's arguments: one maximum-size value with its key and options. */
   argumentBytesMax: 8 * 1024 * 1024 + 64 * 1024,
   /** The size of one packed call. */
   callBytesMax: 8 * 1024 * 1024,
-  /** Operations per entry, and the same limit below feature level 4. */
+  /** Operations per entry. */
   operationsMax: 10_000,
-  firstOperationsMax: 1_000,
   rowsVisitedMax: 10_000,
   /** Elements per collection. */
   elementsMax: 2 ** 32 - 1,

@@ -1,4 +1,4 @@
-/** Records the progress of a restore, and the backups that nodes make on a schedule. Both need feature level 3. */
+/** Records the progress of a restore, and the backups that nodes make on a schedule. */
 
 import { RoundhouseError } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
@@ -19,7 +19,6 @@ import {
   json,
   list,
   loadCluster,
-  ofLevel3,
   optional,
   type Shape,
   storeCluster,
@@ -170,7 +169,8 @@ const recordBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backu
 })
 
 export const backupCommands: readonly Command[] = [
-  ...[restore, recordBackup].map(ofLevel3),
+  restore,
+  recordBackup,
   findRestore,
   recordBackupTarget,
   ...rewindCommands,

@@ -118,9 +118,6 @@ export function define<Request>(
   }
 }
 
-/** Restricts a command to feature level 3, so that an older release never finds it in its log. */
-export const ofLevel3 = (command: Command): Command => ({ ...command, since: 3 })
-
 function parse<Request>(name: string, shape: Shape<Request>, bytes: Bytes | undefined): Request {
   try {
     const value: unknown = JSON.parse(toUtf8(bytes ?? new Uint8Array(0)))

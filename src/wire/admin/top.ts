@@ -46,7 +46,7 @@ export const topCalls = {
       if (durationMs < topDurationMs.min || durationMs > topDurationMs.max)
         throw invalid('duration', durations)
       if (request.limit > topRows.max) throw invalid('limit', `at most ${topRows.max}`)
-      const { total, rows, missing, untimed } = await node.top({ by, sort, durationMs, shard: request.shard })
+      const { total, rows, missing } = await node.top({ by, sort, durationMs, shard: request.shard })
       const rights = guard.rights()
       return {
         by,
@@ -66,7 +66,6 @@ export const topCalls = {
           calledNodes: row.called.map(({ nodeId, share }) => ({ nodeId, share: rounded(share, 4) })),
         })),
         missingNodes: [...missing],
-        untimedNodes: [...untimed],
       }
     },
   },

@@ -27,7 +27,7 @@ import type { Identity } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
-import { rejectOldCaller } from '../peer/old-releases.ts'
+import { oldCallerError } from '../peer/old-releases.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -201,10 +201,11 @@ export class GrpcCalls implements RequestService {
         const passes =
           connection.restoreHold === null || passesRestoreHold(path, headerOf(headers, 'user-agent'))
         connection.admit(principal, isNode ? 'node' : need, description, passes)
-        if (this.identity !== undefined) rejectOldCaller(path, addressee)
       } catch (error) {
         return deny(error)
       }
+      const outdated = this.identity && oldCallerError(path, addressee)
+      if (outdated) return reject(stream, memory, statusOf(outdated))
       connection.isPeer ||= path === peerMethods.frames.path
       const unary = encoding === 'identity' ? this.unary.get(path) : undefined
       if (unary !== undefined)

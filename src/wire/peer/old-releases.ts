@@ -15,12 +15,12 @@ const peerVersionMin = '0.13.0'
 
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
-/** Throws UNSUPPORTED_RELEASE. Other calls may lack an addressee in any release, if the caller is unsure who has the address. */
-export function rejectOldCaller(path: string, addressee: string | undefined): void {
-  if (addressee === undefined && (path === framesPath || path === heartbeatPath))
-    throw new RoundhouseError('UNSUPPORTED_RELEASE', {
-      what: `the caller runs a release before ${peerVersionMin}`,
-    })
+/** Only frames and heartbeats count. Other calls may lack an addressee in any release if the caller is unsure who has the address. */
+export function oldCallerError(path: string, addressee: string | undefined): RoundhouseError | null {
+  if (addressee !== undefined || (path !== framesPath && path !== heartbeatPath)) return null
+  return new RoundhouseError('UNSUPPORTED_RELEASE', {
+    what: `the caller runs a release before ${peerVersionMin}`,
+  })
 }
 
 export class OldReleases {

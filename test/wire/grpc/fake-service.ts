@@ -145,7 +145,6 @@ export class FakeService implements NodeService {
     total: { reads: 0, writes: 0, bytes: 0 },
     rows: [],
     missing: [],
-    untimed: [],
   })
   readonly slowCalls: NodeService['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { heartbeatPath } from '../../../src/wire/peer/addressee.ts'
-import { OldReleases, rejectOldCaller } from '../../../src/wire/peer/old-releases.ts'
+import { OldReleases, oldCallerError } from '../../../src/wire/peer/old-releases.ts'
 
 describe('a node of an old release', () => {
   it('may send neither frames nor heartbeats', () => {
     for (const path of ['/roundhouse.v1.Peer/Frames', heartbeatPath]) {
-      assert.throws(() => rejectOldCaller(path, undefined), { code: 'UNSUPPORTED_RELEASE' })
-      rejectOldCaller(path, 'c1/n1')
+      assert.equal(oldCallerError(path, undefined)?.code, 'UNSUPPORTED_RELEASE')
+      assert.equal(oldCallerError(path, 'c1/n1'), null)
     }
-    rejectOldCaller('/roundhouse.v1.Peer/Ask', undefined)
+    assert.equal(oldCallerError('/roundhouse.v1.Peer/Ask', undefined), null)
   })
 
   it('is recognized by its version, is logged once, and is called again after its upgrade', () => {

@@ -5,7 +5,7 @@ import { jsonOf } from './bytes.ts'
 export type TopJson = ReturnType<typeof topJson>
 export type TopRowJson = ReturnType<typeof rowJson>
 
-export function topJson({ by, sort, durationMs, total, rows, missingNodes, untimedNodes }: TopResponse) {
+export function topJson({ by, sort, durationMs, total, rows, missingNodes }: TopResponse) {
   return {
     by,
     sort,
@@ -13,7 +13,6 @@ export function topJson({ by, sort, durationMs, total, rows, missingNodes, untim
     total: ratesJson(total!),
     rows: rows.map(rowJson),
     missing_nodes: missingNodes,
-    untimed_nodes: untimedNodes,
   }
 }
 

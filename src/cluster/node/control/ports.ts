@@ -23,9 +23,8 @@ export interface NodeMetrics {
   readonly heat: string
   /** How far the node's wall clock is ahead of the cluster time. */
   readonly clockAheadMs: number
-  /** The size of each local replica. Absent in responses from an older release. */
+  /** The size of each local replica. */
   readonly sizes?: readonly (readonly [shard: number, keys: number, bytes: number])[]
-  /** Absent in responses from an older release. */
   readonly jobs?: readonly Job[]
   readonly stats: Readonly<Record<string, number>>
 }

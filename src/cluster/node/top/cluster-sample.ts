@@ -56,8 +56,5 @@ export function merge(
       .sort((a, b) => b.share - a.share)
     return extended(row, { leader: row.shard === null ? null : leaderOf(row.shard), called })
   })
-  const untimed = [...samples].flatMap(([nodeId, sample]) =>
-    sample.total.timeUs === undefined ? nodeId : [],
-  )
-  return { total, rows, untimed: untimed.sort() }
+  return { total, rows }
 }

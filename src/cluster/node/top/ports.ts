@@ -57,8 +57,6 @@ export interface ClusterRow extends Row {
 export interface ClusterSample extends Sample {
   readonly rows: readonly ClusterRow[]
   readonly missing: readonly string[]
-  /** The nodes that have reported their calls without any time. */
-  readonly untimed: readonly string[]
 }
 
 /** One key, partition, namespace or channel that a call has used. */

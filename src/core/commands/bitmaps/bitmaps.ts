@@ -14,7 +14,6 @@ const setbit = write({
   summary: 'Sets a bit, padding the string with zeros if needed, and returns the previous bit',
   usage: 'key offset 0 | 1',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   check([, offset, bit], _database, level) {
     parseBitOffset(offset!, 'write', level)
     if (![0, 1].includes(parseSafeInteger(bit!) ?? -1)) rejectOptions('bit is not an integer or out of range')
@@ -37,7 +36,6 @@ const getbit = read({
   summary: 'Returns a bit of a string, or 0 past its end',
   usage: 'key offset',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'fast', reply: 'integer' },
-  since: 3,
   check: ([, offset], _database, level) => void parseBitOffset(offset!, 'read', level),
   run(keyspace, [key, offsetText]) {
     const string = keyspace.getParts(key!)
@@ -54,7 +52,6 @@ const bitcount = read({
   usage: 'key [start end [BYTE | BIT]]',
   arity: { min: 1, max: 4 },
   redis: { since: '2.6.0', group: 'bitmap', reply: 'integer' },
-  since: 3,
   check([, ...range]) {
     if (range.length === 1) rejectSyntax('a start needs an end')
     parseBitRange(range)
@@ -88,7 +85,6 @@ const bitpos = read({
   usage: 'key 0 | 1 [start [end [BYTE | BIT]]]',
   arity: { min: 2, max: 5 },
   redis: { since: '2.8.7', group: 'bitmap', reply: 'integer' },
-  since: 3,
   check([, bit, ...range]) {
     const wanted = parseAmount(bit!)
     if (wanted !== 0n && wanted !== 1n) rejectOptions('The bit argument must be 1 or 0.')
@@ -132,7 +128,6 @@ const bitop = write({
   events: 'set',
   keys: 'behind-first',
   redis: { since: '2.6.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   across: 'stored',
   elementsOf: () => Number.POSITIVE_INFINITY,
   check(args) {
@@ -176,7 +171,6 @@ const bitfield = write({
   returns: 'custom',
   events: 'setbit',
   redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
-  since: 3,
   check: ([, ...fields], _database, level) => void parseBitFields(fields, level),
   run(keyspace, [key, ...args]) {
     const fields = parseBitFields(args, keyspace.level)
@@ -198,7 +192,6 @@ const bitfieldRo = read({
   usage: 'key [GET type offset …]',
   returns: 'custom',
   redis: { since: '6.0.0', group: 'bitmap', flags: 'fast', reply: 'integers' },
-  since: 3,
   check([, ...fields], _database, level) {
     if (parseBitFields(fields, level).some(({ kind }) => kind !== 'get'))
       rejectOptions('BITFIELD_RO only supports the GET subcommand')

@@ -31,7 +31,6 @@ const geoadd = write({
   rights: writeOnly,
   events: 'zadd',
   redis: { since: '3.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   check: args => void parseGeoadd(args),
   run(keyspace, args) {
     const { pairs, only, countsChanges } = parseGeoadd(args)
@@ -68,7 +67,6 @@ const geodist = read({
   usage: 'key member1 member2 [M | KM | FT | MI]',
   returns: 'maybeFloat',
   redis: { since: '3.2.0', group: 'geo', reply: 'bulk' },
-  since: 3,
   check([, , , unit, ...more]) {
     if (more.length > 0) rejectSyntax('expected at most one unit')
     if (unit !== undefined) readUnit(unit)
@@ -93,7 +91,6 @@ const geohash = read({
   usage: 'key [member …]',
   returns: 'values',
   redis: { since: '3.2.0', group: 'geo', reply: 'array' },
-  since: 3,
   run(keyspace, [key, ...members]) {
     const { sortedSets } = keyspace
     sortedSets.count(key!)
@@ -128,7 +125,6 @@ const geopos = read({
       return itemwise(reply, ({ items }) => ({ kind: 'array', items: items.map(positionOf) }))
     },
   },
-  since: 3,
   run(keyspace, [key, ...members]) {
     const { sortedSets } = keyspace
     sortedSets.count(key!)
@@ -155,7 +151,6 @@ const geosearch = read({
     reply: 'array',
     value: (reply, args) => resultsValue(reply, parseGeosearch(args)),
   },
-  since: 3,
   mayBeLarge: true,
   check: args => void parseGeosearch(args),
   run(keyspace, args) {
@@ -176,7 +171,6 @@ const geosearchstore = write({
   arity: { min: 7, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   redis: { since: '6.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   mayBeLarge: true,
   across: 'stored',
   excerpt: args => excerptOf(geosearch.name, args[1]!, args.slice(2), parseGeosearchstore(args)),

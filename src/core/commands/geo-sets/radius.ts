@@ -38,7 +38,6 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
       'WITHCOORD WITHDIST WITHHASH': 'locations',
       ...(isReadOnly ? {} : { STORE: 'integer', STOREDIST: 'integer' }),
     },
-    since: 3,
     mayBeLarge: true,
     across: 'stored',
     excerpt: args => excerptOf(`${name}_RO`, args[0]!, args.slice(1), parse(args)),

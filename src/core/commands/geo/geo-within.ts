@@ -29,7 +29,6 @@ export const geoWithin = read({
     'namespace BOX latitude west latitude east | CIRCLE latitude longitude meters | POLYGON latitude longitude … [LIMIT count] [CURSOR cursor]',
   arity: { min: 5, max: Number.POSITIVE_INFINITY },
   keys: 'shard-by-shard',
-  since: 3,
   mayBeAtomic: false,
   // The next page may be requested through any node, and must find the view. `plan` puts the cursor last.
   needsLeader: args => readAreaCursor(args.at(-1)!).view !== null,

@@ -33,7 +33,6 @@ import { type BatchRow, decodeBatch } from './image-batch.ts'
 import { imagePrune } from './image-prune.ts'
 
 const common = {
-  since: featureLevels.openImages,
   mayBeAtomic: false,
   rights: { kind: 'cluster-admin' },
 } as const
@@ -44,7 +43,6 @@ const open = write({
   summary: 'Starts an image in the shard of the key, abandons any earlier one, and returns its revision',
   usage: 'key [rewind]',
   arity: { min: 1, max: 2 },
-  sinceOf: args => (args.length > 1 ? featureLevels.rewinds : common.since),
   run({ rows, revision, nowMs }, [, rewind]) {
     // A rewind writes only while it holds the shard, and no other restore does then.
     const { number, isHeld } = readHold(rows)

@@ -21,7 +21,6 @@ export const xclaim = write({
     'key group consumer min-idle-time id [id …] [IDLE milliseconds] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]',
   returns: 'custom',
   redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'array' },
-  since: 4,
   takes: true,
   frees: 'later',
   run({ keys }, args) {
@@ -96,7 +95,6 @@ export const xautoclaim = write({
   usage: 'key group consumer min-idle-time start [COUNT count] [JUSTID]',
   returns: 'custom',
   redis: { since: '6.2.0', group: 'stream', flags: 'fast', reply: 'array' },
-  since: 4,
   takes: true,
   frees: 'later',
   check: args => void parseAutoclaim(args),

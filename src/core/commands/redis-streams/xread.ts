@@ -38,7 +38,6 @@ export const xread = read({
   returns: 'custom',
   keys: 'streams',
   redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
-  since: 4,
   check: (args, _database, level) => void parseRead(args, false, level),
   gather: (parts, args) => gather(partsOfPage(parts), args),
   run({ keys }, args) {
@@ -62,7 +61,6 @@ export const xreadgroup = write({
   returns: 'custom',
   keys: 'streams',
   redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
-  since: 4,
   // The group has moved past these entries, so a retry must get the same reply.
   takes: true,
   frees: 'later',
@@ -96,7 +94,6 @@ export const hasGroup = read({
   name: 'KEY.HASGROUP',
   summary: 'Fails unless XREADGROUP can read a key with this group',
   usage: 'key group',
-  since: 4,
   isInternal: true,
   run({ keys }, [key, name]) {
     groupToRead(keys, key!, name!)
@@ -110,7 +107,6 @@ export const tail = read({
     "Returns a stream key's last generated ID, its highest existing ID and the number of entries not yet delivered to a group; used by blocking reads",
   usage: 'key [group]',
   arity: { min: 1, max: 2 },
-  since: 4,
   check: ([, name]) => void (name && readName(name)),
   run({ keys }, [key, name]) {
     const stream = Stream.find(keys, key!)

@@ -43,7 +43,6 @@ export function popMembersCommand(name: string, side: Side): Command {
       reply: args => (args.length === 1 ? 'score' : 'pairs'),
       check: checkRedisCount,
     },
-    since: 3,
     frees: true,
     check: ([, count]) => void (count === undefined || parseCount(count)),
     run: (keyspace, [key, count]) =>

@@ -106,7 +106,6 @@ export function rangeCommand(
       reply: args => (parse(args).withScores ? 'pairs' : 'array'),
     },
     returns: form.by === 'BYLEX' ? 'list' : { default: 'list', WITHSCORES: 'scored' },
-    since: 3,
     check: args => void parse(args),
     run: (keyspace, args) => rangeReply(keyspace, args[0]!, parse(args)),
   })

@@ -18,7 +18,6 @@ export function rankCommand(name: string, first: 'lowest' | 'highest'): Command 
       flags: 'fast',
       reply: args => (args.length === 2 ? 'integer' : 'array'),
     },
-    sinceOf: args => (args.length === 2 ? 1 : 4),
     check([, , option]) {
       if (option !== undefined && toLatin1(option).toUpperCase() !== 'WITHSCORE')
         rejectSyntax('expected WITHSCORE')

@@ -33,7 +33,6 @@ const zrem = write({
   events: removes('zrem'),
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   frees: true,
-  names: args => args.slice(1),
   elementList: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sortedSets.remove(key!, members)),
 })
@@ -43,7 +42,6 @@ const zscore = read({
   summary: 'Returns the score of a member',
   usage: 'key member',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'double' },
-  names: args => args.slice(1),
   run(keyspace, [key, member]) {
     const score = keyspace.sortedSets.score(key!, member!)
     return score === undefined ? nil : valueOrNil(scoreBytes(score, keyspace.level))
@@ -82,7 +80,6 @@ const zincrby = write({
   usage: 'key increment member',
   events: 'zincr',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'denyoom fast', reply: 'double' },
-  names: args => args.slice(2),
   check: args => void readScore(args[1]!),
   run(keyspace, [key, increment, member]) {
     const [added] = keyspace.sortedSets.add(key!, [[readScore(increment!), member!]], rule, rejectNotANumber)
@@ -90,14 +87,13 @@ const zincrby = write({
   },
 })
 
-const zrank = { ...rankCommand('ZRANK', 'lowest'), names: (args: readonly Bytes[]) => args.slice(1, 2) }
+const zrank = rankCommand('ZRANK', 'lowest')
 
 const zmscore = read({
   name: 'ZMSCORE',
   summary: 'Returns the scores of members in order, with nil for a missing member',
   usage: 'key member [member …]',
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'fast', reply: 'doubles' },
-  since: 3,
   run(keyspace, [key, ...members]) {
     const items = members.map((member): ListItem => {
       const score = keyspace.sortedSets.score(key!, member)
@@ -107,14 +103,13 @@ const zmscore = read({
   },
 })
 
-const zrevrank = { ...rankCommand('ZREVRANK', 'highest'), since: 3 }
+const zrevrank = rankCommand('ZREVRANK', 'highest')
 
 const zcount = read({
   name: 'ZCOUNT',
   summary: 'Returns the number of members with a score from min to max',
   usage: 'key min max',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
-  since: 3,
   check: ([, min, max]) => void byScore(min!, max!),
   run(keyspace, [key, min, max]) {
     const [from, to] = byScore(min!, max!)(keyspace, key!)
@@ -127,7 +122,6 @@ const zlexcount = read({
   summary: 'Returns the number of members with a name from min to max, if all scores are equal',
   usage: 'key min max',
   redis: { since: '2.8.9', group: 'sorted-set', flags: 'fast', reply: 'integer' },
-  since: 3,
   check: ([, min, max]) => void byMember(min!, max!),
   run(keyspace, [key, min, max]) {
     const [from, to] = byMember(min!, max!)(keyspace, key!)
@@ -193,7 +187,6 @@ const zrangestore = write({
   keys: 'pair',
   mayBeLarge: true,
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
-  since: 3,
   across: 'stored',
   excerpt: args => ({
     kind: 'search',
@@ -223,7 +216,6 @@ const zmpop = write({
   keys: 'counted',
   takes: true,
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'popped-pairs' },
-  since: 3,
   across: 'pop',
   elementsOf: countOption(1),
   frees: true,
@@ -253,7 +245,6 @@ const zrandmember = read({
     group: 'sorted-set',
     reply: args => (args.length === 1 ? 'bulk' : args.length === 2 ? 'array' : 'pairs'),
   },
-  since: 3,
   check: args => checkChoice(args.slice(1), 'WITHSCORES'),
   ...drawing(function* (keyspace, [key, countText, option]) {
     const { sortedSets, random } = keyspace
@@ -344,7 +335,6 @@ const zintercard = read({
   keys: 'counted',
   mayBeLarge: true,
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'integer' },
-  since: 3,
   across: 'read',
   excerpt: args => countingExcerpt(parseZintercard(args)),
   check: args => void parseZintercard(args),

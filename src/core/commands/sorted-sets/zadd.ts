@@ -20,7 +20,6 @@ export const zadd = write({
     reply: args => (readOptions(args).options.has('INCR') ? 'double' : 'integer'),
   },
   // This includes the scores, which are never long.
-  names: args => args.slice(1),
   check: args => void parse(args),
   elementList: { width: 2, startOf: args => readOptions(args).at },
   run(keyspace, args) {

@@ -39,15 +39,10 @@ export function topText(colors: Colors, top: TopResponse, shard: number | undefi
   return [summary, '', rowsTable(colors, { ...top, rows }, screen.columns), ...notes].join('\n')
 }
 
-/** One line for each kind of node that has not reported everything. */
-function gapsText({ missingNodes, untimedNodes }: TopResponse, columns: number): string[] {
-  const gaps = [
-    ['calls are missing (no response, or an earlier release)', missingNodes],
-    ['time is missing (an earlier release)', untimedNodes],
-  ] as const
-  return gaps.flatMap(([what, nodes]) =>
-    nodes.length === 0 ? [] : shortened(`${what}: ${nodes.join(', ')}`, columns, 0),
-  )
+function gapsText({ missingNodes }: TopResponse, columns: number): string[] {
+  return missingNodes.length === 0
+    ? []
+    : [shortened(`calls are missing (no response): ${missingNodes.join(', ')}`, columns, 0)].flat()
 }
 
 function rowsTable(colors: Colors, { by, sort, rows }: TopResponse, columns: number): string {

@@ -67,8 +67,6 @@ export const topSubcommand: Subcommand = {
         // A terminal has these in the text.
         if (isLive) continue
         for (const node of top.missingNodes) stderr.write(missingCallsText(node))
-        for (const node of top.untimedNodes)
-          stderr.write(`the time of ${node} is missing: it runs an earlier release\n`)
       } while (isLive && !signal.aborted)
     })
   },

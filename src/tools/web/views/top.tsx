@@ -78,12 +78,7 @@ function Ranking({ by, sort, shard }: RankingProps) {
         />
       )}
       {top !== null && top.missing_nodes.length > 0 && (
-        <p class="caption">
-          The calls of {top.missing_nodes.join(', ')} are missing: no response, or an earlier release.
-        </p>
-      )}
-      {top !== null && top.untimed_nodes.length > 0 && (
-        <p class="caption">The time of {top.untimed_nodes.join(', ')} is missing: an earlier release.</p>
+        <p class="caption">The calls of {top.missing_nodes.join(', ')} are missing: no response.</p>
       )}
     </section>
   )

@@ -137,7 +137,6 @@ describe('the samples of several nodes', () => {
       )
     assert.deepEqual(calledBy('calls'), ['old 1', 'n1 0.75, n2 0.25'])
     assert.deepEqual(calledBy('time'), ['n2 0.9, n1 0.1', 'old 1'])
-    assert.deepEqual(merge(samples, 'time', () => null).untimed, ['old'])
   })
 })
 

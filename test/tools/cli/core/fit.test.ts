@@ -93,7 +93,7 @@ describe('a terminal of 80 by 24', () => {
       leader: node,
       calledNodes: [0.75, 0.25].map(share => ({ nodeId: node, share })),
     }))
-    return { by, sort, durationMs: 3_000, total: rates, rows, missingNodes: [], untimedNodes: [] }
+    return { by, sort, durationMs: 3_000, total: rates, rows, missingNodes: [] }
   }
 
   it('has space for every view of top, whatever its names, rates and missing nodes', () => {
@@ -103,7 +103,7 @@ describe('a terminal of 80 by 24', () => {
     for (const by of topViews)
       for (const sort of topSorts) {
         const top = topOf(by, sort, 'k'.repeat(1_000), node, 12_345_678, 100)
-        const text = topText(colors, { ...top, missingNodes: nodes, untimedNodes: nodes }, 1_023, screen)
+        const text = topText(colors, { ...top, missingNodes: nodes }, 1_023, screen)
         assertFits(text)
         assert.match(text, ranking[sort])
         assert.match(text, /shows 8\d more rows\ncalls are missing.*\ntime is missing/)
