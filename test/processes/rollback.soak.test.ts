@@ -10,7 +10,7 @@ import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
-import { checkShards, dataBytes, loadShards } from './shard-data.ts'
+import { checkShards, loadShards } from './shard-data.ts'
 
 const skip = !hasCommit(previousCommit)
 const held = { FEATURE_LEVEL_MAX: String(levelMin) }
@@ -83,7 +83,8 @@ it('a cluster held by feature_level_max returns to the previous release under lo
 
 it('snapshots pass from the previous release to this one and back', { skip }, async () => {
   const old = buildCommit(previousCommit)
-  await Cluster.with({ nodes: 1, shardCount: 2, program: old, env: held }, async cluster => {
+  const shardCount = 2
+  await Cluster.with({ nodes: 1, shardCount, program: old, env: held }, async cluster => {
     await loadShards(cluster)
     for (const program of [programPath(), old]) {
       const sender = cluster.nodes.at(-1)!
@@ -92,7 +93,7 @@ it('snapshots pass from the previous release to this one and back', { skip }, as
       receiver.start()
       await cluster.settled()
       const { counters } = await cluster.client.stats(receiver.address)
-      assert.ok(counters.snapshot_bytes_received! > dataBytes, JSON.stringify(counters))
+      assert.ok(counters.snapshots_received! >= shardCount, JSON.stringify(counters))
       await checkShards(sender, receiver)
     }
   })

@@ -16,14 +16,7 @@ import {
   storeOpenImage,
 } from '../../keyspace/open-image.ts'
 import { addToDigest, rowsBesideHeader } from '../../keyspace/rows/image.ts'
-import {
-  emptyRow,
-  generationBytes,
-  hasRows,
-  isPacked,
-  prefixes,
-  systemRows,
-} from '../../keyspace/rows/rows.ts'
+import { emptyRow, generationBytes, hasRows, prefixes, systemRows } from '../../keyspace/rows/rows.ts'
 import { type Reply, read, write } from '../command.ts'
 import type { Rights } from '../rights.ts'
 import { count } from '../shared/replies.ts'
@@ -43,6 +36,7 @@ const open = write({
   summary: 'Starts an image in the shard of the key, abandons any earlier one, and returns its revision',
   usage: 'key [rewind]',
   arity: { min: 1, max: 2 },
+  sinceOf: args => (args.length > 1 ? featureLevels.rewinds : 1),
   run({ rows, revision, nowMs }, [, rewind]) {
     // A rewind writes only while it holds the shard, and no other restore does then.
     const { number, isHeld } = readHold(rows)
@@ -72,10 +66,6 @@ const merge = write({
   usage: 'key revision KEEP | OVERWRITE batch',
   events: 'restore',
   rights: args => rightsOf('write', args[3]!),
-  sinceOf: args =>
-    rowsIn(args[3]!).some(row => row.kind === 'key' && isPacked(row.header))
-      ? featureLevels.packedCollections
-      : common.since,
   bundlesValues: true,
   carriesElements: true,
   touchesAnyKey: true,

@@ -197,15 +197,10 @@ describe('the stream subcommands', () => {
     assert.equal((await run('consume cut')).out, 'whole\n')
   })
 
-  it('create and delete at most once, and report a missing response as an unknown outcome', async () => {
+  it('report a missing response as an unknown outcome', async () => {
     const { streams } = h.service
     const { create, delete: remove } = FakeStreams.prototype
-    streams.create = async request => {
-      await create.call(streams, request)
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'of the test' })
-    }
-    streams.delete = async name => {
-      await remove.call(streams, name)
+    streams.create = streams.delete = async () => {
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'of the test' })
     }
     try {

@@ -156,12 +156,12 @@ export interface NodeStatus {
   divergedReplicas?:
     | number
     | undefined;
-  /** The version of the node's program, such as 0.5.0, or only 0.4 if it follows from the feature level. Absent if unknown. */
+  /** The version of the node's program, such as 0.13.0. Absent if unknown. */
   version?:
     | string
     | undefined;
   /**
-   * The size of the node's replicas, and the free space of its disk, as last reported. Absent before release 0.6.
+   * The size of the node's replicas, and the free space of its disk, as last reported.
    * The size is also absent until the first replicas of a new node have been measured.
    */
   dataBytes?: bigint | undefined;
@@ -180,13 +180,13 @@ export interface NodeStatus {
   backupMismatch?:
     | string
     | undefined;
-  /** Absent if none of the node's replicas is stuck, and before release 0.10. */
+  /** Absent if none of the node's replicas is stuck. */
   stuck?:
     | StuckReplicas
     | undefined;
   /**
    * What calls have cost the node's main thread in the last 15 seconds, in percent of a core. It is estimated from counters.
-   * Absent if the node is dead, and before release 0.11.
+   * Absent if the node is dead.
    */
   loadPercent?:
     | number
@@ -245,7 +245,7 @@ export interface ShardStatus {
     | undefined;
   /**
    * The node failures that the shard survives if all its voters are up. A voter counts once its promotion is complete, and
-   * no longer once its data is lost. Absent before release 0.7.
+   * no longer once its data is lost.
    */
   failuresTolerated?: number | undefined;
 }
@@ -272,7 +272,7 @@ export interface RebalanceStatus {
   fullSpeed?:
     | boolean
     | undefined;
-  /** The leaders that are about to move. They are counted once the state is idle. Absent before release 0.11. */
+  /** The leaders that are about to move. They are counted once the state is idle. */
   leadersToMove?: number | undefined;
 }
 
@@ -298,14 +298,14 @@ export interface MapResponse {
   restore?:
     | string
     | undefined;
-  /** The cluster's feature level. Absent before release 0.8. */
+  /** The cluster's feature level. */
   featureLevel?: number | undefined;
 }
 
 export interface TopRequest {
   /** key (the default) | prefix | partition | shard | client | command */
   by: string;
-  /** calls (the default) | bytes | time. Releases up to 0.11.0 reject time. */
+  /** calls (the default) | bytes | time. */
   sort: string;
   /** From 100 to 60,000. 0 means 3,000. A request shares an equal sample that is in progress, and then returns earlier. */
   durationMs: number;
@@ -327,10 +327,8 @@ export interface TopResponse {
     | undefined;
   /** Busiest first. */
   rows: TopRow[];
-  /** The nodes that did not respond, or that run an earlier release. The calls of their clients are not counted. */
+  /** The nodes that did not respond. The calls of their clients are not counted. */
   missingNodes: string[];
-  /** The nodes of release 0.11.0. The calls of their clients are counted, but the time that these nodes spend is not. */
-  untimedNodes: string[];
 }
 
 export interface TopRates {
@@ -338,7 +336,7 @@ export interface TopRates {
   writesPerSecond: number;
   /** The size of the arguments and the replies. */
   bytesPerSecond: number;
-  /** The estimated processor time of the calls, without any wait. 1,000,000 is one core. Absent from a node of release 0.11.0. */
+  /** The estimated processor time of the calls, without any wait. 1,000,000 is one core. */
   timeUsPerSecond?: number | undefined;
 }
 
@@ -362,7 +360,7 @@ export interface TopRow {
   /** Absent unless all of the row's calls used one shard. */
   shard?: number | undefined;
   leader: string;
-  /** The nodes that the clients called, largest share first. Empty from a node of release 0.11.0. */
+  /** The nodes that the clients called, largest share first. */
   calledNodes: TopCalledNode[];
 }
 
@@ -387,9 +385,9 @@ export interface SlowLogRequest {
 
 export interface SlowLogResponse {
   calls: SlowCall[];
-  /** The nodes that did not respond, or that run a release without this log. */
+  /** The nodes that did not respond. */
   missingNodes: string[];
-  /** The order of the calls. Empty from a node of release 0.6, which ignores since_ms, min_us and sort. */
+  /** The order of the calls. */
   sort: string;
 }
 
@@ -565,7 +563,7 @@ export interface PlannedNode {
   replicasAfter: number;
   bytesBefore: bigint;
   bytesAfter: bigint;
-  /** See NodeStatus.load_percent. Absent before feature level 11. */
+  /** See NodeStatus.load_percent. */
   loadPercentBefore?: number | undefined;
   loadPercentAfter?: number | undefined;
 }
@@ -820,7 +818,7 @@ export interface RestoreRequest {
   /** Identifies the restore. A note with another ID, or the end of the restore, discards the streams that it has staged. */
   restoreId: string;
   /**
-   * If true, the call fails with RESTORE_ENDED if this restore was abandoned or replaced, from feature level 7. An empty
+   * If true, the call fails with RESTORE_ENDED if this restore was abandoned or replaced. An empty
    * note still succeeds if no restore is in progress.
    */
   continues?: boolean | undefined;
@@ -970,8 +968,8 @@ export interface InstallImageRequest {
   /** The revision of the shard that the rows come from. The keys get a higher one. */
   revision: bigint;
   /**
-   * `keys` fills a shard that has none, and `partitions` adds the partitions of staged streams to any shard. Both need
-   * feature level 7. If empty, the image can have keys and partitions, and the shard must have neither.
+   * `keys` fills a shard that has none, and `partitions` adds the partitions of staged streams to any shard.
+   * If empty, the image can have keys and partitions, and the shard must have neither.
    */
   kind: string;
 }
@@ -1005,7 +1003,7 @@ export interface ListUsersRequest {
 export interface ListUsersResponse {
   /** By user, with the old password first. */
   passwords: PasswordUse[];
-  /** The members that did not respond or run an earlier release. Their logins are not counted. */
+  /** The members that did not respond. Their logins are not counted. */
   missingNodes: string[];
 }
 
@@ -3225,7 +3223,7 @@ export const TopRequest: MessageFns<TopRequest> = {
 };
 
 function createBaseTopResponse(): TopResponse {
-  return { by: "", sort: "", durationMs: 0, total: undefined, rows: [], missingNodes: [], untimedNodes: [] };
+  return { by: "", sort: "", durationMs: 0, total: undefined, rows: [], missingNodes: [] };
 }
 
 export const TopResponse: MessageFns<TopResponse> = {
@@ -3247,9 +3245,6 @@ export const TopResponse: MessageFns<TopResponse> = {
     }
     for (const v of message.missingNodes) {
       writer.uint32(50).string(v!);
-    }
-    for (const v of message.untimedNodes) {
-      writer.uint32(58).string(v!);
     }
     return writer;
   },
@@ -3315,14 +3310,6 @@ export const TopResponse: MessageFns<TopResponse> = {
             message.missingNodes.push(reader.string());
             continue;
           }
-          case 7: {
-            if (tag !== 58) {
-              break;
-            }
-
-            message.untimedNodes.push(reader.string());
-            continue;
-          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3348,7 +3335,6 @@ export const TopResponse: MessageFns<TopResponse> = {
       : undefined;
     message.rows = object.rows?.map((e) => TopRow.fromPartial(e)) || [];
     message.missingNodes = object.missingNodes?.map((e) => e) || [];
-    message.untimedNodes = object.untimedNodes?.map((e) => e) || [];
     return message;
   },
 };
@@ -11408,7 +11394,7 @@ export const AdminService = {
     responseSerialize: (value: LeaveResponse): Buffer => Buffer.from(LeaveResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): LeaveResponse => LeaveResponse.decode(value),
   },
-  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  /** Makes a leaving node a member again. It fails once the node has left. */
   cancelLeave: {
     path: "/roundhouse.v1.Admin/CancelLeave" as const,
     requestStream: false as const,
@@ -11464,10 +11450,7 @@ export const AdminService = {
       Buffer.from(PlanRebalanceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PlanRebalanceResponse => PlanRebalanceResponse.decode(value),
   },
-  /**
-   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
-   * and need feature level 6.
-   */
+  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor: {
     path: "/roundhouse.v1.Admin/SetReplicationFactor" as const,
     requestStream: false as const,
@@ -11499,7 +11482,7 @@ export const AdminService = {
     responseSerialize: (value: UnpinShardResponse): Buffer => Buffer.from(UnpinShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UnpinShardResponse => UnpinShardResponse.decode(value),
   },
-  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  /** Returns database 0, and the others that have keys or were ever changed. */
   listDatabases: {
     path: "/roundhouse.v1.Admin/ListDatabases" as const,
     requestStream: false as const,
@@ -11662,7 +11645,7 @@ export const AdminService = {
   },
   /**
    * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
-   * to the same node, and can be repeated. They need feature level 6.
+   * to the same node, and can be repeated.
    */
   writeImage: {
     path: "/roundhouse.v1.Admin/WriteImage" as const,
@@ -11686,7 +11669,7 @@ export const AdminService = {
   },
   /**
    * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
-   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   * names fail with STREAM_RESTORING. It can be repeated.
    */
   stageStreams: {
     path: "/roundhouse.v1.Admin/StageStreams" as const,
@@ -11712,7 +11695,7 @@ export const AdminService = {
   },
   /**
    * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
-   * as their journals' budget allows. These four calls need feature level 7.
+   * as their journals' budget allows.
    */
   openArchive: {
     path: "/roundhouse.v1.Admin/OpenArchive" as const,
@@ -11781,7 +11764,7 @@ export interface AdminServer extends UntypedServiceImplementation {
    * left. The call fails if the removal would break a placement rule.
    */
   leave: handleUnaryCall<LeaveRequest, LeaveResponse>;
-  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  /** Makes a leaving node a member again. It fails once the node has left. */
   cancelLeave: handleUnaryCall<CancelLeaveRequest, CancelLeaveResponse>;
   /**
    * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
@@ -11796,16 +11779,13 @@ export interface AdminServer extends UntypedServiceImplementation {
   rebalance: handleUnaryCall<RebalanceRequest, RebalanceResponse>;
   /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
   planRebalance: handleUnaryCall<PlanRebalanceRequest, PlanRebalanceResponse>;
-  /**
-   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
-   * and need feature level 6.
-   */
+  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor: handleUnaryCall<SetReplicationFactorRequest, SetReplicationFactorResponse>;
   /** Moves a replica or the leader of a shard to a node, and pins it there. */
   moveShard: handleUnaryCall<MoveShardRequest, MoveShardResponse>;
   /** Returns a shard to automatic balancing. */
   unpinShard: handleUnaryCall<UnpinShardRequest, UnpinShardResponse>;
-  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  /** Returns database 0, and the others that have keys or were ever changed. */
   listDatabases: handleUnaryCall<ListDatabasesRequest, ListDatabasesResponse>;
   /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
   changeDatabase: handleUnaryCall<ChangeDatabaseRequest, ChangeDatabaseResponse>;
@@ -11839,21 +11819,21 @@ export interface AdminServer extends UntypedServiceImplementation {
   reportProgress: handleUnaryCall<ReportProgressRequest, ReportProgressResponse>;
   /**
    * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
-   * to the same node, and can be repeated. They need feature level 6.
+   * to the same node, and can be repeated.
    */
   writeImage: handleUnaryCall<WriteImageRequest, WriteImageResponse>;
   /** Installs an uploaded image in a shard that has no keys and no partitions. Repeat the call while it is pending. */
   installImage: handleUnaryCall<InstallImageRequest, InstallImageResponse>;
   /**
    * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
-   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   * names fail with STREAM_RESTORING. It can be repeated.
    */
   stageStreams: handleUnaryCall<StageStreamsRequest, StageStreamsResponse>;
   /** Makes staged streams visible at once, in place of any streams with their names. It can be repeated. */
   publishStreams: handleUnaryCall<PublishStreamsRequest, PublishStreamsResponse>;
   /**
    * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
-   * as their journals' budget allows. These four calls need feature level 7.
+   * as their journals' budget allows.
    */
   openArchive: handleUnaryCall<OpenArchiveRequest, OpenArchiveResponse>;
   /** Reports what an archive has stored, and returns the committed entries that follow. It fails with ARCHIVE_TAKEN. */
@@ -11979,7 +11959,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: LeaveResponse) => void,
   ): ClientUnaryCall;
-  /** Makes a leaving node a member again. It fails once the node has left, and needs feature level 7. */
+  /** Makes a leaving node a member again. It fails once the node has left. */
   cancelLeave(
     request: CancelLeaveRequest,
     callback: (error: ServiceError | null, response: CancelLeaveResponse) => void,
@@ -12064,10 +12044,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
   ): ClientUnaryCall;
-  /**
-   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
-   * and need feature level 6.
-   */
+  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor(
     request: SetReplicationFactorRequest,
     callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
@@ -12115,7 +12092,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
   ): ClientUnaryCall;
-  /** Returns database 0, and the others that have keys or were ever changed. This call and the next need feature level 10. */
+  /** Returns database 0, and the others that have keys or were ever changed. */
   listDatabases(
     request: ListDatabasesRequest,
     callback: (error: ServiceError | null, response: ListDatabasesResponse) => void,
@@ -12356,7 +12333,7 @@ export interface AdminClient extends Client {
   ): ClientUnaryCall;
   /**
    * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
-   * to the same node, and can be repeated. They need feature level 6.
+   * to the same node, and can be repeated.
    */
   writeImage(
     request: WriteImageRequest,
@@ -12391,7 +12368,7 @@ export interface AdminClient extends Client {
   ): ClientUnaryCall;
   /**
    * Creates streams that are invisible until they are published, for the restore in progress. Meanwhile, writes to their
-   * names fail with STREAM_RESTORING. It can be repeated, and needs feature level 7.
+   * names fail with STREAM_RESTORING. It can be repeated.
    */
   stageStreams(
     request: StageStreamsRequest,
@@ -12426,7 +12403,7 @@ export interface AdminClient extends Client {
   ): ClientUnaryCall;
   /**
    * Makes the caller the only writer of an archive for continuous backup. Nodes then retain the entries that it lacks, as far
-   * as their journals' budget allows. These four calls need feature level 7.
+   * as their journals' budget allows.
    */
   openArchive(
     request: OpenArchiveRequest,
