@@ -1,5 +1,3 @@
-import type { SlowLogRequest, SlowLogResponse } from '../gen/roundhouse/v1/admin.ts'
-
 /** Where the time of a slow call went. The parts add up to its duration. */
 export const slowParts = ['queue', 'leader', 'lock', 'disk', 'replication', 'execution', 'network'] as const
 export type SlowPart = (typeof slowParts)[number]
@@ -13,17 +11,6 @@ export const viewHeader = 'roundhouse-view'
 /** Newest first, which is the default, or slowest first. */
 export const slowCallSorts = ['time', 'duration'] as const
 export type SlowCallSort = (typeof slowCallSorts)[number]
-
-/** Whether a node has ignored a filter or the order, as those of release 0.6 do. Their response has no `sort`. */
-export function wereFiltersIgnored(
-  { sinceMs, minUs, sort }: SlowLogRequest,
-  response: SlowLogResponse,
-): boolean {
-  return response.sort === '' && (sinceMs > 0n || minUs > 0n || sort === 'duration')
-}
-
-export const filtersIgnored =
-  'the responding node runs an earlier release, which cannot filter or sort the slow log'
 
 export function partsOf<Value>(valueOfPart: (part: SlowPart) => Value): Record<SlowPart, Value> {
   return Object.fromEntries(slowParts.map(part => [part, valueOfPart(part)])) as Record<SlowPart, Value>

@@ -58,8 +58,6 @@ export class Dispatcher {
   readonly own: ReadonlyMap<string, OwnCommand>
   /** Commands received since the start or CONFIG RESETSTAT. */
   commandCount = 0
-  /** The feature level that SELECT last saw. It never falls, and the status that has it is costly to build. */
-  seenLevel = 1
   stats = new CommandStats()
   readonly totals = new ClientTotals()
   readonly expiryCounts: ExpiryCounts

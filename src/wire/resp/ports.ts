@@ -89,7 +89,6 @@ export interface DispatcherPort<Client> {
   readonly connections: Connections
   readonly own: ReadonlyMap<string, LocalCommand<Client>>
   readonly commandCount: number
-  seenLevel: number
   readonly stats: CommandStats
   readonly totals: ClientTotals
   readonly expiryCounts: ExpiryCounts

@@ -361,14 +361,7 @@ function pause({ dispatcher }: RespClient): Promise<void> {
 /** Watching an existing key is a read. Only a missing key costs a write. */
 async function tokenOf(client: RespClient, key: Bytes): Promise<number> {
   const current = await countOf(client, revision, key)
-  if (current !== 0) return current
-  try {
-    return await countOf(client, watch, key)
-  } catch (error) {
-    // Below feature level 4, EXEC can only check that the key is still missing.
-    if (hasCode(error, 'LEVEL_TOO_LOW') || hasCode(error, 'UNKNOWN_COMMAND')) return 0
-    throw error
-  }
+  return current !== 0 ? current : countOf(client, watch, key)
 }
 
 async function countOf(client: RespClient, command: Command, key: Bytes): Promise<number> {

@@ -3,9 +3,7 @@ import { describe, it } from 'node:test'
 import { featureLevels } from '../../../src/base/feature-levels.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
-import { levelOf } from '../../../src/core/commands/machine/release.ts'
-import { commands } from '../../../src/core/commands/table.ts'
-import { plain, Shard, toBytes } from './shard.ts'
+import { plain, Shard } from './shard.ts'
 
 const long = (letter: string) => letter.repeat(600)
 const mebibyte = 1024 * 1024
@@ -120,21 +118,6 @@ describe('members with equal scores that share their first 512 bytes', () => {
 })
 
 describe('an entry', () => {
-  const needed = (command: string, ...args: string[]) =>
-    levelOf([{ command, args: args.map(toBytes) }], commands)
-
-  it('needs feature level 3 for long names, values over 1 MiB and new commands', () => {
-    assert.equal(needed('HSET', 'h', 'f'.repeat(512), long('v')), 1)
-    assert.equal(needed('HSET', 'h', 'f', 'v', long('f'), 'v'), 3)
-    for (const name of ['SADD', 'SREM', 'HDEL', 'ZREM']) assert.equal(needed(name, 'k', long('m')), 3, name)
-    assert.equal(needed('ZADD', 'z', '1', long('m')), 3)
-    for (const name of ['HGET', 'HMGET', 'HEXISTS', 'SISMEMBER', 'ZSCORE', 'ZRANK'])
-      assert.equal(needed(name, 'k', long('m')), 3, name)
-    assert.equal(needed('SET', 'k', 'v'.repeat(mebibyte)), 1)
-    assert.equal(needed('SET', 'k', 'v'.repeat(mebibyte + 1)), 3)
-    assert.equal(needed('LMOVE', 'a', 'b', 'LEFT', 'LEFT'), 3)
-  })
-
   it('is checked against the limits of the level at which it was written', () => {
     const responses = [1, 3].map(level => {
       const shard = new Shard()

@@ -4,7 +4,6 @@
  */
 
 import type { EventFacts } from '../../../base/api/event-log/cluster-event.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
@@ -72,17 +71,12 @@ export class Observer {
     const restart = previous === null ? 'it was restarted' : (previous.ending ?? crash)
     const cause = clusterId === null ? 'this is its first start' : restart
     this.note({ kind: 'node_up', message, cause })
-    if (clusterId === null || version === undefined || previous?.version === version) return
-    // Releases without an event log save no backlog. Otherwise a missing one says nothing about the version.
-    if (
-      previous === null &&
-      (this.options.metadata()?.level ?? featureLevels.eventLog) >= featureLevels.eventLog
-    )
+    // A missing backlog says nothing about the version.
+    if (clusterId === null || version === undefined || previous === null || previous.version === version)
       return
-    const before = previous === null ? 'an earlier release' : `version ${previous.version}`
     this.note({
       kind: 'upgrade',
-      message: `${nodeId} changed from ${before} to version ${version}`,
+      message: `${nodeId} changed from version ${previous.version} to version ${version}`,
       cause: 'it was restarted with another program',
     })
   }

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { Failure, type Reply, run } from '../api.ts'
+import { type Reply, run } from '../api.ts'
 import { durationText } from '../format.ts'
 import { Bytes, Heads } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
@@ -111,14 +111,8 @@ function entryRow([id, fields]: readonly [string, readonly JsonBytes[]]): Row {
 async function withExpiries(key: JsonBytes, table: Table, signal: AbortSignal): Promise<Table> {
   const fields = table.rows.map(([field]) => field!)
   if (fields.length === 0) return table
-  const ttlsMs = await run(['HPTTL', key, 'FIELDS', String(fields.length), ...fields], signal).then(
-    ({ reply }) => (reply as readonly (number | string)[]).map(Number),
-    error => {
-      // No field can expire in a cluster whose feature level predates the command.
-      if (error instanceof Failure && error.code === 'LEVEL_TOO_LOW') return []
-      throw error
-    },
-  )
+  const { reply } = await run(['HPTTL', key, 'FIELDS', String(fields.length), ...fields], signal)
+  const ttlsMs = (reply as readonly (number | string)[]).map(Number)
   if (ttlsMs.every(ms => ms < 0)) return table
   const text = (ms: number) => (ms === -1 ? 'never' : ms < 0 ? 'expired' : `in ${durationText(ms)}`)
   return {

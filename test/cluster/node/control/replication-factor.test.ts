@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { levelMin } from '../../../../src/base/feature-levels.ts'
 import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { votersFor } from '../../../../src/core/ring/placement.ts'
 import { PlannedCluster, zoneOf } from './planned-cluster.ts'
@@ -51,7 +52,7 @@ describe('a change of the replication factor', () => {
 
   it('lets a node join with any factor in its settings afterward, but not with another shard count', () => {
     const cluster = new PlannedCluster('n1 n2 n3')
-    const join = (expected: object) => cluster.meta.join('n4', { expected, level: 6 })
+    const join = (expected: object) => cluster.meta.join('n4', { expected, level: levelMin })
     assert.throws(() => join({ replicationFactor: 1 }), { code: 'SETTINGS_DIFFER' })
     cluster.setFactor(1)
     assert.throws(

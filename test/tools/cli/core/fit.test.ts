@@ -106,7 +106,7 @@ describe('a terminal of 80 by 24', () => {
         const text = topText(colors, { ...top, missingNodes: nodes }, 1_023, screen)
         assertFits(text)
         assert.match(text, ranking[sort])
-        assert.match(text, /shows 8\d more rows\ncalls are missing.*\ntime is missing/)
+        assert.match(text, /shows 8\d more rows\ncalls are missing/)
       }
   })
 
