@@ -1,7 +1,6 @@
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
-import { levelIn } from '../../core/metadata/feature-level.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { Rewinds } from './backup/rewinds.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
@@ -55,7 +54,7 @@ export function addFeatureParts(cluster: ClusterParts, hooks: FeatureHooks): Nod
 
 /** The components that read and write data. */
 function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
-  const { options, context, host, nodes, controller, view, detector, reachability, heartbeats } = cluster
+  const { options, context, host, nodes, view, detector, reachability, heartbeats } = cluster
   const { ticker, pauses, leaderWaits, eventLog, metaRequests, subscribers } = cluster
   const { clock, peers, log, nodeId, memory } = options
   const others = () => nodes.liveAddresses
@@ -67,7 +66,6 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     clock,
     delays: host.delays,
     thresholdMs: options.slowlogThresholdMs,
-    level: () => levelIn(controller.metadata),
     hasQuorum: shard => view.hasQuorum(shard),
     notePause: () => ticker.notePause(),
   })

@@ -39,7 +39,6 @@ export interface SlowLogOptions {
   readonly sampler: Sampler
   /** 0 disables the log. */
   readonly thresholdMs?: number | undefined
-  readonly level?: () => number
   readonly hasQuorum: (shard: number) => boolean
   /** Shares the span of a pause that has just ended, if no tick has noticed it yet. */
   readonly notePause: () => void
