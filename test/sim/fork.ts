@@ -45,6 +45,8 @@ export function writeTail(
     replica.enqueueWrite({
       operations,
       session: null,
+      // At this level, each write has its own entry.
+      level: 1,
       deadline,
       settle: () => {},
     })

@@ -658,6 +658,7 @@ describe('leave', () => {
           ...status.nodes[1]!,
           replicas: Math.max(0, replicas),
           state: replicas > 0 ? 'leaving' : 'left',
+          leaving: true,
         }
         return { ...status, nodes: [status.nodes[0]!, leaving] }
       },

@@ -68,7 +68,14 @@ export function request(
   deadline: number,
   settle: (settled: Settled) => void,
 ): void {
-  replica.enqueueWrite({ operations: [{ command, args: args.map(fromUtf8) }], session, deadline, settle })
+  // At level 1, each write has its own entry.
+  replica.enqueueWrite({
+    operations: [{ command, args: args.map(fromUtf8) }],
+    level: 1,
+    session,
+    deadline,
+    settle,
+  })
 }
 
 /** `withIndex` is for scripts that control every entry. */
