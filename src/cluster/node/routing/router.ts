@@ -75,6 +75,9 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
   return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
 }
 
+/** Its calls are counted instead (`countBatched`). A batch that a client has formed counts as one call. */
+const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
+
 export class Router {
   private readonly options: RouterOptions
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
@@ -221,7 +224,7 @@ export class Router {
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
-    if (call.batch === undefined) this.counters.calls++
+    if (!isBatchOfConnection(call)) this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
     const startedMs = this.options.clock.now()
@@ -233,7 +236,7 @@ export class Router {
     this.inFlight--
     this.inFlightBytes -= bytes
     if (cohort !== null) cohort.count--
-    else if (call.batch === undefined) this.durations.observe(command.name, nowMs - startedMs)
+    else if (!isBatchOfConnection(call)) this.durations.observe(command.name, nowMs - startedMs)
   }
 
   /** The statistics have the calls in a batch instead of its transaction. */
@@ -259,7 +262,7 @@ export class Router {
 
   private countFailure(command: Command, call: Call, error: unknown): void {
     // Only the node that the client called counts the failure.
-    if (call.hops > 0 || call.batch !== undefined) return
+    if (call.hops > 0 || isBatchOfConnection(call)) return
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
     if (!call.forward && error instanceof Error && mayResend(failureOf(error), isRepeatable)) return

@@ -17,6 +17,9 @@ export interface BatchedCall {
 /** Only `ended` can have applied anything. */
 export type BatchOutcome =
   | { readonly kind: 'ended'; readonly outcomes: readonly (CallResult | Error)[] }
+  | Unapplied
+
+type Unapplied =
   | { readonly kind: 'unavailable'; readonly shards: ReadonlySet<number> }
   | { readonly kind: 'timed out' }
   /** For example by a limit or a full cache, which may concern only some of the calls. */
@@ -62,18 +65,22 @@ export async function runBatch(
     return { kind: 'ended', outcomes: resultsOf(calls, reply) }
   } catch (thrown) {
     const error = thrown as Error
-    const mayBeApplied =
-      writer !== undefined && (report.mayBeApplied ?? failureOf(error).status === 'unknown')
-    // Running the calls again could apply a write twice, or let a read see the writes behind it.
-    if (mayBeApplied || !hasCode(error)) return { kind: 'ended', outcomes: calls.map(() => error) }
-    if (report.unavailable.size > 0) return { kind: 'unavailable', shards: report.unavailable }
-    return {
-      kind: error.code === 'NOT_READY' || error.kind === 'outcome_unknown' ? 'timed out' : 'rejected',
-    }
+    return (
+      unappliedOf(error, report, writer !== undefined) ?? { kind: 'ended', outcomes: calls.map(() => error) }
+    )
   } finally {
     sequence?.settle()
     shareTrace(trace, calls)
   }
+}
+
+/** Returns why a failed batch has applied nothing, or null if it may have. */
+export function unappliedOf(error: Error, report: BatchReport, mayWrite: boolean): Unapplied | null {
+  const mayBeApplied = mayWrite && (report.mayBeApplied ?? failureOf(error).status === 'unknown')
+  // Running the calls again could apply a write twice, or let a read see the writes behind it.
+  if (mayBeApplied || !hasCode(error)) return null
+  if (report.unavailable.size > 0) return { kind: 'unavailable', shards: report.unavailable }
+  return { kind: error.code === 'NOT_READY' || error.kind === 'outcome_unknown' ? 'timed out' : 'rejected' }
 }
 
 function operationsOf(calls: readonly BatchedCall[]): ParsedOperation[] {

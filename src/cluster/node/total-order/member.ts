@@ -82,4 +82,4 @@ function findShape(call: Call, host: OrderHost): Shape {
 }
 
 /** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */
-const isIndependent = ({ redis, mayBeAtomic }: Command) => redis !== undefined && mayBeAtomic !== false
+export const isIndependent = ({ redis, mayBeAtomic }: Command) => redis !== undefined && mayBeAtomic !== false
