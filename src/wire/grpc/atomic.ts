@@ -1,15 +1,23 @@
-import { invalid } from '../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   AtomicRequest,
+  AtomicResponse,
   type Append as ProtoAppend,
   Operation as ProtoOperation,
 } from '../../base/gen/clusterpb/cluster.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { groupBy } from '../../base/lib/lists.ts'
 import type { TurnBudget } from '../../base/lib/turn-budget.ts'
-import { decodeMessage } from '../../base/net/grpc/proto-io.ts'
-import type { Session } from '../../cluster/node/ports.ts'
+import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
+import {
+  type BatchReport,
+  type Call,
+  type CallResult,
+  changedCall,
+  type Session,
+} from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
+import { unappliedOf } from '../../cluster/node/total-order/batch.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
 import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { atomicArgs } from '../../core/commands/server/atomic.ts'
@@ -46,7 +54,7 @@ function decoded(operation: ProtoOperation | Buffer): ProtoOperation {
  * A clusterpb.ClusterNode/Atomic request, with its commands and appends converted to the arguments of one ATOMIC call.
  */
 export interface RequestedAtomic {
-  readonly command: 'ATOMIC'
+  readonly command: 'ATOMIC' | 'KEY.EXEC'
   readonly args: readonly Uint8Array[]
   readonly database: number
   readonly session: Session | null
@@ -104,11 +112,26 @@ export async function readAtomic(
   const [key] = keysOf(parseSpanningCall(command, checked, commands, false, database).command, args)
   if (key === undefined) throw invalid(`${command} in an atomic entry`, 'commands on keys')
   return {
-    command: 'ATOMIC',
+    command: request.batch === true ? 'KEY.EXEC' : 'ATOMIC',
     args: atomicArgs(key, operations),
     database,
     session: readSession(request),
     positions,
+  }
+}
+
+/** Runs a batch of a client's pipeline. Returns the encoded response if shards are unavailable, which the client needs to know. */
+export async function executeBatch(service: Service, call: Call): Promise<CallResult | Buffer> {
+  const report: BatchReport = { unavailable: new Set(), mayBeApplied: null }
+  try {
+    return await service.execute(changedCall(call, { batch: report }))
+  } catch (error) {
+    const unapplied = unappliedOf(error as Error, report, true)
+    if (unapplied?.kind === 'timed out')
+      throw new RoundhouseError('NOT_READY', { why: 'the batch did not commit in time' })
+    if (unapplied?.kind !== 'unavailable') throw error
+    const unavailable = { shards: [...unapplied.shards] }
+    return encodeMessage(AtomicResponse, { responses: [], revision: 0n, unavailable })
   }
 }
 

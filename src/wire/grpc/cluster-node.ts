@@ -43,7 +43,7 @@ import { mayBlock } from '../shared/lanes.ts'
 import { encodeInTurns, isLong } from '../shared/long-replies.ts'
 import { ShardFinder } from '../shared/look-ahead.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { type ArrivedAtomic, decodeAtomic, readAtomic } from './atomic.ts'
+import { type ArrivedAtomic, decodeAtomic, executeBatch, readAtomic } from './atomic.ts'
 import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
@@ -200,7 +200,8 @@ export class ClusterNodeHandlers {
       callerTimeoutMs: callerTimeoutOf(deadlineMs, message.timeoutMs),
       trace: traceOf({ connection, principal, memory }),
     }
-    const result = await service.execute(call)
+    const result = await (message.batch === true ? executeBatch(service, call) : service.execute(call))
+    if (Buffer.isBuffer(result)) return result
     return encodeInTurns(clock, memory, result.reply, encodeAtomicResponse(result, requested.positions))
   }
 

@@ -89,7 +89,15 @@ export interface AtomicRequest {
     | number
     | undefined;
   /** Shortens the deadline of the call for this transaction. */
-  timeoutMs?: number | undefined;
+  timeoutMs?:
+    | number
+    | undefined;
+  /**
+   * For the pipelines of the TypeScript client: each operation succeeds or fails by itself. A failed one responds with the
+   * cursor "refused" and a list of one item, which has its error code and the facts of that error as JSON. A request that
+   * would hold up a shard is rejected.
+   */
+  batch?: boolean | undefined;
 }
 
 export interface Operation {
@@ -118,6 +126,12 @@ export interface AtomicResponse {
   responses: CommandResponse[];
   /** The revision of the write. */
   revision: bigint;
+  /** Only with `batch`, and instead of `responses`: nothing was applied, because these shards did not respond. */
+  unavailable?: UnavailableShards | undefined;
+}
+
+export interface UnavailableShards {
+  shards: number[];
 }
 
 export interface CommandResponse {
@@ -629,6 +643,7 @@ function createBaseAtomicRequest(): AtomicRequest {
     ackedBelow: 0n,
     database: undefined,
     timeoutMs: undefined,
+    batch: undefined,
   };
 }
 
@@ -657,6 +672,9 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
     }
     if (message.timeoutMs !== undefined) {
       writer.uint32(216).uint32(message.timeoutMs);
+    }
+    if (message.batch !== undefined) {
+      writer.uint32(224).bool(message.batch);
     }
     return writer;
   },
@@ -722,6 +740,14 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
             message.timeoutMs = reader.uint32();
             continue;
           }
+          case 28: {
+            if (tag !== 224) {
+              break;
+            }
+
+            message.batch = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -747,6 +773,7 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
       : 0n;
     message.database = object.database ?? undefined;
     message.timeoutMs = object.timeoutMs ?? undefined;
+    message.batch = object.batch ?? undefined;
     return message;
   },
 };
@@ -924,7 +951,7 @@ export const Append: MessageFns<Append> = {
 };
 
 function createBaseAtomicResponse(): AtomicResponse {
-  return { responses: [], revision: 0n };
+  return { responses: [], revision: 0n, unavailable: undefined };
 }
 
 export const AtomicResponse: MessageFns<AtomicResponse> = {
@@ -937,6 +964,9 @@ export const AtomicResponse: MessageFns<AtomicResponse> = {
         throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
       }
       writer.uint32(16).uint64(message.revision);
+    }
+    if (message.unavailable !== undefined) {
+      UnavailableShards.encode(message.unavailable, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -970,6 +1000,14 @@ export const AtomicResponse: MessageFns<AtomicResponse> = {
             message.revision = reader.uint64() as bigint;
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.unavailable = UnavailableShards.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -989,6 +1027,78 @@ export const AtomicResponse: MessageFns<AtomicResponse> = {
     const message = createBaseAtomicResponse();
     message.responses = object.responses?.map((e) => CommandResponse.fromPartial(e)) || [];
     message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    message.unavailable = (object.unavailable !== undefined && object.unavailable !== null)
+      ? UnavailableShards.fromPartial(object.unavailable)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseUnavailableShards(): UnavailableShards {
+  return { shards: [] };
+}
+
+export const UnavailableShards: MessageFns<UnavailableShards> = {
+  encode(message: UnavailableShards, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shards.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.shards) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnavailableShards {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnavailableShards();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.shards.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.shards.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UnavailableShards>): UnavailableShards {
+    return UnavailableShards.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UnavailableShards>): UnavailableShards {
+    const message = createBaseUnavailableShards();
+    message.shards = object.shards?.map((e) => e) || [];
     return message;
   },
 };
