@@ -88,6 +88,15 @@ groups:
             This ends when the node is in sync. If it happens again, check the node's disk and network, or raise
             journal_budget.
 
+      - alert: RoundhouseWorkFails
+        expr: roundhouse_work_failing > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Some work keeps failing on {{ $labels.instance }}'
+          runbook_url: docs/operations/monitoring.md#the-verdict
+          action: 'roundhouse status names the work and the cause.'
+
       - alert: RoundhouseStreamMaintenanceFails
         expr: roundhouse_stream_maintenance_failing > 0
         for: 10m

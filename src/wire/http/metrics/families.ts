@@ -181,6 +181,9 @@ export const families: readonly Family[] = [
         labels: { shard: id < status.shards.length ? String(id) : 'meta' },
       })),
   ),
+  gauge('work_failing', 'Kinds of work that keep failing on this node. The status names them.', ({ own }) =>
+    own === undefined ? null : (own.failures?.messages.length ?? 0),
+  ),
   gauge(
     'replicas_without_leader',
     'Replicas on this node that know of no leader for their shard.',
