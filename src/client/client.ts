@@ -14,7 +14,7 @@ import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
 import { Pipeline } from './commands/pipeline.ts'
-import { PipelineStages } from './commands/pipeline-stages.ts'
+import { PipelineOrder } from './commands/pipeline-order.ts'
 import {
   type Decode,
   decodeBytes,
@@ -302,12 +302,12 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** Collects calls and sends them in order: `await client.pipeline().set('a', 1).incr('a').run()`. */
+  /** Collects calls that take effect in order: `await client.pipeline().set('a', 1).incr('a').run()`. */
   pipeline(): Pipeline<Data, []> {
     return new Pipeline(calls => {
-      const stages = new PipelineStages(this.engine)
+      const order = new PipelineOrder(this.engine)
       return this.operation(view =>
-        Promise.allSettled(calls.map(({ spec, args }) => view.invoke(spec, args, stages))),
+        Promise.allSettled(calls.map(({ spec, args }) => view.invoke(spec, args, order))),
       )
     })
   }
@@ -534,9 +534,9 @@ class Base<Data> extends PubSubMethods<Data> {
   protected async invoke(
     spec: AnyMethodSpec,
     args: readonly unknown[],
-    stages: PipelineStages | null,
+    order: PipelineOrder | null,
   ): Promise<unknown> {
-    const { response } = await this.send(spec.name, spec, spec.args(...args), stages)
+    const { response } = await this.send(spec.name, spec, spec.args(...args), order)
     return readReply(spec, response, this.settings.decode)
   }
 
@@ -566,7 +566,7 @@ class Base<Data> extends PubSubMethods<Data> {
     command: string,
     { access, keys }: CommandFacts,
     args: readonly Input[],
-    stages: PipelineStages | null,
+    order: PipelineOrder | null,
   ): Promise<EngineReply> {
     const { isStale, timeoutMs, signal, isContinuation } = this.settings
     const bytes = args.map((arg, index) => argumentBytes(arg, command, index))
@@ -576,12 +576,12 @@ class Base<Data> extends PubSubMethods<Data> {
       access,
       keys: keysAmong(bytes, keys),
       isStale: isStale && access === 'read',
-      isOrdered: stages !== null,
+      isOrdered: order !== null,
       timeoutMs,
       signal,
       isContinuation,
     }
-    return stages === null ? executeCommand(this.engine, call) : stages.execute(call)
+    return order === null ? executeCommand(this.engine, call) : order.execute(call)
   }
 }
 

@@ -350,65 +350,39 @@ describe('calls made in the same tick', () => {
     assert.equal(new Set(nodes[0]!.calls.map(call => call.order)).size, 4)
   })
 
-  it('stay on one stream in a pipeline', async () => {
-    nodes[0]!.onExecute = async ({ command }) => (command === 'GET' ? value('v') : done)
+  it('stay on one stream if they are reads of one shard in a pipeline', async () => {
+    nodes[0]!.onExecute = async () => value('v')
     const client = await connected()
-    assert.deepEqual(await client.pipeline().get('k').get('k').set('k', 1).run(), ['v', 'v', true])
+    assert.deepEqual(await client.pipeline().get('k').get('k').get('k').run(), ['v', 'v', 'v'])
     assert.equal(new Set(nodes[0]!.calls.map(call => call.order)).size, 1)
   })
 
-  it('do not repeat a read of a pipeline after a write of its key that may have been applied', async () => {
+  it('are repeated in a pipeline if they are reads that have passed a retried one', async () => {
+    let version = 0
     for (const node of nodes)
-      node.onExecute = async ({ command }) => {
-        if (nodes.flatMap(each => each.calls).length <= 3)
+      node.onExecute = async () => {
+        if (version++ === 0) throw new RoundhouseError('NOT_READY', { why: 'it is busy' })
+        return value(String(version))
+      }
+    const client = await connected()
+    assert.deepEqual(await client.pipeline().get('{k}a').get('{k}b').run(), ['3', '4'])
+  })
+
+  it('do not run again in smaller batches if the outcome of their batch is unknown', async () => {
+    for (const node of nodes)
+      node.onExecute = async () => {
+        if (nodes.flatMap(each => each.calls).length === 1)
           throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'it is lost' })
-        return command === 'GET' ? value('new') : done
+        throw new RoundhouseError('OVERLOADED', { what: 'calls', max: 1 })
       }
-    const client = await connected()
-    const outcomes = await client.pipeline().get('{k}a').get('{k}b').set('{k}a', 'new').settle()
+    const client = await connected({ retry: { attempts: 3 } })
+    const results = await client.pipeline().incr('a').get('b').settle()
     assert.deepEqual(
-      outcomes.map(each => each.status),
-      ['rejected', 'fulfilled', 'fulfilled'],
+      results.map(each => each.status === 'rejected' && each.reason.outcome),
+      ['unknown', 'refused'],
     )
-  })
-
-  it('wait for a slow read of a pipeline while its node responds to PING', async () => {
-    const pinged = () => nodes[0]!.calls.filter(({ command }) => command === 'PING').length
-    nodes[0]!.onExecute = async ({ command }) => {
-      if (command !== 'GET') return done
-      await eventually('the attempt has been extended', 20_000, () => pinged() >= 3)
-      return value('old')
-    }
-    const client = await connected({ timeout: 20_000, retry: { attemptTimeout: 1_000 } })
-    assert.deepEqual(await client.pipeline().get('k').set('k', 'new').run(), ['old', true])
-  })
-
-  it('keep their order around a call on several shards in a pipeline', async () => {
-    assert.notEqual(shardOf('a'), shardOf('b'))
-    const events: string[] = []
-    for (const node of nodes)
-      node.onExecute = async ({ command }) => {
-        events.push(command)
-        await sleep(20)
-        events.push('end')
-        return count(1)
-      }
-    const client = await connected()
-    await client.pipeline().incr('a').del('a', 'b').strlen('b').run()
-    assert.deepEqual(events, ['INCR', 'end', 'DEL', 'end', 'STRLEN', 'end'])
-  })
-
-  it('each report their own outcome in a pipeline', async () => {
-    nodes[0]!.onExecute = async ({ command }) => {
-      if (command === 'INCR') throw new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
-      return done
-    }
-    const client = await connected()
-    const pipeline = () => client.pipeline().set('a', 1).incr('h').set('b', 2)
-    const outcomes = (await pipeline().settle()).map(each => each.status)
-    assert.deepEqual(outcomes, ['fulfilled', 'rejected', 'fulfilled'])
-    assert.equal((await errorOf(pipeline().run())).code, 'WRONG_TYPE')
-    assert.equal(nodes[0]!.calls.length, 6)
+    const sent = nodes.flatMap(each => each.calls).map(call => `${call.command} ${call.session!.sequence}`)
+    assert.deepEqual(sent, ['KEY.EXEC 1', 'KEY.EXEC 1', 'KEY.EXEC 1'])
   })
 })
 

@@ -3,6 +3,7 @@
  * time. A method's parameters come from `usage`, its documentation from `summary`, and its result from `returns`.
  */
 import type { ResultKind } from '../../src/base/api/command-facts.ts'
+import { isIndependent } from '../../src/cluster/node/total-order/member.ts'
 import type { Command } from '../../src/core/commands/command.ts'
 import type { ReplyShape } from '../../src/core/commands/redis/value.ts'
 import { commands } from '../../src/core/commands/table.ts'
@@ -226,6 +227,14 @@ export function clientCommandFiles(): Record<string, string> {
 export const commandFacts = {
 ${callable.map(({ name, access, keys }) => `  '${name}': { access: '${access}', keys: '${keys}' },`).join('\n')}
 } as const
+
+/** The commands that a transaction rejects, or whose result in one could differ from their result alone. */
+export const unbatchedCommands: ReadonlySet<string> = new Set([
+${callable
+  .filter(command => !isIndependent(command))
+  .map(({ name }) => `  '${name}',`)
+  .join('\n')}
+])
 `,
     'src/client/commands/generated/options.ts': `${header}
 import type { Duration, Input } from '../../core/input.ts'

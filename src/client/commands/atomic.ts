@@ -132,8 +132,12 @@ function protoOperation(given: AtomicCommand | AtomicAppend, index: number): Rou
   const [command, ...rest] = given
   if (typeof command !== 'string') throw new TypeError(`${where} must start with a command name`)
   const [keyBytes = noBytes, ...args] = rest.map((each, i) => toBytes(each, `${where}: argument ${i + 1}`))
+  return protoCommand(command.toUpperCase(), keyBytes, args)
+}
+
+export function protoCommand(command: string, keyBytes: Buffer, args: Buffer[]): RoutedOperation {
   const value = {
-    command: command.toUpperCase(),
+    command,
     key: '',
     keyBytes,
     args,

@@ -1,6 +1,6 @@
 /**
- * A pipeline collects calls and sends them together. Calls to one shard are applied in the order they were added, and
- * calls to different shards run concurrently. It is not a transaction: each call succeeds or fails independently.
+ * A pipeline collects calls and sends them together. They take effect in the order in which they were added
+ * (pipeline-order.ts). It is not a transaction: each call succeeds or fails independently.
  */
 import type { ResultKind } from '../../base/api/command-facts.ts'
 import type { AnyMethodSpec, MethodSpec } from './method.ts'

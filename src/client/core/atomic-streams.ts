@@ -50,7 +50,7 @@ export class AtomicStreams {
       const onAbort = () => abandon('it was aborted')
       const timer = setTimeout(abandon, timeoutMs, 'no response in time')
       signal.addEventListener('abort', onAbort)
-      stream.send({ ...request, timeoutMs: Math.ceil(timeoutMs) }, attempt => {
+      stream.send({ ...request, timeoutMs: request.timeoutMs ?? Math.ceil(timeoutMs) }, attempt => {
         if (!stream.isRetired) this.idle.push(stream)
         end(attempt)
       })

@@ -28,12 +28,6 @@ export class CallQueue<Member extends { isWaiting: boolean }> {
     this.members.add(member)
   }
 
-  /** Returns the calls that were made after this one. */
-  behind(member: Member): Member[] {
-    const all = [...this.members]
-    return all.slice(all.indexOf(member) + 1)
-  }
-
   /** Removes the call from the queue in any state. */
   remove(member: Member, wasAttempting: boolean): void {
     if (wasAttempting) this.inFlight--

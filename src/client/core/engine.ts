@@ -397,10 +397,7 @@ export class Engine {
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
     } else if (call.queue === null) call.commandStream = link.sendRead(request, settle)
     else call.commandStream = link.sendOrdered(call.shard!, request, settle)
-    // A read in a pipeline may get no second attempt (`maySeeLaterWrite`), so a slow shard must not end its first.
-    const isInOrderedStream = call.isOrdered && call.queue !== null && call.isToLeader
-    if (call.access === 'read' && (isInOrderedStream || longReads.has(call.command)))
-      this.waitWhileAlive(call, link.pinger())
+    if (call.access === 'read' && longReads.has(call.command)) this.waitWhileAlive(call, link.pinger())
   }
 
   /** The PING is sent after half of an attempt's time, so that a silent node is left as soon as for any other call. */
@@ -451,7 +448,7 @@ export class Engine {
     if (goesWithout) {
       call.sequence!.settle()
       call.sequence = null
-    } else if (!mayRetry(call, !isOnce(call)) || maySeeLaterWrite(call, failure)) {
+    } else if (!mayRetry(call, !isOnce(call))) {
       this.abandon(call)
       return
     }
@@ -593,15 +590,6 @@ export class Engine {
   private settled(): void {
     if (this.isIdle) this.onIdle?.()
   }
-}
-
-/** True for a read in a pipeline whose response is lost, if a write behind it may since have changed one of its keys. */
-function maySeeLaterWrite(call: Call, { outcome }: Failure): boolean {
-  if (call.access !== 'read' || !call.isOrdered || outcome !== 'unknown' || call.queue === null) return false
-  const isRead = (key: Buffer) => call.keys.some(each => each.equals(key))
-  return call.queue
-    .behind(call)
-    .some(later => later.access === 'write' && later.attempts > 0 && later.keys.some(isRead))
 }
 
 /** True for a write without a session, which a shard could not recognize if it were repeated. */

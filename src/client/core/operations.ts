@@ -1,6 +1,6 @@
 /**
  * Counts the running operations of several calls, such as pipelines and transactions, for which `close` waits. The wait needs
- * limits: a transaction's function may itself await `close`, and during an outage each stage of a pipeline times out in turn.
+ * limits: a transaction's function may itself await `close`, and during an outage each batch of a pipeline times out in turn.
  */
 export const closeLimits = {
   waitMsMax: 30_000,

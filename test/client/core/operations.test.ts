@@ -38,9 +38,9 @@ describe('close', { timeout: 60_000 }, () => {
     assert.deepEqual(sent(), ['DELEX'])
   })
 
-  it('waits for the stages of a pipeline within its limits', async t => {
+  it('waits for the steps of a pipeline within its limits', async t => {
     const { client, sent } = await start(t, {})
-    await Promise.all([client.pipeline().mset({ a: 1, b: 2 }).set('a', 3).settle(), client.close()])
-    assert.deepEqual(sent(), ['MSET', 'SET', 'DELEX'])
+    await Promise.all([client.pipeline().flushdb().set('a', 3).settle(), client.close()])
+    assert.deepEqual(sent(), ['FLUSHDB', 'SET', 'DELEX'])
   })
 })
