@@ -1,4 +1,4 @@
-/** Long pipelines start shard by shard, in every protocol that has them. The fake node has two shards. */
+/** Long pipelines start shard by shard, in every protocol whose order holds only in each shard. The fake node has two shards. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { describe, it, type TestContext } from 'node:test'
@@ -46,7 +46,7 @@ const overStream: Send = async (node, keys) => {
 
 const gets = overSocket(key => `GET ${nameOf(key)}\r\n`)
 const protocols = [
-  { name: 'Redis', port: 'redis', send: gets, replyOf: String },
+  { name: 'Redis with unordered pipelines', port: 'redis', send: gets, replyOf: String },
   { name: 'StreamCommand', port: 'redis', send: overStream, replyOf: String },
   {
     name: 'Loggerhead',
@@ -61,7 +61,7 @@ async function open(t: TestContext, port: string, valueBytesOf = (_: number) => 
   const slowLog = idleSlowLog()
   const held = deferred<void>()
   t.after(() => held.resolve())
-  const node = await startNode(t, endpointAt(port), {}, { slowLog, isFull })
+  const node = await startNode(t, endpointAt(port), {}, { slowLog, isFull, hasUnorderedPipelines: true })
   node.service.onExecute = async (call): Promise<CallResult> => {
     await held.promise
     await nextTurn()
