@@ -1,6 +1,8 @@
 /** Assembles the protocols that a node serves, and the listener and limits that they share. */
 
+import { assert } from '../base/lib/assert.ts'
 import { RejectionReporter } from '../base/net/rejections.ts'
+import { plainCall } from '../cluster/node/ports.ts'
 import { authenticator } from './auth/authenticator.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Protocol } from './http/http1.ts'
@@ -113,6 +115,13 @@ export function createServer(given: ServerOptions): Server {
   const listener = new Listener(connections, authenticate, clock, certificates)
   access?.onChange(() => listener.review())
 
+  const countKeys = async () => {
+    const { reply } = await service.execute(plainCall('DBSIZE', [], options.messageTimeoutMs))
+    assert(reply.kind === 'count', `a ${reply.kind} for DBSIZE`)
+    return Number(reply.count)
+  }
+  let stopFollowing = () => {}
+
   let drained: Promise<void> | null = null
   let cancelEnd = () => {}
   /** Repeated, because clients start new streaming calls until they notice the shutdown. */
@@ -140,17 +149,20 @@ export function createServer(given: ServerOptions): Server {
     hasQuietClients: () => connections.shares.hasQuietClients,
     protocols: [...protocols, ...apart].map(({ name }) => name),
     balancerPort: new BalancerPort(listener, protocols, clock, () => service.isHealthy()),
-    listen: (host, port, name) =>
-      listener.listen(
+    listen(host, port, name) {
+      if (name === 'redis-cluster') stopFollowing = redis.map.followLeaders(countKeys)
+      return listener.listen(
         host,
         port,
         name === undefined ? protocols : [...protocols, ...apart].filter(protocol => protocol.name === name),
-      ),
+      )
+    },
     redirectClients: () => redirectClients(redis.map, redis.clients, clock),
     drain,
     close: async graceMs => {
       await drain(graceMs)
       cancelEnd()
+      stopFollowing()
       grpc.close()
       listener.close()
       http1.close()

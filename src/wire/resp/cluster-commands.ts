@@ -43,20 +43,26 @@ const cluster: Run<RedisValue> = (client, [first, ...args]) => {
   return unknownSubcommand('CLUSTER', first)
 }
 
+/**
+ * Unlike NODES and SHARDS, this reply has no place for a master without slots, and redis-py and ioredis forget a node that it omits. Such
+ * nodes therefore appear as replicas. They get only the last slot, because they would redirect a client that reads from replicas.
+ */
 function slots(nodes: readonly MapNode[], client: RespClient): RedisValue {
-  const all = nodes.flatMap(node => node.ranges.map(([from, to]) => ({ node, from, to })))
+  const all = nodes
+    .flatMap(node => node.ranges.map(([from, to]) => ({ from, to, nodes: [node] })))
+    .sort((a, b) => a.from - b.from)
+  const others = nodes.filter(({ isContact, ranges }) => isContact && ranges.length === 0)
+  const last = all.at(-1)
+  if (last !== undefined && others.length > 0) {
+    all.push({ from: last.to - 1, to: last.to, nodes: [...last.nodes, ...others] })
+    last.to--
+  }
+  const endpoint = (node: MapNode) =>
+    array([text(hostFor(client, node)), integer(node.port), text(node.redisId), array([])])
   return array(
     all
-      .sort((a, b) => a.from - b.from)
-      .map(({ node, from, to }) => {
-        const endpoint = array([
-          text(hostFor(client, node)),
-          integer(node.port),
-          text(node.redisId),
-          array([]),
-        ])
-        return array([integer(from), integer(to - 1), endpoint])
-      }),
+      .filter(({ from, to }) => from < to)
+      .map(({ from, to, nodes }) => array([integer(from), integer(to - 1), ...nodes.map(endpoint)])),
   )
 }
 

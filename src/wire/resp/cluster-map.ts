@@ -9,6 +9,7 @@ import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.t
 import type { NodeAddresses } from '../shared/advertised.ts'
 import { isCutOff } from '../shared/cut-off.ts'
 import type { NodeView } from '../shared/options.ts'
+import { FormerShards } from './former-shards.ts'
 
 /** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down or stopping. */
 const settledMs = 2_000
@@ -27,6 +28,8 @@ export interface MapNode extends NodeAddresses {
   readonly lastContactAtMs: number
   /** Half-open, non-adjacent slot ranges. */
   readonly ranges: readonly (readonly [from: number, to: number])[]
+  /** Whether clients must know the node even if it has no slots. */
+  readonly isContact: boolean
 }
 
 interface Lead {
@@ -47,6 +50,7 @@ export class ClusterMap {
   /** The nodes that clients should leave, and are never redirected to. */
   private avoided = new Set<string>()
   private reachable: readonly string[] = []
+  private readonly former: FormerShards
   private readonly leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
@@ -58,6 +62,19 @@ export class ClusterMap {
     this.isStopping = isStopping
     this.service = service
     this.clock = clock
+    this.former = new FormerShards(clock)
+  }
+
+  /** Starts to record the shards that this node loses, and returns the function that stops it. */
+  followLeaders(countKeys: () => Promise<number>): () => void {
+    const { service, clock, isStopping, former } = this
+    former.follow({
+      shardCount: () => this.shardCount || service.status().shardCount,
+      // A new map shows each leader at once.
+      ownShards: () => new ClusterMap(service, clock, isStopping).ownShards(),
+      countKeys,
+    })
+    return () => former.stop()
   }
 
   /** Gives this node's slots to others, except those of shards that it still leads. */
@@ -107,18 +124,19 @@ export class ClusterMap {
   }
 
   /**
-   * Like `ownShards`, plus the shards that this node is about to take over. Nodes switch their maps at different
-   * moments. With this overlap, a scan of all nodes may repeat a shard during a switch but does not miss it.
+   * Like `ownShards`, plus the shards that this node is about to take over or has lost (former-shards.ts). With this overlap,
+   * a scan of all nodes may repeat a shard that moves, but does not miss it.
    */
   scannedShards(): readonly number[] {
     return this.shardsWhere(
-      ({ shown, next }) => shown === this.service.nodeId || next === this.service.nodeId,
+      ({ shown, next }, shard) =>
+        shown === this.service.nodeId || next === this.service.nodeId || this.former.has(shard),
     )
   }
 
-  private shardsWhere(isWanted: (lead: Lead) => boolean): readonly number[] {
+  private shardsWhere(isWanted: (lead: Lead, shard: number) => boolean): readonly number[] {
     this.refresh()
-    return [...this.leads].flatMap(([shard, lead]) => (isWanted(lead) ? [shard] : []))
+    return [...this.leads].flatMap(([shard, lead]) => (isWanted(lead, shard) ? [shard] : []))
   }
 
   private refresh(ageMsMax = freshMs): void {
@@ -139,7 +157,8 @@ export class ClusterMap {
     const slots = new Map<string, [number, number][]>()
     const isBeyond = (node: NodeStatus) =>
       node.state !== 'left' && (!isUp(node) || node.isUnreachable === true)
-    const beyond = this.stopStep === null && isCutOff(this.service) ? speaking.filter(isBeyond) : []
+    const hasNoQuorum = isCutOff(this.service)
+    const beyond = this.stopStep === null && hasNoQuorum ? speaking.filter(isBeyond) : []
     for (const shard of shards) {
       const shown = this.ownerOf(shard, up, nowMs)
       // This is a guess, so it only appears in the map. No command is redirected for it.
@@ -153,8 +172,15 @@ export class ClusterMap {
     }
     this.shardCount = shardCount
     this.epoch = epoch
+    // A client may forget every node that the map omits. Any majority includes a node of the next one, and without a majority, any
+    // member may be the one that survives.
+    const members = speaking.filter(({ state }) => state !== 'left')
+    const usable = members.filter(({ nodeId }) => up.has(nodeId) && !this.avoided.has(nodeId))
+    const contacts = new Set(hasNoQuorum || 2 * usable.length <= members.length ? members : usable)
     this.nodes = speaking
-      .map(node => mapNode(node, slots.get(node.nodeId) ?? [], this.lastContactAtMs(node)))
+      .map(node =>
+        mapNode(node, slots.get(node.nodeId) ?? [], contacts.has(node), this.lastContactAtMs(node)),
+      )
       .sort((a, b) => Number(b.nodeId === this.service.nodeId) - Number(a.nodeId === this.service.nodeId))
     this.byId = new Map(this.nodes.map(node => [node.nodeId, node]))
   }
@@ -202,7 +228,12 @@ function isUp({ state }: NodeStatus): boolean {
   return state === 'alive' || state === 'leaving'
 }
 
-function mapNode(node: NodeStatus, ranges: MapNode['ranges'], lastContactAtMs: number): MapNode {
+function mapNode(
+  node: NodeStatus,
+  ranges: MapNode['ranges'],
+  isContact: boolean,
+  lastContactAtMs: number,
+): MapNode {
   return {
     nodeId: node.nodeId,
     redisId: redisIdOf(node.nodeId),
@@ -212,5 +243,6 @@ function mapNode(node: NodeStatus, ranges: MapNode['ranges'], lastContactAtMs: n
     isUp: isUp(node),
     lastContactAtMs,
     ranges,
+    isContact,
   }
 }

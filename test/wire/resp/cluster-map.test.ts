@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { systemClock } from '../../../src/base/lib/clock.ts'
+import type { RedisValue } from '../../../src/core/commands/redis/value.ts'
+import type { RespClient } from '../../../src/wire/resp/client.ts'
+import { clusterCommands } from '../../../src/wire/resp/cluster-commands.ts'
 import { ClusterMap } from '../../../src/wire/resp/cluster-map.ts'
 import type { NodeView } from '../../../src/wire/shared/options.ts'
 import { someStatus } from '../grpc/fake-service.ts'
@@ -71,5 +74,42 @@ describe('the slot map of a node that cannot reach another', () => {
     assert.deepEqual(ownersIn(map), ['b'])
     assert.equal(map.elsewhere(0), null)
     assert.deepEqual(map.ownShards(), [0])
+  })
+})
+
+describe('CLUSTER SLOTS', () => {
+  /** The reply of `a`, which leads the only shard, as ranges with the ports of their nodes. `a` has port 1, `b` 2 and `c` 3. */
+  const slotsWith = (down: string, isServing = true) => {
+    const nodes = ['a', 'b', 'c'].map((nodeId, i) => ({
+      ...someStatus.nodes[0]!,
+      nodeId,
+      state: 'alive' as const,
+      redisClusterPort: i + 1,
+      isUnreachable: down.includes(nodeId),
+    }))
+    const shards = [{ ...someStatus.shards[0]!, shardId: 0, slots: [0, 16_384] as const, leader: 'a' }]
+    const node: Partial<NodeView> = {
+      nodeId: 'a',
+      status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
+      isHealthy: () => true,
+      isServing: () => isServing,
+    }
+    const map = new ClusterMap(node as NodeView, systemClock)
+    const client = { mode: 'cluster', dispatcher: { map }, connection: { addressKind: 'peer' } }
+    const numbersIn = (value: RedisValue): unknown[] =>
+      value.kind === 'array' ? value.items.flatMap(numbersIn) : value.kind === 'integer' ? [value.value] : []
+    const reply = clusterCommands[0]!.run(client as RespClient, [Buffer.from('SLOTS')]) as RedisValue
+    assert.ok(reply.kind === 'array')
+    return reply.items.map(range => numbersIn(range).join(' '))
+  }
+
+  it('lists the nodes without slots as replicas of the last slot, except those that are down', () => {
+    assert.deepEqual(slotsWith(''), ['0 16382 1', '16383 16383 1 2 3'])
+    assert.deepEqual(slotsWith('b'), ['0 16382 1', '16383 16383 1 3'])
+  })
+
+  it('lists every member once most are out of reach, because any of them may survive', () => {
+    assert.deepEqual(slotsWith('bc'), ['0 16382 1', '16383 16383 1 2 3'])
+    assert.deepEqual(slotsWith('bc', false), ['0 16382 2', '16383 16383 2 1 3'])
   })
 })

@@ -95,7 +95,7 @@ describe('Redis clients of three nodes', () => {
     }
   })
 
-  it('see each key on exactly one cluster port', async () => {
+  it('see each key on exactly one cluster port, or in a scan on at least one', async () => {
     const nodes = await Promise.all(clusterPorts.map(open))
     const each = (line: string) => Promise.all(nodes.map(node => call(node, line)))
     // Leaders are still spreading out after the start.
@@ -110,7 +110,9 @@ describe('Redis clients of three nodes', () => {
         const infos = (await each('INFO keyspace')).map(info => Number(/keys=(\d+)/.exec(String(info))?.[1]))
         const random = (await each('RANDOMKEY')) as string[]
         return (
-          [keys, scanned].every(found => String(found.flat().sort()) === String(names)) &&
+          [keys.flat(), [...new Set(scanned.flat())]].every(
+            found => String(found.sort()) === String(names),
+          ) &&
           sizes.reduce((a, b) => a + b) === names.length + 1 &&
           sizes.every((size, i) => size > 0 && size === infos[i] && [...keys[i]!, 'big'].includes(random[i]!))
         )
