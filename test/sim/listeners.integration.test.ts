@@ -68,7 +68,7 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
     )
   })
 
-  it(`the subscriptions on the ${role} end once each time that it is cut off, and no others do`, async () => {
+  it(`the subscriptions on the ${role} end each time that it is cut off, it accepts no new ones, and no others end`, async () => {
     const { cluster, [role]: victim } = await start()
     const ended: string[] = []
     const subscribe = ({ node, nodeId }: SimMachine) => {
@@ -81,10 +81,16 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
     for (const machine of cluster.machines) subscribe(machine)
     cluster.network.isolate(victim.address)
     assert.ok(await wait(cluster, 9_000, () => ended.length === 1))
-    subscribe(victim)
-    await wait(cluster, 12_000)
+    const publish = () => victim.node!.channels.publish(fromLatin1('c'), fromLatin1('m'), false)
+    for (const waitMs of [0, 12_000]) {
+      await wait(cluster, waitMs)
+      assert.throws(() => subscribe(victim), { code: 'NO_LEADER' })
+      await assert.rejects(publish(), { code: 'NO_LEADER' })
+    }
     cluster.network.heal()
     await wait(cluster, 10_000)
+    subscribe(victim)
+    assert.equal(await finish(cluster, publish()), cluster.machines.length)
     assert.equal(ended.length, 1)
     cluster.network.isolate(victim.address)
     await wait(cluster, 9_000)

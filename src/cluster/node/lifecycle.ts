@@ -159,7 +159,8 @@ function startPeriodicTasks(parts: NodeParts): void {
   const { options, controller, intervals } = parts
   intervals.every(options.heartbeatIntervalMs, () => parts.heartbeats.tick())
   intervals.every(options.heartbeatIntervalMs, () => {
-    parts.channels.review(parts.heartbeats.isPartitioned || parts.reachability.isUnreached)
+    const { isPartitioned } = parts.heartbeats
+    parts.channels.review(isPartitioned || parts.reachability.isUnreached, !isPartitioned)
     parts.observer.check()
     parts.silentLeaders.check()
   })

@@ -1,12 +1,14 @@
 /** The channels and patterns that one connection subscribes to. */
 
 import { slotOf } from '../../base/api/slot.ts'
-import { hasCode } from '../../base/errors.ts'
+import { hasCode, type RemoteError, type RoundhouseError } from '../../base/errors.ts'
 import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import { visitEach } from '../../base/lib/fan-out.ts'
 import type { TurnBudget } from '../../base/lib/turn-budget.ts'
 import { notifiedKey } from '../../cluster/node/pubsub/key-notifications.ts'
 import type { ChannelKind, ChannelService, Delivery, Subscriber } from '../../cluster/node/pubsub/ports.ts'
+import { redisError } from '../../core/commands/redis/error.ts'
 import type { Principal } from '../auth/principal.ts'
 import { encodeOnce, type MessageFormat } from '../shared/shared-messages.ts'
 import type { ClusterMap } from './cluster-map.ts'
@@ -20,8 +22,14 @@ import { type RespVersion, RespWriter } from './writer.ts'
 interface SubscribedClient {
   readonly principal: Principal
   readonly mode: RedisMode
-  readonly dispatcher: { readonly map: ClusterMap; readonly sentinel: Sentinel }
+  readonly dispatcher: {
+    readonly map: ClusterMap
+    readonly sentinel: Sentinel
+    readonly options: { readonly clock: Clock }
+  }
+  readonly library: { readonly name: string }
   readonly version: RespVersion
+  push(encoded: Buffer): void
   pushMessages(messages: readonly Buffer[]): void
   end(): void
 }
@@ -40,6 +48,11 @@ const formats = { 2: formatOf(2, 'message'), 3: formatOf(3, 'message') }
 const shardedFormats = { 2: formatOf(2, 'smessage'), 3: formatOf(3, 'smessage') }
 const kinds = ['channel', 'pattern', 'sharded'] as const
 
+/** How long a connection stays open after a node that is cut off has rejected its subscription. It paces clients that reconnect at once. */
+const rejectedMs = 1_000
+/** These libraries restore a subscription after a reconnect only if it was confirmed. After an error, they would stay silent forever. */
+const forgetsRejected = /^(ioredis|iovalkey)/
+
 /** The subscriptions since the last `clear`. Earlier ones are removed in increments, and receive nothing meanwhile. */
 interface Generation {
   readonly names: Readonly<Record<ChannelKind, Set<string>>>
@@ -50,6 +63,7 @@ export class Subscriptions {
   private readonly client: SubscribedClient
   private readonly budget: TurnBudget
   private own = this.newGeneration()
+  private isRejected = false
 
   constructor(client: SubscribedClient, budget: TurnBudget) {
     this.client = client
@@ -76,9 +90,33 @@ export class Subscriptions {
 
   /** Returns the new number of subscriptions. */
   add(kind: ChannelKind, name: string): number {
-    this.channels.subscribe(kind, name, this.own.receivers[kind], this.end)
+    try {
+      this.channels.subscribe(kind, name, this.own.receivers[kind], this.end)
+    } catch (error) {
+      if (!hasCode(error, 'NO_LEADER')) throw error
+      if (!this.isOfSentinel(name)) this.reject(error)
+    }
     this.own.names[kind].add(name)
     return this.count(kind)
+  }
+
+  /** A sentinel finds its listeners by their names, and its announcements need no other node. */
+  private isOfSentinel(name: string): boolean {
+    if (this.client.mode === 'sentinel' || name === switchChannel) return true
+    return /^[+-]/.test(name) && this.own.names.channel.has(switchChannel)
+  }
+
+  /** Sends the error, at once or after a confirmation, and closes the connection, because clients subscribe again only on a new one. */
+  private reject(error: RoundhouseError | RemoteError): void {
+    const { client } = this
+    const isConfirmed = forgetsRejected.test(client.library.name)
+    if (!this.isRejected)
+      client.dispatcher.options.clock.after(rejectedMs, () => {
+        if (isConfirmed) client.push(new RespWriter(client.version).error(redisError(error)).finish())
+        client.end()
+      })
+    this.isRejected = true
+    if (!isConfirmed) throw error
   }
 
   remove(kind: ChannelKind, name: string): number {

@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { it } from 'node:test'
+import { credentials } from '@grpc/grpc-js'
+import { Redis } from 'ioredis'
+import { PubSubClient } from '../../../src/base/gen/roundhouse/v1/pubsub.ts'
 import { fromLatin1 } from '../../../src/base/lib/bytes.ts'
 import { endpoints } from '../conformance/endpoints.ts'
 import { startNode } from '../conformance/node.ts'
@@ -54,7 +57,7 @@ it('sends exactly the counted messages of a channel, between the confirmations o
   await until('no channel is left', () => node.service.channels.stats().pubsub_channels === 0)
 })
 
-it('closes the connections of subscribers while the node is cut off, except those that listen to a sentinel', async t => {
+it('closes the connections of subscribers while the node is cut off, except those that listen to a sentinel, and rejects new ones', async t => {
   const node = await startNode(t, redisPort)
   const subscribe = async (...words: string[]) => {
     const socket = await node.socket()
@@ -73,4 +76,36 @@ it('closes the connections of subscribers while the node is cut off, except thos
     10_000,
   )
   assert.deepEqual([kept.destroyed, node.service.channels.stats().pubsub_channels], [false, 1])
+
+  for (const words of [
+    'SUBSCRIBE news',
+    'PSUBSCRIBE n*',
+    'SSUBSCRIBE news',
+    'SUBSCRIBE __keyspace@0__:k',
+    'PUBLISH news x',
+  ]) {
+    const socket = await node.socket()
+    socket.write(encoded(...words.split(' ')))
+    assert.match(String(await once(socket, 'data')), /^-CLUSTERDOWN this node is cut off/, words)
+    if (words.includes('SUB')) closed.push(socket.resume())
+  }
+  const late = await subscribe('SUBSCRIBE', '+switch-master', '+replica-reconf-done')
+  const response = await fetch(`http://127.0.0.1:${node.port}/subscribe?channel=news`)
+  assert.deepEqual([response.status, /cut off/.test(await response.text())], [503, true])
+  const grpc = new PubSubClient(`127.0.0.1:${node.port}`, credentials.createInsecure())
+  t.after(() => grpc.close())
+  const call = grpc.subscribe({ channels: [Buffer.from('news')], patterns: [] })
+  await assert.rejects(once(call, 'data'), /UNAVAILABLE.*cut off/)
+
+  // ioredis gets errors too, and its subscriptions return with the node.
+  const redis = new Redis({ host: '127.0.0.1', port: node.port, enableReadyCheck: false })
+  t.after(() => redis.disconnect())
+  const failed = new Promise(resolve => redis.on('error', resolve))
+  await Promise.all([redis.subscribe('news'), redis.psubscribe('n*')])
+  assert.match(String(await failed), /cut off/)
+  await until('the rejected subscribers are closed', () => closed.every(socket => socket.destroyed))
+  assert.equal(late.destroyed, false)
+  node.service.channels.review(false)
+  const publish = () => node.service.channels.publish(fromLatin1('news'), fromLatin1('x'), false)
+  await until('ioredis has subscribed again', async () => (await publish()) === 2)
 })

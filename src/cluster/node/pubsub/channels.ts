@@ -40,7 +40,7 @@ export interface ChannelsOptions extends PeerOutboxOptions {
   readonly overloadBytes?: number | undefined
 }
 
-/** A node that has been cut off for this long ends its subscriptions. */
+/** A node that has been cut off for this long ends its subscriptions, and accepts no new ones. */
 const cutOffMsMax = 4_000
 const countTimeoutMs = 2_000
 /** Limits the names that one node reports. JSON may need six bytes for each, and the result must fit in a peer message. */
@@ -59,8 +59,10 @@ export class Channels implements ChannelService {
   /** The nodes that failed their last count. Each outage is logged once. */
   private readonly uncounted = new Set<string>()
   private readonly ends = new WeakMap<Subscriber, (error: Error) => void>()
-  /** When to end the subscriptions, or null while this node reaches a quorum. */
-  private endAtMs: number | null = null
+  /** Null while this node and a quorum reach each other. */
+  private cutOffSinceMs: number | null = null
+  private rejectsSubscribers = false
+  private rejectsPublishers = false
 
   constructor(options: ChannelsOptions) {
     this.options = options
@@ -70,6 +72,7 @@ export class Channels implements ChannelService {
   }
 
   subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void {
+    if (this.rejectsSubscribers) throw new RoundhouseError('NO_LEADER', {})
     if (onEnd !== undefined) this.ends.set(subscriber, onEnd)
     const count = this.subscribers.add(kind, name, subscriber)
     this.options.directory?.set(kind, name, count)
@@ -80,14 +83,17 @@ export class Channels implements ChannelService {
     if (count !== null) this.options.directory?.set(kind, name, count)
   }
 
-  /** Called with each round of gossip. To a subscriber, a node that is cut off looks like a channel without messages. */
-  review(isCutOff: boolean): void {
+  /**
+   * Called with each round of gossip. To a subscriber, a node that is cut off would look like a channel without messages, and to a
+   * publisher like one without subscribers. `reachesOthers`: the node is cut off only in that no peer can connect to it.
+   */
+  review(isCutOff: boolean, reachesOthers = false): void {
     const nowMs = this.options.clock.now()
-    this.endAtMs = isCutOff ? (this.endAtMs ?? nowMs + cutOffMsMax) : null
-    if (this.endAtMs === null || nowMs < this.endAtMs) return
-    // A client that returns has no better node. Messages between this node's own clients need no quorum, so it is not interrupted again.
-    this.endAtMs = Number.POSITIVE_INFINITY
-    void this.budget.run('ending subscriptions', this.endAll())
+    const wasRejecting = this.rejectsSubscribers
+    this.cutOffSinceMs = isCutOff ? (this.cutOffSinceMs ?? nowMs) : null
+    this.rejectsSubscribers = this.cutOffSinceMs !== null && nowMs - this.cutOffSinceMs >= cutOffMsMax
+    this.rejectsPublishers = this.rejectsSubscribers && !reachesOthers
+    if (this.rejectsSubscribers && !wasRejecting) void this.budget.run('ending subscriptions', this.endAll())
   }
 
   private *endAll(): Pausable<void> {
@@ -181,6 +187,7 @@ export class Channels implements ChannelService {
   }
 
   async publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number> {
+    if (this.rejectsPublishers) throw new RoundhouseError('NO_LEADER', {})
     const { sampler } = this.options
     try {
       const parts = await this.send([{ kind: isSharded ? 'sharded' : 'channel', channel, message, trace }])
