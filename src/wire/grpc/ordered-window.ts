@@ -14,6 +14,7 @@ import { dispose } from '../../base/lib/disposable.ts'
 import { requestUs } from '../../base/lib/prices.ts'
 import type { ServerCall } from '../../base/net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
+import type { ReplyTurn } from '../../cluster/node/routing/reply-budget.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { Flow } from '../shared/fair-shares.ts'
 import { LookAhead, lookAheadLimits } from '../shared/look-ahead.ts'
@@ -37,7 +38,7 @@ const waitingBytes = 512
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
 
-interface Slot {
+interface Slot extends ReplyTurn {
   readonly requestBytes: number
   /** The bytes that it currently counts toward the window. */
   bytes: number
@@ -63,6 +64,8 @@ export class OrderedWindow<Request extends Sized> {
   private head = 0
   private next = 0
   private bytes = 0
+  /** The responses that wait for an earlier one. */
+  private waitingResponseBytes = 0
   private expectedBytes: number
   private isPaused = false
   /** Set while the node wakes from a pause, and may still find that the call was canceled. */
@@ -89,7 +92,7 @@ export class OrderedWindow<Request extends Sized> {
     this.backlog = new LookAhead({
       shardOf: shardOf ?? (() => null),
       newSlot: requestBytes => {
-        const slot = { requestBytes, bytes: 0, response: null }
+        const slot = { requestBytes, bytes: 0, response: null, heldUpBytes: null, onHeldUp: null }
         this.slots.push(slot)
         return slot
       },
@@ -149,6 +152,7 @@ export class OrderedWindow<Request extends Sized> {
       return
     }
     while (backlog.length > 0 && !this.isOver && this.mayStartNext()) this.startNext()
+    this.noteHeldUp()
     const isFull =
       this.slots.length - this.head >= (this.looksAhead ? lookAheadLimits.slotsMax : this.limits.requestsMax)
     const looksAhead = this.looksAhead && backlog.wantsMore && !memory.isCrowded && !memory.isThrottled
@@ -157,6 +161,13 @@ export class OrderedWindow<Request extends Sized> {
     this.isPaused = !mayRead
     if (mayRead) this.stream.resume()
     else this.stream.pause()
+  }
+
+  private noteHeldUp(): void {
+    const slot = this.slots[this.head]
+    if (slot?.response !== null) return
+    slot.heldUpBytes = this.waitingResponseBytes
+    slot.onHeldUp?.()
   }
 
   private readonly advanceAfterPause = (): void => {
@@ -181,7 +192,9 @@ export class OrderedWindow<Request extends Sized> {
     this.inFlight++
     this.memory.markRunning()
     if (this.flow !== null && costs !== null) costs.shareWaitMs = this.flow.started(costMs)
+    if (costs !== null && this.looksAhead) costs.turn = slot
     const responded = this.handle(request)
+    if (costs !== null) costs.turn = null
     if (responded instanceof Promise)
       void responded.then(response => {
         this.fill(slot, response, costMs)
@@ -200,6 +213,7 @@ export class OrderedWindow<Request extends Sized> {
     this.pace.ended()
     this.memory.addRunning(-slot.requestBytes)
     this.memory.addResponse(bytes)
+    this.waitingResponseBytes += bytes
     this.bytes -= slot.bytes
     slot.bytes = slot.requestBytes + bytes
     this.bytes += slot.bytes
@@ -220,6 +234,7 @@ export class OrderedWindow<Request extends Sized> {
       }
       this.next++
       this.inFlight++
+      this.waitingResponseBytes -= slot.response.length
       this.stream.write(slot.response, this.onSent)
     }
     if (this.isDone) this.end()
@@ -253,6 +268,8 @@ export class OrderedWindow<Request extends Sized> {
 
   private hasCapacity(): boolean {
     const isAwaited = this.backlog.next?.slot != null && this.head === this.next
+    // The requests in flight may be waiting for the memory that only this one's response can free.
+    if (isAwaited && this.backlog.next!.slot === this.slots[this.head]) return true
     const bytesMax = this.limits.bytesMax * (isAwaited ? lookAheadLimits.passedResponsesFactor : 1)
     // Only a request in flight leads to the next attempt. Without one, the responses that fill the window wait for the next request.
     if (this.inFlight > 0 && (this.memory.isThrottled || this.bytes >= bytesMax)) return false

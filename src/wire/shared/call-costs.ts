@@ -2,6 +2,7 @@
  * What the calls of one connection have really cost. The size of a request does not show that a script is slow or that a command
  * visits many rows, so the next call of the same kind is expected to cost as much as the recent ones (fair-shares.ts).
  */
+import type { ReplyTurn } from '../../cluster/node/routing/reply-budget.ts'
 import type { Payer } from '../../cluster/node/slow-log/trace.ts'
 
 export const costLimits = {
@@ -15,6 +16,8 @@ export const costLimits = {
 export class CallCosts implements Payer {
   /** How long the call that is starting has waited for its share. */
   shareWaitMs = 0
+  /** Set only while a request of a pipeline is being started. */
+  turn: ReplyTurn | null = null
   private byKind: Map<string, number> | null = null
 
   takeShareWaitMs(): number {

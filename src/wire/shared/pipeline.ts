@@ -19,6 +19,7 @@ import { appended } from '../../base/lib/short-list.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { type Departure, departureOf } from '../../base/net/departure.ts'
 import { writeAtOnce } from '../../base/net/socket-write.ts'
+import type { ReplyTurn } from '../../cluster/node/routing/reply-budget.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Flow } from './fair-shares.ts'
 import type { Session } from './listener.ts'
@@ -103,6 +104,8 @@ export interface PipelineProtocol<Request> {
 }
 
 interface Slot {
+  /** Present for a request. */
+  readonly turn?: ReplyTurn
   response: ResponseParts | null
   readonly requestBytes: number
   /** Runs once everything up to this slot has been written. */
@@ -134,7 +137,12 @@ export class Pipeline<Request> implements Session {
     // A running exclusive request may still change what the next ones mean, as SELECT does.
     shardOf: request => (this.isExclusive ? null : (this.protocol.shardOf?.(request) ?? null)),
     newSlot: requestBytes => {
-      const slot = { response: null, requestBytes, onWritten: null }
+      const slot = {
+        turn: { heldUpBytes: null, onHeldUp: null },
+        response: null,
+        requestBytes,
+        onWritten: null,
+      }
       this.slots.push(slot)
       return slot
     },
@@ -406,8 +414,16 @@ export class Pipeline<Request> implements Session {
     this.isAdvancing = true
     if (!this.isDeferred && this.hasInput) this.takeInput(isDue)
     this.isAdvancing = false
+    this.noteHeldUp()
     this.pace()
     this.endIfDone()
+  }
+
+  private noteHeldUp(): void {
+    const turn = this.slots.first?.turn
+    if (turn === undefined || this.isBackedUp) return
+    turn.heldUpBytes = this.waitingBytes
+    turn.onHeldUp?.()
   }
 
   /** Parses and starts requests until one must wait, or until the turn's budget is spent. */
@@ -544,6 +560,7 @@ export class Pipeline<Request> implements Session {
     this.memory.addRunning(bytes)
     if (isExclusive) this.exclusiveBytes = bytes
     this.connection.costs.shareWaitMs = costMs > 0 ? this.flow.started(costMs) : 0
+    this.connection.costs.turn = slot.turn!
     this.protocol.start(request, response => {
       if (costMs > 0) this.flow.ended(costMs)
       if (isExclusive) this.noteWaiting()
@@ -560,6 +577,7 @@ export class Pipeline<Request> implements Session {
       }
       this.fill(slot, response)
     })
+    this.connection.costs.turn = null
     return true
   }
 

@@ -25,6 +25,8 @@ export class CallOrder {
   readBytes = 0
   /** The size of the latest reply to a write that has had to wait and returns data. */
   returnedBytes = 0
+  /** The calls that wait for memory for their replies. */
+  reserving = 0
   private readonly queues = new QueueTable()
   private nextPublish = new PublishTicket()
   private reservation: Reservation | null = null

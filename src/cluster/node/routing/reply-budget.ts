@@ -12,6 +12,8 @@
  * - A reply fits only if it leaves as much space as it takes. Replies of one size therefore cannot fill the budget, and smaller
  *   ones pass them.
  * - While memory is short, connections that take nothing are closed (wire/shared/slow-readers.ts).
+ *
+ * Responses that wait for an earlier one of their pipeline fill the budget too, and only that one frees them (`ReplyTurn`).
  */
 
 import type { Clock } from '../../../base/lib/clock.ts'
@@ -38,7 +40,19 @@ export interface Readers {
   review(elapsedMs: number): number
 }
 
+/**
+ * A call's position among responses that are sent in order. Only the first call that lacks its response may start beyond the limit. The
+ * reply of a later one would only join those that wait, until their connection is closed although its client reads.
+ */
+export interface ReplyTurn {
+  /** The responses that wait for this call's. Null until it is the first, and its client has taken most of the earlier ones. */
+  heldUpBytes: number | null
+  /** Set by the budget while the call waits. The connection calls it whenever it has set `heldUpBytes`. */
+  onHeldUp: (() => void) | null
+}
+
 interface Waiting {
+  readonly turn: ReplyTurn | null
   readonly bytes: number
   readonly arrival: number
   readonly isForwarded: () => boolean
@@ -88,10 +102,10 @@ export class ReplyBudget {
   }
 
   /** Returns 0 if the reply may be kept. Otherwise it may have been freed, and the caller must `reserve` the size that is returned. */
-  excessOf(reply: Reply): number {
+  excessOf(reply: Reply, mayPass = true): number {
     const bytes = bytesOfReply(reply)
     if (bytes < replyLimits.largeBytes) return 0
-    if (this.isTurnOfOldest || !this.fits(bytes)) {
+    if (!mayPass || this.isTurnOfOldest || !this.fits(bytes)) {
       if (reply instanceof EncodedList) dispose(reply.encoded)
       return bytes
     }
@@ -110,15 +124,28 @@ export class ReplyBudget {
   }
 
   /** Reservations of one size resolve in order, each with the function that the caller must call when its read has ended. */
-  reserve(bytes: number, isForwarded: () => boolean): Promise<() => void> {
+  reserve(bytes: number, isForwarded: () => boolean, turn: ReplyTurn | null = null): Promise<() => void> {
     return new Promise(start => {
-      const waiting = { bytes, arrival: this.waits++, isForwarded, start }
+      const waiting = { turn, bytes, arrival: this.waits++, isForwarded, start }
       while (this.queues.length <= rankOf(bytes)) this.queues.push(new Set())
       this.queues[rankOf(bytes)]!.add(waiting)
       this.oldest ??= waiting
       this.grant()
+      if (turn !== null) this.startWhenAwaited(waiting, turn)
       this.reviewLater()
     })
+  }
+
+  /** A read that frees at least as much as it takes need not fit. Such reads can at most double what is held. */
+  private startWhenAwaited(waiting: Waiting, turn: ReplyTurn): void {
+    const { bytes } = waiting
+    // A call on several shards can wait several times.
+    const notifyOthers = turn.onHeldUp
+    turn.onHeldUp = () => {
+      notifyOthers?.()
+      if ((turn.heldUpBytes ?? 0) >= bytes && this.queues[rankOf(bytes)]!.has(waiting)) this.start(waiting)
+    }
+    turn.onHeldUp()
   }
 
   /** Takes effect after this turn, by when the protocol has charged the response. */
@@ -193,6 +220,7 @@ export class ReplyBudget {
     const all = this.queues.flatMap(queue => [...queue]).sort((a, b) => a.arrival - b.arrival)
     let bytes = 0
     for (const waiting of all) {
+      if (waiting.turn?.heldUpBytes === null) continue
       const endingBytes = unreadBytes + working.here
       if (bytes >= this.bytesMax * replyLimits.idleShare || !this.fits(waiting.bytes, endingBytes)) return
       if (waiting.isForwarded() && !this.fits(waiting.bytes, endingBytes + working.elsewhere)) continue

@@ -250,7 +250,7 @@ export class ShardCalls {
       const outcome =
         ticket === null || command.access !== 'read' || call.read === 'stale'
           ? await this.runWithRetries(located, ticket)
-          : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
+          : await this.readInOrder(located, ticket)
       if (ticket?.previous != null && outcome.status === 'applied') {
         if (isRead(located)) call.order!.noteReadBytes(bytesOfReply(outcome.result.reply))
         else if (returnsData(located)) call.order!.returnedBytes = bytesOfReply(outcome.result.reply)
@@ -264,6 +264,27 @@ export class ShardCalls {
     } finally {
       endReadSession(located)
       if (call.kept === undefined) ticket?.leave()
+    }
+  }
+
+  /** A reply that waits for those of earlier reads has not reached its connection, so it is charged here. */
+  private async readInOrder(located: LocatedCall, ticket: Ticket): Promise<CallOutcome> {
+    let heldBytes = 0
+    const hold = (bytes: number) => {
+      if (bytes !== heldBytes) this.replies.charge(bytes - heldBytes)
+      heldBytes = bytes
+    }
+    const read = async () => {
+      hold(0)
+      const outcome = await this.runWithRetries(located, ticket)
+      const bytes = outcome.status === 'applied' && !ticket.isFirst ? bytesOfReply(outcome.result.reply) : 0
+      if (bytes >= replyLimits.largeBytes) hold(bytes)
+      return outcome
+    }
+    try {
+      return await readInOrder([ticket], read, revisionOf)
+    } finally {
+      hold(0)
     }
   }
 
@@ -350,7 +371,9 @@ export class ShardCalls {
       call.read === 'stale' && isRead(located)
         ? host.readable(shard) !== null
         : located.isAtFollower || this.leadsLocally(shard)
-    const release = await this.replies.reserve(replyBytes, () => !isLocal())
+    if (call.order !== undefined) call.order.reserving++
+    const release = await this.replies.reserve(replyBytes, () => !isLocal(), call.trace?.turn)
+    if (call.order !== undefined) call.order.reserving--
     try {
       located.deadline = clock.now() + timeoutMs
       return call.signal?.aborted === true ? dropped : await this.attempt(located, ticket, search)
@@ -369,7 +392,8 @@ export class ShardCalls {
     const isOfClient =
       call.trace !== undefined && (command.isInternal !== true || command.name === internalNames.read)
     if (!isOfClient || isOnStream(command)) return outcome
-    located.replyBytes = this.replies.excessOf(outcome.result.reply)
+    // A reply that passed a waiting one of its own client could not be sent, and would take the memory that the other needs.
+    located.replyBytes = this.replies.excessOf(outcome.result.reply, !call.order?.reserving)
     return located.replyBytes === 0 ? outcome : dropped
   }
 

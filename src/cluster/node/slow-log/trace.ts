@@ -1,4 +1,5 @@
 import type { Span, SpanSink, Stages } from '../../shard/loop/delays.ts'
+import type { ReplyTurn } from '../routing/reply-budget.ts'
 
 export type ProtocolName = 'grpc' | 'http' | 'redis' | 'kafka' | 'loggerhead'
 
@@ -13,6 +14,8 @@ export interface Payer {
   note(us: number): void
   /** How long the call that is starting has waited for its client's share, in whole milliseconds. Later calls of this return 0. */
   takeShareWaitMs(): number
+  /** That of the call that is starting, if it has one. */
+  readonly turn: ReplyTurn | null
 }
 
 /** What one call has waited for (shard/loop/delays.ts), and what it has cost. It travels with the call, and has no span if the call is fast. */
@@ -27,6 +30,7 @@ export class Trace implements SpanSink {
   readonly payer: Payer | null
   /** This wait precedes the start of the call. */
   shareWaitMs: number
+  turn: ReplyTurn | null
   private own: Span[] | null = null
   /** The call's only spans, until `own` is created from them. */
   private unread: Stages | null = null
@@ -49,6 +53,7 @@ export class Trace implements SpanSink {
     this.clientName = clientName
     this.payer = payer
     this.shareWaitMs = payer?.takeShareWaitMs() ?? 0
+    this.turn = payer?.turn ?? null
   }
 
   /** The array still grows after the call has ended, if a leader responds late. */

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { ReplyBudget, replyLimits } from '../../../../src/cluster/node/routing/reply-budget.ts'
+import {
+  ReplyBudget,
+  type ReplyTurn,
+  replyLimits,
+} from '../../../../src/cluster/node/routing/reply-budget.ts'
 import type { Reply } from '../../../../src/core/commands/command.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -35,6 +39,30 @@ function budgetOf(bytesMax: number) {
 }
 
 describe('the budget of replies', () => {
+  it('exceeds its limit only for the read that the responses of a pipeline wait for, and then at once', async () => {
+    const { clock, budget, passReviews } = budgetOf(6 * mebibyte)
+    budget.charge(6 * mebibyte)
+    const granted: number[] = []
+    const turns = [0, 1, 2].map(i => {
+      const turn: ReplyTurn = { heldUpBytes: null, onHeldUp: null }
+      void budget.reserve(mebibyte, () => false, turn).then(release => granted.push(i) && release())
+      return turn
+    })
+    await passReviews(4)
+    assert.deepEqual(granted, [])
+    for (const [i, heldUpBytes] of [
+      [2, 6 * mebibyte],
+      [1, 0],
+    ] as const) {
+      turns[i]!.heldUpBytes = heldUpBytes
+      turns[i]!.onHeldUp!()
+    }
+    await clock.pass(0)
+    assert.deepEqual(granted, [2])
+    await passReviews(4)
+    assert.deepEqual(granted, [2, 1])
+  })
+
   it('keeps the large replies of one turn that fit, any small one, and one of any size if it is alone', async () => {
     const { clock, budget } = budgetOf(6 * mebibyte)
     const value = new Uint8Array(2 * mebibyte)
