@@ -10,6 +10,7 @@ const keyspaceMsMax = 200
 
 export async function infoText(client: RespClient, wanted: readonly string[]): Promise<string> {
   const { dispatcher, principal } = client
+  if (wanted.length === 0) client.subscriptions.hasCheckedReadiness = true
   const names = wanted.map(name => name.toLowerCase())
   const isAll = names.includes('all') || names.includes('everything')
   const isDefault = isAll || names.length === 0 || names.includes('default')

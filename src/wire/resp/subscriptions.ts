@@ -60,6 +60,8 @@ interface Generation {
 }
 
 export class Subscriptions {
+  /** Whether the client has sent a plain INFO. That identifies the releases of ioredis that do not send their name. */
+  hasCheckedReadiness = false
   private readonly client: SubscribedClient
   private readonly budget: TurnBudget
   private own = this.newGeneration()
@@ -109,7 +111,8 @@ export class Subscriptions {
   /** Sends the error, at once or after a confirmation, and closes the connection, because clients subscribe again only on a new one. */
   private reject(error: RoundhouseError | RemoteError): void {
     const { client } = this
-    const isConfirmed = forgetsRejected.test(client.library.name)
+    const { name } = client.library
+    const isConfirmed = name === '' ? this.hasCheckedReadiness : forgetsRejected.test(name)
     if (!this.isRejected)
       client.dispatcher.options.clock.after(rejectedMs, () => {
         if (isConfirmed) client.push(new RespWriter(client.version).error(redisError(error)).finish())

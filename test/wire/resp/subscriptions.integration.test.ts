@@ -89,6 +89,10 @@ it('closes the connections of subscribers while the node is cut off, except thos
     assert.match(String(await once(socket, 'data')), /^-CLUSTERDOWN this node is cut off/, words)
     if (words.includes('SUB')) closed.push(socket.resume())
   }
+  const unnamed = await subscribe('INFO')
+  unnamed.write(encoded('SUBSCRIBE', 'news'))
+  assert.match(String(await once(unnamed, 'data')), /subscribe/)
+  closed.push(unnamed)
   const late = await subscribe('SUBSCRIBE', '+switch-master', '+replica-reconf-done')
   const response = await fetch(`http://127.0.0.1:${node.port}/subscribe?channel=news`)
   assert.deepEqual([response.status, /cut off/.test(await response.text())], [503, true])
