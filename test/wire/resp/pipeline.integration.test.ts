@@ -22,8 +22,8 @@ interface Session {
   commands(): string[]
 }
 
-async function open(t: TestContext): Promise<Session> {
-  const node = await startNode(t, redisPort)
+async function open(t: TestContext, hasUnorderedPipelines = false): Promise<Session> {
+  const node = await startNode(t, redisPort, {}, { hasUnorderedPipelines })
   const socket = await node.socket()
   let received = ''
   socket.on('data', chunk => (received += chunk))
@@ -79,7 +79,8 @@ describe('a pipeline', () => {
     'MULTI\r\nSET a 1\r\nEXEC\r\nPUBLISH c m',
   ])
     it(`publishes only after the write in ${lines.replaceAll('\r\n', '; ')}`, async t => {
-      const { node, socket, commands } = await open(t)
+      // The fake node keeps only the order of a shard. order.integration.test.ts covers the total order.
+      const { node, socket, commands } = await open(t, true)
       const release = holdCommands(node)
       let messages = 0
       node.service.channels.subscribe('channel', 'c', () => messages++)
