@@ -42,6 +42,8 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
   ],
   'It decides how an entry is applied, or what a script is charged for, so it is part of the format of the log.':
     [
+      'redis-streams/replies:shardPageBytesMax',
+      'tied-members:sortedBytesMax',
       '(metadata|lua)/*',
       'keyspace/limits:*',
       'keyspace/keyspace:reportedKeysMax',

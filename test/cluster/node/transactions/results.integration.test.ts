@@ -34,7 +34,7 @@ describe('a limit', () => {
     ],
     [['EVAL', "redis.call('setrange', KEYS[1], 9e6, 'x')", 1, '{a}k'], /exceeds maximum/],
     [['SETRANGE', '{a}k', 9e6, 'x'], /exceeds maximum/],
-    [['SETBIT', '{a}k', 1e9, 1], /out of range/],
+    [['SETBIT', '{a}k', 1e9, 1], /beyond the limit/],
     [['SET', `{a}${'k'.repeat(2_000)}`, 1], /key too large/],
   ]
   const layouts: Record<string, readonly Line[]> = {
