@@ -4,6 +4,8 @@ import type { Mutation } from './mutations.ts'
 const calls = 'src/cluster/node/routing/shard-calls.ts'
 const local = 'src/cluster/node/routing/replica-calls.ts'
 const computed = 'src/cluster/shard/jobs/computed-batch.ts'
+const order = 'src/cluster/node/total-order/total-order.ts'
+const batch = 'src/cluster/node/total-order/batch.ts'
 
 export const pipelineMutations: readonly Mutation[] = [
   {
@@ -64,5 +66,33 @@ export const pipelineMutations: readonly Mutation[] = [
     file: calls,
     find: 'if (before !== null) await before',
     replace: '',
+  },
+  {
+    name: 'order-joins-other-shard',
+    reason: 'A call starts beside the running calls of another shard, and can take effect before them.',
+    file: order,
+    find: 'shapeOf(each, this.host!).onlyShard !== shard',
+    replace: 'shapeOf(each, this.host!).onlyShard === null',
+  },
+  {
+    name: 'order-overlaps-shards',
+    reason: 'Waiting calls of several shards start together without a transaction.',
+    file: order,
+    find: 'if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)',
+    replace: 'if (members.length >= 1) this.startEach(members)',
+  },
+  {
+    name: 'order-batch-passes-running',
+    reason: 'A batch starts before the calls in front of it have ended.',
+    file: order,
+    find: 'if (this.running > 0) return this.join()',
+    replace: 'if (this.running > 0 && this.waiting.length === 1) return this.join()',
+  },
+  {
+    name: 'order-repeats-unknown-batch',
+    reason: 'The calls of a batch whose outcome is unknown run again, so its writes are applied twice.',
+    file: batch,
+    find: 'if (mayBeApplied || !hasCode(error)) return null',
+    replace: 'if (!hasCode(error)) return null',
   },
 ]

@@ -41,6 +41,8 @@ export interface Mix {
   readonly hasConsumers: boolean
   /** Writes that are applied in slices (sliced-writes.ts). */
   readonly slicesWrites: boolean
+  /** Connections that keep their order across shards (ordered-connections.ts). */
+  readonly ordersConnections: boolean
 }
 
 export const noMix: Mix = {
@@ -60,10 +62,14 @@ export const noMix: Mix = {
   growsCollections: false,
   hasConsumers: false,
   slicesWrites: false,
+  ordersConnections: false,
 }
 
 /** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
 const lastPlainSeed = 9
+
+/** Remainders by 40 with which no other mutation is recorded. */
+const orderedSeeds = [2, 4, 8, 26, 32, 34]
 
 export function drawMix(seed: number): Mix {
   if (seed <= lastPlainSeed) return noMix
@@ -90,6 +96,7 @@ export function drawMix(seed: number): Mix {
     hasConsumers: chance(0.25),
     // These seeds shrink no limit, which could turn such a write into a job.
     slicesWrites: seed % 40 === 31,
+    ordersConnections: orderedSeeds.includes(seed % 40),
   }
 }
 

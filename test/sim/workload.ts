@@ -26,6 +26,7 @@ import { KafkaConsumers } from './kafka-consumers.ts'
 import { KafkaGroup } from './kafka-groups.ts'
 import { LargeWrites } from './large-writes.ts'
 import type { Mix } from './mix.ts'
+import { OrderedConnections } from './ordered-connections.ts'
 import { Pipelines } from './pipelines.ts'
 import { Producers } from './producers.ts'
 import { StreamKey } from './redis-streams.ts'
@@ -79,6 +80,7 @@ const batchesShare = 0.2
 const pipelinesShare = 0.3
 const collectionsShare = 0.05
 const consumersShare = 0.4
+const connectionsShare = 1
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -193,6 +195,10 @@ export class Workload {
     if (mix.hasBatches) this.families.push([batchesShare * weightOf(), client => this.batches.act(client)])
     if (mix.abortsTransfers && mix.erasures !== 'all keys')
       this.families.push([pipelinesShare * weightOf(), client => pipelines.act(client)])
+    if (mix.ordersConnections && mix.erasures !== 'all keys') {
+      const connections = new OrderedConnections(cluster, text => this.violated(text))
+      this.families.push([connectionsShare * weightOf(), client => connections.act(client)])
+    }
     if (mix.slicesWrites) {
       const sliced = new SlicedWrites(cluster, text => this.violated(text))
       this.families.push([collectionsShare * weightOf(), client => sliced.act(client)])
