@@ -9,7 +9,6 @@
  */
 import { emptyBytes } from '../../base/lib/bytes.ts'
 import type { Disk, File } from '../log/ports.ts'
-import { zeroFill } from '../log/store.ts'
 import { isNoSpace } from '../no-space.ts'
 import { align, frameAlignment } from './frame.ts'
 
@@ -98,7 +97,9 @@ export class SegmentFiles {
   create(isFilled: boolean): File {
     const file = this.openNew()
     if (isFilled) {
-      zeroFill(file, 0, this.segmentBytes)
+      const zeroes = new Uint8Array(prepareBytes)
+      for (let at = 0; at < this.segmentBytes; at += prepareBytes)
+        file.write(at, zeroes.subarray(0, this.segmentBytes - at))
       file.sync()
     }
     this.disk.syncDirectory(this.directory)

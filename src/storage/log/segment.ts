@@ -353,17 +353,6 @@ export class Segment {
     return this.readNumbered(store, index, from, to, this.bytes).views()
   }
 
-  /** Returns the end position of the records that hold the offsets before `offset`, verified by reading the last. */
-  endPosition(offset: number): number {
-    if (offset === this.baseOffset) return storeHeaderBytes
-    if (offset === this.nextOffset) return this.bytes
-    return this.throughIndex((store, index) => {
-      const last = index.numberOf(offset - 1)
-      this.readNumbered(store, index, last, last + 1, this.bytes)
-      return index.positionAt(last + 1)
-    })
-  }
-
   /** Stops accepting records and writes the index file. If this throws, the segment remains active. */
   seal(): void {
     const store = this.activeStore

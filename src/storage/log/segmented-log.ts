@@ -357,17 +357,6 @@ export class SegmentedLog {
     return paths
   }
 
-  /** Lists the files that hold the records [from, to), in order, for a snapshot to link or copy. */
-  files(from: number, to: number): LogFile[] {
-    assert(from >= this.start && from <= to && to <= this.nextOffset, `files of [${from}, ${to})`)
-    return this.segments
-      .filter(segment => segment.nextOffset > from && segment.baseOffset < to)
-      .map(segment => {
-        const end = Math.min(segment.nextOffset, to)
-        return { path: segment.storePath, from: segment.baseOffset, to: end, bytes: segment.endPosition(end) }
-      })
-  }
-
   /** Lists all files that this process has written or opened, including trimmed ones not yet released. */
   allFiles(): LogFile[] {
     return this.allSegments

@@ -3,7 +3,7 @@
  * `segmented-log.ts` manages the set of files.
  *
  *     0       8         12     16           24             28          32
- *     | magic | version | salt | baseOffset | preallocated | crc 0..28 |   header, little-endian (baseOffset a float64)
+ *     | magic | version | salt | baseOffset | zero         | crc 0..28 |   header, little-endian (baseOffset a float64)
  *     | length u32 | crc u32 | data …                                  |   record, one after another, no padding
  *     | length u32 + 2^31 | crc u32 | width u32 | data …                |   record with a width; its length includes it
  *
@@ -11,8 +11,6 @@
  * A record can take several offsets, its *width*, if its data is a compressed batch. Its own offset is then the first of them.
  * The CRC-32 covers the data and is seeded with the salt and the offset, so a record from an earlier file of the same
  * name (another salt) or from elsewhere in the file (another offset) fails the check.
- *
- * `preallocateBytes` zero-fills the file to that size, so that later syncs do not have to extend it.
  */
 
 import { RoundhouseError } from '../../base/errors.ts'
@@ -21,7 +19,7 @@ import { type Bytes, dataViewOf, emptyBytes } from '../../base/lib/bytes.ts'
 import { crc32, crc32OfView, crc32Part } from '../../base/lib/crc.ts'
 import { Slices } from '../../base/lib/slices.ts'
 import type { Disk, File } from './ports.ts'
-import { checksumOfNone, RecordBlock, recordHeaderBytes, widthBytes, widthFlag } from './record-block.ts'
+import { checksumOfNone, type RecordBlock, recordHeaderBytes, widthBytes, widthFlag } from './record-block.ts'
 
 export const storeHeaderBytes = 32
 /** Larger than any value or batch that Roundhouse accepts. A greater length in a file is corruption. */
@@ -32,7 +30,6 @@ const version = 1
 /** The size of the first read of a record of unknown length. Most records fit. */
 const firstReadBytes = 4096
 const scanBytes = 1024 * 1024
-const zeroes = new Uint8Array(scanBytes)
 
 /** The byte position and the offset of a record. */
 export interface StoreLocation {
@@ -46,23 +43,6 @@ export interface StoreCreateOptions {
   /** An unsigned 32-bit random number, new for every file. */
   readonly salt: number
   readonly baseOffset: number
-  readonly preallocateBytes?: number
-}
-
-export interface StoreRecoverOptions {
-  /** Where the scan starts: a known record boundary. Defaults to the first record. */
-  readonly from?: StoreLocation
-  /** Bytes before this position were synced. Damage there is data loss and is never truncated. */
-  readonly durablePosition?: number
-  /** Called for every valid record, in order. */
-  readonly visit?: Visit
-}
-
-/** Writes zeroes into `file` from `from` to `to`. */
-export function zeroFill(file: File, from: number, to: number): void {
-  for (let position = from; position < to; position += zeroes.length) {
-    file.write(position, zeroes.subarray(0, Math.min(zeroes.length, to - position)))
-  }
 }
 
 export class Store {
@@ -71,53 +51,39 @@ export class Store {
   /** Identifies this instance of the file. Its index must carry the same salt. */
   readonly salt: number
   private readonly file: File
-  /** The fixed size of the file, or 0 if it grows with its records. */
-  private readonly preallocated: number
-  /** Where the next record goes. After `open`, null until `recover` or `resume` is called. */
+  /** Where the next record goes. After `open`, null until `resume` is called. */
   private end: StoreLocation | null
 
-  private constructor(
-    file: File,
-    salt: number,
-    baseOffset: number,
-    preallocated: number,
-    end: StoreLocation | null,
-  ) {
+  private constructor(file: File, salt: number, baseOffset: number, end: StoreLocation | null) {
     this.file = file
     this.path = file.path
     this.salt = salt
     this.baseOffset = baseOffset
-    this.preallocated = preallocated
     this.end = end
   }
 
   /** Creates an empty store. The name is durable after `disk.syncDirectory`, and the header after `sync`. */
   static create(disk: Disk, path: string, options: StoreCreateOptions): Store {
-    const { salt, baseOffset, preallocateBytes = 0 } = options
+    const { salt, baseOffset } = options
     assert(Number.isSafeInteger(baseOffset) && baseOffset >= 0, `store ${path}: base offset ${baseOffset}`)
     const file = disk.open(path, { create: true })
     try {
       file.truncate(0)
-      if (preallocateBytes > 0) zeroFill(file, 0, Math.max(preallocateBytes, storeHeaderBytes))
-      file.write(0, encodeHeader(salt >>> 0, baseOffset, preallocateBytes > 0))
+      file.write(0, encodeHeader(salt >>> 0, baseOffset))
     } catch (error) {
       file.close()
       throw error
     }
-    const preallocated = preallocateBytes > 0 ? file.size() : 0
-    return new Store(file, salt >>> 0, baseOffset, preallocated, {
-      position: storeHeaderBytes,
-      offset: baseOffset,
-    })
+    return new Store(file, salt >>> 0, baseOffset, { position: storeHeaderBytes, offset: baseOffset })
   }
 
-  /** Opens a store for reading. Call `recover` (scans) or `resume` (the end is known) before the first append. */
+  /** Opens a store for reading. Call `resume` before the first append. */
   static open(disk: Disk, path: string): Store {
     const file = disk.open(path)
     try {
       const header = file.read(0, storeHeaderBytes)
-      const { salt, baseOffset, preallocated } = decodeHeader(path, header)
-      return new Store(file, salt, baseOffset, preallocated ? file.size() : 0, null)
+      const { salt, baseOffset } = decodeHeader(path, header)
+      return new Store(file, salt, baseOffset, null)
     } catch (error) {
       file.close()
       throw error
@@ -126,22 +92,17 @@ export class Store {
 
   /** Where the next record goes: `position` is the size in use, and `offset` is the next record's offset. */
   get endLocation(): StoreLocation {
-    assert(this.end !== null, `store ${this.path}: neither recovered nor resumed`)
+    assert(this.end !== null, `store ${this.path}: not resumed`)
     return this.end
   }
 
-  /** Sets the end without a scan, for example from a sealed segment's index. */
+  /** Sets the end, which a scan or a sealed segment's index has found. */
   resume(end: StoreLocation): void {
     assert(
       end.position >= storeHeaderBytes && end.offset >= this.baseOffset,
       `store ${this.path}: end before start`,
     )
     this.end = end
-  }
-
-  /** Appends one record and returns its position. It is not durable until `sync`. */
-  append(data: Bytes): number {
-    return this.appendBlock(RecordBlock.of([data]))
   }
 
   /** Appends `block` in one write and returns its position. A failed write does not move the end. */
@@ -193,21 +154,6 @@ export class Store {
     return records
   }
 
-  /**
-   * Finds the last valid record, truncates the torn tail of unsynced writes after it, and sets the end. Returns the
-   * number of bytes removed. An invalid record before `durablePosition` throws CORRUPT, and nothing is truncated.
-   */
-  recover(options: StoreRecoverOptions = {}): number {
-    const from = options.from ?? { position: storeHeaderBytes, offset: this.baseOffset }
-    const end = this.scan(from, options.visit)
-    const { durablePosition = 0 } = options
-    if (end.position < durablePosition) {
-      throw this.corrupt(end, `invalid record before the synced position ${durablePosition}`)
-    }
-    this.end = end
-    return this.truncateAt(end.position)
-  }
-
   /** Visits the valid records from `from` up to the offset `to`, and returns where they end. Changes nothing. */
   scan(from: StoreLocation, visit?: Visit, to = Number.MAX_SAFE_INTEGER): StoreLocation {
     const size = this.file.size()
@@ -249,12 +195,15 @@ export class Store {
       `store ${this.path}: truncation at ${end.position} past the end ${this.endLocation.position}`,
     )
     this.end = end
-    this.truncateAt(end.position)
+    if (end.position >= this.file.size()) return
+    // Sync at once. If a crash undid the truncation, a removed record could follow a newly appended one and still be valid
+    // for its salt and offset.
+    this.file.truncate(end.position)
+    this.file.sync()
   }
 
-  /** Truncates the file at the end. Durable after the next sync. Not valid for preallocated files. */
+  /** Truncates the file at the end. Durable after the next sync. */
   truncateUnsynced(): void {
-    assert(this.preallocated === 0, `store ${this.path}: unsynced truncation of a preallocated file`)
     this.file.truncate(this.endLocation.position)
   }
 
@@ -277,36 +226,6 @@ export class Store {
 
   close(): void {
     this.file.close()
-  }
-
-  /**
-   * Truncates and syncs immediately. If a crash undid the truncation, a removed record could follow a newly appended
-   * one and still be valid for its salt and offset.
-   */
-  private truncateAt(position: number): number {
-    const size = this.file.size()
-    if (position >= size) return 0
-    if (this.preallocated === 0) {
-      this.file.truncate(position)
-    } else {
-      const used = this.usedEnd(position, size)
-      if (used <= position) return 0
-      zeroFill(this.file, position, used)
-      this.file.sync()
-      return used - position
-    }
-    this.file.sync()
-    return size - position
-  }
-
-  /** Returns the position after the last nonzero byte, or `position` if only zeroes follow it. */
-  private usedEnd(position: number, size: number): number {
-    for (let to = size; to > position; to -= scanBytes) {
-      const from = Math.max(position, to - scanBytes)
-      const bytes = this.file.read(from, to - from)
-      for (let i = bytes.length - 1; i >= 0; i--) if (bytes[i] !== 0) return from + i + 1
-    }
-    return position
   }
 
   /** The length after the header of the record at `at`, or null if its header is incomplete or invalid. */
@@ -355,22 +274,18 @@ function readUint32(bytes: Bytes, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
 }
 
-function encodeHeader(salt: number, baseOffset: number, preallocated: boolean): Bytes {
+function encodeHeader(salt: number, baseOffset: number): Bytes {
   const header = new Uint8Array(storeHeaderBytes)
   const view = new DataView(header.buffer)
   header.set(magic)
   view.setUint32(8, version, true)
   view.setUint32(12, salt, true)
   view.setFloat64(16, baseOffset, true)
-  view.setUint32(24, preallocated ? 1 : 0, true)
   view.setUint32(28, crc32(header.subarray(0, 28)), true)
   return header
 }
 
-function decodeHeader(
-  path: string,
-  header: Bytes,
-): { salt: number; baseOffset: number; preallocated: boolean } {
+function decodeHeader(path: string, header: Bytes): { salt: number; baseOffset: number } {
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: `${path} at 0, header`, what })
   if (header.length < storeHeaderBytes) throw corrupt(`only ${header.length} bytes`)
   const view = new DataView(header.buffer, header.byteOffset, header.length)
@@ -381,6 +296,5 @@ function decodeHeader(
   return {
     salt: view.getUint32(12, true),
     baseOffset: view.getFloat64(16, true),
-    preallocated: view.getUint32(24, true) === 1,
   }
 }

@@ -307,7 +307,7 @@ describe('a flipped bit', () => {
           // The header is read when a file is opened. A warm segment has it in memory, and a cold one is rejected
           // entirely.
           assert.ok(!isReopened)
-          const [file] = run.log.files(0, run.records.length).filter(other => other.path === path)
+          const [file] = run.log.allFiles().filter(other => other.path === path)
           assert.ok(lost.length === 0 || lost.length === file!.to - file!.from)
         }
       }),

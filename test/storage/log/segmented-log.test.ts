@@ -159,7 +159,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       assert.equal(log.appendBlock(RecordBlock.of(Array.from({ length: 8 }, (_, i) => dataOf(i + 1)))), 1)
       assert.equal(log.append(dataOf(9)), 9)
       assert.equal(log.appendBlock(RecordBlock.of([])), 10)
-      const files = log.files(0, 10).map(file => [file.from, file.to])
+      const files = log.allFiles().map(file => [file.from, file.to])
       assert.deepEqual(files.flat(), [0, 1, 1, 9, 9, 10])
       assert.deepEqual(texts(log), textsOf(0, 10))
     })
@@ -382,22 +382,6 @@ for (const [name, createLocation] of Object.entries(locations)) {
       assert.equal(log.proposeStart(before(13)), 13)
       log.truncateBefore(13)
       assert.equal(log.proposeStart(before(99)), 13)
-    })
-
-    it('reports which bytes of which files hold a range', () => {
-      const location = createLocation()
-      const log = filled(location, 13)
-      assert.deepEqual(log.files(3, 8), [
-        { path: fileOf(0, 'store'), from: 0, to: 5, bytes: segmentBytesMax },
-        { path: fileOf(5, 'store'), from: 5, to: 8, bytes: storeHeaderBytes + 3 * 18 },
-      ])
-      assert.deepEqual(log.files(13, 13), [])
-      const copy = createLocation()
-      copy.disk.makeDirectory('streams/1')
-      for (const { path, bytes } of log.files(3, 8)) {
-        copy.disk.open(path, { create: true }).write(0, location.disk.open(path).read(0, bytes))
-      }
-      assert.deepEqual(texts(openLog(copy, { noted: { start: 3, end: 8 } })), textsOf(3, 8))
     })
 
     it('syncs in the background while appends continue', async () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { type Bytes, fromUtf8, toLatin1, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { RecordBlock, recordHeaderBytes } from '../../../src/storage/log/record-block.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from '../../../src/storage/log/store.ts'
@@ -10,17 +10,21 @@ import { SimDisk } from '../../support/sim-disk.ts'
 const createDisk = () => new SimDisk({ schedule: setImmediate })
 const salt = 0xdeadbeef
 
-function recovered(disk: SimDisk, durablePosition = 0): { store: Store; records: string[]; splitAt: number } {
+/** Opens the store as a segment does after a crash: it keeps the valid records and truncates the rest. */
+function recovered(disk: SimDisk): { store: Store; records: string[] } {
   const store = Store.open(disk, 's')
-  const locations: StoreLocation[] = []
-  const splitAt = store.recover({ durablePosition, visit: location => locations.push(location) })
-  return { store, records: locations.map(at => toUtf8(store.read(at.position, at.offset))), splitAt }
+  const records: string[] = []
+  const first = { position: storeHeaderBytes, offset: store.baseOffset }
+  const end = store.scan(first, (_, data) => records.push(toLatin1(data)))
+  store.resume(end)
+  store.truncate(end)
+  return { store, records }
 }
 
 describe('a store', () => {
   it('reads what was appended, one by one, batched and as a range', () => {
     const store = Store.create(createDisk(), 's', { salt, baseOffset: 7 })
-    const first = store.append(fromUtf8('a'))
+    const first = appendAll(store, [fromUtf8('a')])[0]!
     const rest = appendAll(store, [fromUtf8(''), fromUtf8('c'.repeat(5000)), fromUtf8('d')])
     assert.equal(first, storeHeaderBytes)
     assert.equal(store.endLocation.offset, 11)
@@ -36,32 +40,32 @@ describe('a store', () => {
     const before = Store.create(disk, 's', { salt, baseOffset: 3 })
     appendAll(before, [fromUtf8('x'), fromUtf8('y'.repeat(3_000_000)), fromUtf8('z')])
     before.close()
-    const { store, records, splitAt } = recovered(disk)
-    assert.deepEqual([store.baseOffset, store.endLocation.offset, splitAt], [3, 6, 0])
+    const { store, records } = recovered(disk)
+    assert.deepEqual([store.baseOffset, store.endLocation.offset], [3, 6])
     assert.deepEqual(records, ['x', 'y'.repeat(3_000_000), 'z'])
-    store.append(fromUtf8('more'))
+    appendAll(store, [fromUtf8('more')])
     assert.equal(recovered(disk).records[3], 'more')
   })
 
   it('resumes a scan from a known position', () => {
     const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
-    store.append(fromUtf8('a'))
+    appendAll(store, [fromUtf8('a')])
     const from = store.endLocation
-    store.append(fromUtf8('b'))
+    appendAll(store, [fromUtf8('b')])
     const again = Store.open(disk, 's')
     const seen: StoreLocation[] = []
-    again.recover({ from, visit: location => seen.push(location) })
+    again.scan(from, location => seen.push(location))
     assert.deepEqual(seen, [from])
   })
 
-  it('needs recover or resume before an append', () => {
+  it('needs resume before an append', () => {
     const disk = createDisk()
     const end = Store.create(disk, 's', { salt, baseOffset: 0 }).endLocation
     const store = Store.open(disk, 's')
-    assert.throws(() => store.append(fromUtf8('a')), /neither recovered nor resumed/)
+    assert.throws(() => appendAll(store, [fromUtf8('a')]), /not resumed/)
     store.resume(end)
-    store.append(fromUtf8('a'))
+    appendAll(store, [fromUtf8('a')])
   })
 
   it('rejects a record with the wrong offset or position, or with a flipped bit', () => {
@@ -96,113 +100,77 @@ describe('a store', () => {
     const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     disk.failOnce('write')
-    assert.throws(() => store.append(fromUtf8('lost')), { code: 'EIO' })
-    store.append(fromUtf8('kept'))
+    assert.throws(() => appendAll(store, [fromUtf8('lost')]), { code: 'EIO' })
+    appendAll(store, [fromUtf8('kept')])
     assert.deepEqual(recovered(disk).records, ['kept'])
   })
 
-  it('reports the position of damage in synced data, and truncates nothing', () => {
+  it('truncates durably, so truncated records never reappear after later appends', () => {
     const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
+    disk.syncDirectory('')
     const positions = appendAll(store, ['a', 'b', 'c'].map(fromUtf8))
     store.sync()
-    const size = disk.open('s').size()
-    disk.flipBit('s', positions[1]! + recordHeaderBytes, 3)
-    assert.throws(() => recovered(disk, store.endLocation.position), {
-      code: 'CORRUPT',
-      facts: {
-        where: `s at ${positions[1]}, record 1`,
-        what: `invalid record before the synced position ${store.endLocation.position}`,
-      },
+    store.truncate({ position: positions[1]!, offset: 1 })
+    appendAll(store, [fromUtf8('B')])
+    disk.crashWith({
+      random: new Prng(1),
+      names: (_, pending) => pending,
+      sector: () => 'kept',
+      size: (_, __, last) => last,
     })
-    assert.equal(disk.open('s').size(), size)
+    assert.deepEqual(recovered(disk).records, ['a', 'B'])
+  })
+
+  it('recovers after any crash a prefix of what was appended, at least what was synced', () => {
+    const step = fc.oneof(
+      fc.record({ kind: fc.constant('append' as const), sizes: fc.array(fc.nat(900), { maxLength: 4 }) }),
+      fc.record({ kind: fc.constant('sync' as const) }),
+      fc.record({ kind: fc.constant('crash' as const), seed: fc.nat() }),
+      fc.record({ kind: fc.constant('truncate' as const), keep: fc.nat(20) }),
+    )
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 30 }), fc.nat(), (steps, seed) => {
+        const disk = createDisk()
+        const random = new Prng(seed)
+        let store = Store.create(disk, 's', { salt: random.uint32(), baseOffset: 5 })
+        store.sync()
+        disk.syncDirectory('')
+        let model: string[] = []
+        let positions: number[] = []
+        let synced = 0
+        for (const step of steps) {
+          if (step.kind === 'append') {
+            const records = step.sizes.map(size => random.bytes(size))
+            positions.push(...appendAll(store, records))
+            model.push(...records.map(bytes => toLatin1(bytes)))
+          } else if (step.kind === 'sync') {
+            store.sync()
+            synced = model.length
+          } else if (step.kind === 'truncate') {
+            const keep = Math.min(step.keep, model.length)
+            if (keep === model.length) continue
+            store.truncate({ position: positions[keep]!, offset: 5 + keep })
+            model = model.slice(0, keep)
+            positions = positions.slice(0, keep)
+            synced = keep
+          } else {
+            disk.crash(new Prng(step.seed))
+            const { store: reopened, records: found } = recovered(disk)
+            store = reopened
+            assert.ok(found.length >= synced, `${found.length} of ${synced} synced records`)
+            assert.deepEqual(found, model.slice(0, found.length))
+            model = found
+            positions = positions.slice(0, found.length)
+            // Recovery makes the records readable, not durable. The caller must sync before it promises more.
+            synced = Math.min(synced, found.length)
+          }
+        }
+      }),
+      { numRuns: 200 },
+    )
   })
 })
-
-for (const preallocateBytes of [0, 16 * 1024]) {
-  const kind = preallocateBytes > 0 ? 'a preallocated store' : 'a growing store'
-  describe(kind, () => {
-    it('truncates durably, so truncated records never reappear after later appends', () => {
-      const disk = createDisk()
-      const store = Store.create(disk, 's', { salt, baseOffset: 0, preallocateBytes })
-      disk.syncDirectory('')
-      const positions = appendAll(store, ['a', 'b', 'c'].map(fromUtf8))
-      store.sync()
-      store.truncate({ position: positions[1]!, offset: 1 })
-      store.append(fromUtf8('B'))
-      disk.crashWith({
-        random: new Prng(1),
-        names: (_, pending) => pending,
-        sector: () => 'kept',
-        size: (_, __, last) => last,
-      })
-      assert.deepEqual(recovered(disk).records, ['a', 'B'])
-    })
-
-    it('keeps its size only when preallocated', () => {
-      const disk = createDisk()
-      const store = Store.create(disk, 's', { salt, baseOffset: 0, preallocateBytes })
-      store.append(new Uint8Array(100))
-      const grown = storeHeaderBytes + recordHeaderBytes + 100
-      assert.equal(disk.open('s').size(), Math.max(preallocateBytes, grown))
-    })
-
-    it('recovers after any crash a prefix of what was appended, at least what was synced', () => {
-      const step = fc.oneof(
-        fc.record({ kind: fc.constant('append' as const), sizes: fc.array(fc.nat(900), { maxLength: 4 }) }),
-        fc.record({ kind: fc.constant('sync' as const) }),
-        fc.record({ kind: fc.constant('crash' as const), seed: fc.nat() }),
-        fc.record({ kind: fc.constant('truncate' as const), keep: fc.nat(20) }),
-      )
-      fc.assert(
-        fc.property(fc.array(step, { maxLength: 30 }), fc.nat(), (steps, seed) => {
-          const disk = createDisk()
-          const random = new Prng(seed)
-          let store = Store.create(disk, 's', { salt: random.uint32(), baseOffset: 5, preallocateBytes })
-          store.sync()
-          disk.syncDirectory('')
-          let model: string[] = []
-          let positions: number[] = []
-          let synced = 0
-          for (const step of steps) {
-            if (step.kind === 'append') {
-              const records = step.sizes.map(size => random.bytes(size))
-              positions.push(...appendAll(store, records))
-              model.push(...records.map(bytes => Buffer.from(bytes).toString('hex')))
-            } else if (step.kind === 'sync') {
-              store.sync()
-              synced = model.length
-            } else if (step.kind === 'truncate') {
-              const keep = Math.min(step.keep, model.length)
-              if (keep === model.length) continue
-              store.truncate({ position: positions[keep]!, offset: 5 + keep })
-              model = model.slice(0, keep)
-              positions = positions.slice(0, keep)
-              synced = keep
-            } else {
-              const durablePosition =
-                synced === model.length ? store.endLocation.position : positions[synced]!
-              disk.crash(new Prng(step.seed))
-              store = Store.open(disk, 's')
-              const found: string[] = []
-              store.recover({
-                durablePosition,
-                visit: at => found.push(Buffer.from(store.read(at.position, at.offset)).toString('hex')),
-              })
-              assert.ok(found.length >= synced, `${found.length} of ${synced} synced records`)
-              assert.deepEqual(found, model.slice(0, found.length))
-              model = found
-              positions = positions.slice(0, found.length)
-              // Recovery makes the records readable, not durable. The caller must sync before it promises more.
-              synced = Math.min(synced, found.length)
-            }
-          }
-        }),
-        { numRuns: 200 },
-      )
-    })
-  })
-}
 
 /** Returns the position of each record. */
 function appendAll(store: Store, records: readonly Bytes[]): number[] {
