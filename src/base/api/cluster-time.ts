@@ -39,7 +39,7 @@ export class ClusterTime {
     return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 
-  /** True if `now` is the local clock, because the queried node had just started or does not report the time. */
+  /** True if `now` is the local clock, because the queried node had just started. */
   get isGuess(): boolean {
     return this.last?.clusterMs === null
   }
@@ -57,7 +57,7 @@ export class ClusterTime {
     return performance.now() - (this.last?.atMs ?? Number.NEGATIVE_INFINITY)
   }
 
-  /** Records a node's time. 0 means that the node does not know it or runs a release that does not report it. */
+  /** Records a node's time. 0 means that the node does not know it. */
   set(clusterMs: number): void {
     this.last = { clusterMs: clusterMs || null, wallMs: this.wall(), atMs: performance.now() }
   }

@@ -47,7 +47,7 @@ export interface SlowCall {
 
 export interface SlowLog {
   readonly calls: readonly SlowCall[]
-  /** The nodes that did not respond, or that run a release without this log. */
+  /** The nodes that did not respond. */
   readonly missingNodes: readonly string[]
 }
 

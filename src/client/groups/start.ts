@@ -59,7 +59,7 @@ export class GroupStart {
   private async resolve(partitions: readonly number[]): Promise<Map<number, number>> {
     const { member, startOf, describe } = this.options
     const moving = partitions.filter(each => ['latest', 'time'].includes(startOf(each).kind))
-    // Members of earlier releases record no start. A group that has had such members started when they did.
+    // A member that joins with GROUP.JOIN alone records no start. A group that has had such members started when they did.
     const sinceMs = moving.some(each => startOf(each).kind === 'latest') ? await member.activeSinceMs() : null
     const parts = await describe(moving)
     const starts = new Map<number, number>()

@@ -61,7 +61,7 @@ describe('the start of a consumer group', () => {
     }
   })
 
-  it('is where a member joined that recorded no start, as those of earlier releases do', async () => {
+  it('is where a member joined that recorded no start', async () => {
     const { id } = await create('mixed')
     await client.run('GROUP.JOIN', 'mixed', 'old-member', 60_000, 'sticky', id, 2)
     await produce('mixed', 'new')

@@ -48,7 +48,7 @@ export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock
 /** Another node's clocks, each expressed as its value when this node's monotonic clock reads 0. */
 interface Reading {
   readonly wall: number
-  /** Null if the node does not know the cluster time or its release does not report it. */
+  /** Null if the node does not know the cluster time. */
   readonly cluster: number | null
   readonly atMs: number
 }

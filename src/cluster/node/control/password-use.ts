@@ -8,7 +8,7 @@ import type { PasswordUse } from './ports.ts'
 export interface ClusterPasswordUse {
   /** By user, with the old password first. */
   readonly passwords: readonly (PasswordUse & { readonly nodes: readonly string[] })[]
-  /** The members that did not respond, or run a release that does not count. */
+  /** The members that did not respond. */
   readonly missing: readonly string[]
 }
 

@@ -125,7 +125,7 @@ export class ProcessGuard {
     this.options.onFatal(new RoundhouseError('DUPLICATE_NODE', { node: nodeId, address }))
   }
 
-  /** Returns null if nothing responds at the address, or a process of a release that lacks the method. */
+  /** Returns null if nothing responds at the address. */
   private async identify(address: string, attempts: number): Promise<ProcessInfo | null> {
     const { peers, storeId } = this.options.node
     for (let attempt = 1; ; attempt++) {

@@ -34,10 +34,6 @@ export class Recency {
     this.sinceMs = nowMs
   }
 
-  get slotCount(): number {
-    return this.slots.length
-  }
-
   use(hash: number, nowMs: number): void {
     const { slots } = this
     // The ticks last for a year.

@@ -41,7 +41,7 @@ export class BusyShards {
     return (this.respondedMs.get(shard) ?? -1) >= sinceMs
   }
 
-  /** At its last report, the node held no forwarded call that had arrived before this time. Nodes up to 0.12.0 do not report it. */
+  /** At its last report, the node held no forwarded call that had arrived before this time. */
   heldSinceMs(shard: number, node: string): number {
     const held = this.held.get(shard)
     return held?.node === node ? held.sinceMs : Number.NEGATIVE_INFINITY

@@ -119,10 +119,6 @@ export class CatchUp {
     return index
   }
 
-  isHurried(group: number): boolean {
-    return this.lags.some(({ shard, isHurried }) => shard === group && isHurried)
-  }
-
   /** The budget that the replica's proposals are subtracted from. */
   budgetOf(replica: Replica): UncommittedBudget {
     const throttle = this.throttledCount === 0 ? null : this.led.get(replica)?.throttle

@@ -35,7 +35,6 @@ export interface ReplicaView {
   endOfGap(from: string): string
   enqueueRead(read: Read): void
   noteBusy(): void
-  nodeOf(replica: number): string | null
   stampMs(): number | null
   clockUnknown(): RoundhouseError
   notLeader(): RoundhouseError

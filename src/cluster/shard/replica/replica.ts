@@ -277,10 +277,6 @@ export class Replica {
     return this.appliedIndex === this.raft.lastIndex && this.isCaughtUpLeader && !hasBatch(this.phase)
   }
 
-  get level(): number {
-    return this.options.level()
-  }
-
   get isStalled(): boolean {
     return this.writes.isStalled
   }

@@ -21,7 +21,7 @@ const hint = 'ask for pages with SCAN'
 
 /**
  * With only a pattern, a shard returns all its matches as of one moment, from a thread if they are many. With a cursor as the second
- * argument, it returns a page. Scripts ask for pages, since nothing else changes their shard meanwhile, and so do nodes up to 0.12.0.
+ * argument, it returns a page. Scripts ask for pages, since nothing else changes their shard meanwhile.
  */
 export const keys = read({
   name: 'KEYS',

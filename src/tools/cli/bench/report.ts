@@ -83,12 +83,11 @@ function resultTable(colors: Colors, results: readonly CaseResult[]): string {
 /** The cost per operation: CPU time and fsyncs on each node, and commands forwarded by all nodes. */
 function costTable(colors: Colors, results: readonly CaseResult[]): string {
   const ids = [...new Set(results.flatMap(result => result.nodes.map(node => node.nodeId)))]
-  const countsSyncs = results.some(({ nodes }) => nodes.some(node => node.fsyncsPerOperation !== null))
   const head = [
     ...['PER OPERATION', 'CALLS', 'IN FLIGHT'],
     ...ids.map(id => `${id} µs`),
     'client µs',
-    ...(countsSyncs ? ids.map(id => `${id} fsyncs`) : []),
+    ...ids.map(id => `${id} fsyncs`),
     'FORWARDED',
   ]
   const rows = results.map(({ workload, calls, inFlight, nodes, clientCpuUsPerOperation }) => {
@@ -98,12 +97,11 @@ function costTable(colors: Colors, results: readonly CaseResult[]): string {
       ...[workload, calls, inFlight],
       ...ids.map(id => optional(byId.get(id)?.cpuUsPerOperation ?? null)),
       formatNumber(clientCpuUsPerOperation),
-      ...(countsSyncs ? ids.map(id => optional(byId.get(id)?.fsyncsPerOperation ?? null)) : []),
+      ...ids.map(id => optional(byId.get(id)?.fsyncsPerOperation ?? null)),
       formatNumber(forwarded),
     ]
   })
-  const note = countsSyncs ? '' : '\n(these nodes do not report fsync counts)'
-  return `${table(colors, head, rows)}${note}`
+  return table(colors, head, rows)
 }
 
 export function optional(value: number | null): string {
