@@ -9,12 +9,14 @@
  * ```
  * A *run* is a sequence of files between which no entry is missing. A gap starts the next run.
  */
+
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../base/errors.ts'
 import { ByteReader, Malformed } from '../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../base/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
 import { fits, isCount } from '../../base/lib/shape.ts'
+import { tryJsonObject } from '../../base/lib/try-json.ts'
 import {
   bytesOfExcerpts,
   type Excerpt,
@@ -105,7 +107,7 @@ export async function readHeader(
   const corrupt = (what: string) => corruptFile(storage.pathOf(name), what)
   const length = isOpen(file) ? 'unknown' : 'whole'
   for await (const { body } of readItems(storage.read(name, true), storage.pathOf(name), length)) {
-    const header = parseJson(body) as Header | null
+    const header = tryJsonObject(body.toString()) as Header | null
     if (isCount(header?.format) && header!.format > archiveFormat)
       throw new RoundhouseError('BACKUP', {
         directory: storage.path,
@@ -118,14 +120,6 @@ export async function readHeader(
   }
   if (isOpen(file)) return null
   throw corrupt('its header is truncated')
-}
-
-function parseJson(bytes: Buffer): unknown {
-  try {
-    return JSON.parse(bytes.toString())
-  } catch {
-    return null
-  }
 }
 
 export function encodeBlock({ throughMs, excerpts }: Block): Bytes {

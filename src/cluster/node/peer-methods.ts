@@ -9,6 +9,7 @@
 import { topDurationMs, topSorts, topViews } from '../../base/api/top.ts'
 import { invalid } from '../../base/errors.ts'
 import { fits } from '../../base/lib/shape.ts'
+import { tryJsonObject } from '../../base/lib/try-json.ts'
 import { isTransfer } from '../../base/transfer/parts.ts'
 import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
 import type { JoinRequest } from '../../core/metadata/commands.ts'
@@ -334,7 +335,7 @@ export function isPeerMethod(name: string): name is PeerMethod {
 
 /** Parses and checks the body of a request. Throws INVALID_ARGUMENT. */
 export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: string): PeerRequest<Name> {
-  const request = parseObject(body)
+  const request = tryJsonObject(body)
   const what = `peer request ${name}`
   if (request === null) throw invalid(what, 'a JSON object')
   for (const [field, isValid] of Object.entries<Check>(peerMethods[name].fields))
@@ -353,13 +354,4 @@ export async function callPeer<Name extends PeerMethod>(
   return JSON.parse(
     await peers.request(address, name, JSON.stringify(request), timeoutMs),
   ) as PeerResponse<Name>
-}
-
-function parseObject(body: string): Record<string, unknown> | null {
-  try {
-    const value: unknown = JSON.parse(body)
-    return typeof value === 'object' ? (value as Record<string, unknown> | null) : null
-  } catch {
-    return null
-  }
 }

@@ -1,5 +1,7 @@
 /** Displays stored bytes as text. */
+
 import type { JsonBytes } from '../../base/api/json/bytes.ts'
+import { tryJson } from '../../base/lib/try-json.ts'
 
 /** Bytes that are not valid UTF-8 are shown as base64. */
 export function textOf(bytes: JsonBytes): string {
@@ -40,12 +42,7 @@ const indentsMax = 32
 
 /** Indents a JSON object or array and returns other text unchanged. Only whitespace changes, so large numbers stay exact. */
 export function readable(text: string): string {
-  if (!/^\s*[[{]/.test(text)) return text
-  try {
-    JSON.parse(text)
-  } catch {
-    return text
-  }
+  if (!/^\s*[[{]/.test(text) || tryJson(text) === undefined) return text
   let depth = 0
   const newline = () => `\n${'  '.repeat(Math.min(depth, indentsMax))}`
   return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, token => {

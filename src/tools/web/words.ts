@@ -2,6 +2,7 @@
  * Splits the line of the command box into words. Unlike a shell, it has no escapes and removes only the quotes around a whole
  * word, so `O'Brien`, `C:\temp` and `{"a":1}` arrive as they were typed.
  */
+import { tryJson } from '../../base/lib/try-json.ts'
 
 /** A quoted word ends at the first matching quote that ends a word. */
 const word = /(["'])(.*?)\1(?=\s|$)|\S+/gs
@@ -13,19 +14,10 @@ export function wordsOf(line: string): string[] {
     if (/^["']/.test(whole))
       throw new Error(`The quote before ${whole.slice(1)} is not closed at the end of a word.`)
     // This is most likely a piece of a value with spaces, such as {"a": 1} or name="Ada Lovelace".
-    if (whole.includes('"') && !isJson(whole))
+    if (whole.includes('"') && tryJson(whole) === undefined)
       throw new Error(`${whole} has a quote inside. Put the whole value in single quotes, or use the editor.`)
     return whole
   })
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text)
-    return true
-  } catch {
-    return false
-  }
 }
 
 /** Returns what to type for a word, or null if it cannot be typed. */

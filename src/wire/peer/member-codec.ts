@@ -17,8 +17,10 @@
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
  * the predecessors' heartbeats) is dropped. Gossip validates the remaining records and checks their membership.
  */
+
 import type { Node } from '../../base/gen/clusterpb/cluster.ts'
 import { isCount } from '../../base/lib/shape.ts'
+import { tryJsonObject } from '../../base/lib/try-json.ts'
 import {
   type BackupSettings,
   diskStates,
@@ -180,7 +182,7 @@ function hintsIn(text: string): Hints {
 }
 
 function readHints(text: string): Hints {
-  const hints = text.length <= hintsCharsMax ? parse(text) : null
+  const hints = text !== '' && text.length <= hintsCharsMax ? tryJsonObject(text) : null
   const [replicas, leaders, storedBytes, freeBytes, operationsPerSecond] = numbers(hints?.load, 5, 5) ?? []
   const pairs = numbers(hints?.leads, 0, 2 * leadsMax) ?? []
   const leads: Leadership[] = []
@@ -295,16 +297,6 @@ function isTime(value: unknown): value is number {
 
 function isPort(value: unknown): value is number {
   return typeof value === 'number' && Number.isInteger(value) && value > 0 && value < 65_536
-}
-
-function parse(text: string): Readonly<Record<string, unknown>> | null {
-  if (text === '') return null
-  try {
-    const value: unknown = JSON.parse(text)
-    return typeof value === 'object' ? (value as Readonly<Record<string, unknown>> | null) : null
-  } catch {
-    return null
-  }
 }
 
 /** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */

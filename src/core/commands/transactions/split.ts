@@ -1,5 +1,7 @@
 /** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
+
 import { shardOfSlot } from '../../../base/api/slot.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import { mapWithPauses, type Pausable } from '../../../base/lib/pausable.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
@@ -14,14 +16,7 @@ export type Statement = ResolvedCall
 
 /** Returns the positions of a call's keys, by shard. */
 export function keysByShard({ slots }: Statement, shardCount: number): Map<number, number[]> {
-  const byShard = new Map<number, number[]>()
-  for (const [position, slot] of slots.entries()) {
-    const shard = shardOfSlot(slot, shardCount)
-    const positions = byShard.get(shard)
-    if (positions === undefined) byShard.set(shard, [position])
-    else positions.push(position)
-  }
-  return byShard
+  return groupBy(slots.keys(), position => shardOfSlot(slots[position]!, shardCount))
 }
 
 type Group = [shard: number, positions: number[]]

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
 import type { Position } from '../../geometry/cells.ts'
 import type { Keys } from '../keys.ts'
@@ -100,9 +101,7 @@ export class Fences {
     const bytes = this.keys.rows.get(prefixes.fence)
     const fences = bytes === undefined ? [] : (JSON.parse(toUtf8(bytes)) as Fence[])
     const all = fences.map(fence => ({ ...fence, area: areaOfShape(fence.shape) }))
-    const byNamespace = new Map<string, Known[]>()
-    for (const fence of all)
-      byNamespace.set(fence.namespace, [...(byNamespace.get(fence.namespace) ?? []), fence])
+    const byNamespace = groupBy(all, fence => fence.namespace)
     this.known = { version, all, byNamespace }
     return this.known
   }

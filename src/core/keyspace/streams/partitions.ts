@@ -1,5 +1,6 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
+import { firstWhere } from '../../../base/lib/bisect.ts'
 import { type Bytes, fromLatin1, readUint32, toLatin1, toUtf8, writeUint32 } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
 import { type Packed, PackedWalk, pack } from '../../../base/lib/packed.ts'
@@ -648,13 +649,7 @@ export function decodePartition(bytes: Bytes): Partition {
 }
 
 export function isGone({ next, alive }: GoneStreams, stream: number): boolean {
-  let low = 0
-  for (let high = alive.length; low < high; ) {
-    const middle = (low + high) >>> 1
-    if (alive[middle]! < stream) low = middle + 1
-    else high = middle
-  }
-  return stream < next && alive[low] !== stream
+  return stream < next && alive[firstWhere(0, alive.length, at => alive[at]! >= stream)] !== stream
 }
 
 function encodeGone({ next, alive }: GoneStreams): Bytes {

@@ -3,6 +3,7 @@
  * nonempty line determines the format.
  */
 
+import { tryJson } from '../../../base/lib/try-json.ts'
 import { HistoryBuilder, HistoryError, type HistoryEvent } from './event.ts'
 import { parseEvent, parseHeader } from './json-lines.ts'
 import { kvModel } from './kv-model.ts'
@@ -99,7 +100,7 @@ class HistoryReader {
       const event = other.eventOf(text, process => builder.openCall(process))
       if (event !== null) builder.add(event, number)
       // Ignore a line truncated by a recorder crash. Its event is unknown, like all later ones.
-    } else if (!isUnterminated || isJson(text)) builder.add(parseEvent(text), number)
+    } else if (!isUnterminated || tryJson(text) !== undefined) builder.add(parseEvent(text), number)
   }
 
   end(): History {
@@ -125,15 +126,6 @@ function known(name: string | null): ModelName {
       ? `the history names no model: specify ${models.join(' or ')}`
       : `model ${JSON.stringify(name)}: expected one of ${models.join(', ')}`,
   )
-}
-
-function isJson(text: string): boolean {
-  try {
-    JSON.parse(text)
-    return true
-  } catch {
-    return false
-  }
 }
 
 interface HistoryLine {

@@ -8,16 +8,13 @@ import { catalogOf } from '../../../backup/import/cluster/reads.ts'
 import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
-import { isTransient } from '../../../base/errors.ts'
 import { AdminService, ReadCopyRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import type { ListStreamsResponse } from '../../../base/gen/roundhouse/v1/streams.ts'
-import { pause } from '../../../base/lib/clock.ts'
 import { encodeMessage, strictReader } from '../../../base/net/grpc/proto-io.ts'
-import { fetchStatus } from '../core/calls.ts'
+import { fetchStatus, withRetries } from '../core/calls.ts'
 import type { Nodes } from '../core/connection.ts'
 import { BulkConnections } from './bulk-connection.ts'
 
-const retryMs = 200
 /** A node that takes longer for a chunk may be frozen. */
 const chunkMsMax = 7_000
 
@@ -124,17 +121,4 @@ function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
       ...(restored && { restored }),
     }),
   )
-}
-
-/** Retries during elections and leadership transfers. */
-async function withRetries<Response>(nodes: Nodes, work: () => Promise<Response>): Promise<Response> {
-  const untilMs = Date.now() + nodes.timeoutMs
-  for (;;) {
-    try {
-      return await work()
-    } catch (error) {
-      if (!isTransient(error) || Date.now() > untilMs || nodes.signal.aborted) throw error
-      await pause(retryMs, nodes.signal)
-    }
-  }
 }

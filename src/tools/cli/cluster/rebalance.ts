@@ -2,7 +2,6 @@ import { missingVoters, movingLeadersReason } from '../../../base/api/cluster-re
 import { isDown, seesMajority } from '../../../base/api/health/availability.ts'
 import { verdictOf } from '../../../base/api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../../base/api/json/status.ts'
-import { isTransient } from '../../../base/errors.ts'
 import {
   type NodeStatus,
   RebalanceStatus,
@@ -11,7 +10,7 @@ import {
 import { pause } from '../../../base/lib/clock.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { secondsText } from '../../../base/lib/units.ts'
-import { fetchStatus } from '../core/calls.ts'
+import { fetchStatus, withRetries } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { columnsOf } from '../core/fit.ts'
@@ -118,7 +117,8 @@ export async function watchRebalance(
 /** Waits for `nodeCount` nodes, follows the rebalancing, and prints a summary. */
 async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell: Shell): Promise<void> {
   const startedMs = performance.now()
-  const first = await fetchPatiently(nodes, shell)
+  const fetchPatiently = () => withRetries(nodes, () => fetchStatus(nodes))
+  const first = await fetchPatiently()
   let reported = -1
   const hasAllNodes = (status: StatusResponse) => {
     const up = status.nodes.filter(node => node.state === 'alive' && !isDown(node)).length
@@ -127,7 +127,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
     reported = up
     return up >= nodeCount
   }
-  const last = await follow(() => fetchPatiently(nodes, shell), isJson(input), shell, hasAllNodes)
+  const last = await follow(fetchPatiently, isJson(input), shell, hasAllNodes)
   if (last === null) throw interrupted(shell.signal)
   const watchedMs = performance.now() - startedMs
   const moved = replicasAdded(first, last)
@@ -151,19 +151,6 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
     },
     `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
   )
-}
-
-/** Retries for up to `--timeout`, because the nodes may still be starting. */
-async function fetchPatiently(nodes: Nodes, shell: Shell): Promise<StatusResponse> {
-  const deadline = performance.now() + nodes.timeoutMs
-  for (;;) {
-    try {
-      return await fetchStatus(nodes)
-    } catch (error) {
-      if (!isTransient(error) || shell.signal.aborted || performance.now() >= deadline) throw error
-      await pause(pollMs, shell.signal)
-    }
-  }
 }
 
 /** Returns the status of the balanced cluster, or null after Ctrl-C. */

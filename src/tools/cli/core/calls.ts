@@ -1,10 +1,26 @@
 /** Calls shared by several subcommands. */
 
-import { RemoteError } from '../../../base/errors.ts'
+import { isTransient, RemoteError } from '../../../base/errors.ts'
 import type { StatsResponse, StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { pause } from '../../../base/lib/clock.ts'
 import { commands } from '../../../core/commands/table.ts'
 import type { Nodes } from './connection.ts'
 import { suggest } from './usage.ts'
+
+const retryMs = 200
+
+/** Retries for up to `--timeout` while nodes start, elect a leader or transfer leadership. */
+export async function withRetries<Response>(nodes: Nodes, work: () => Promise<Response>): Promise<Response> {
+  const untilMs = performance.now() + nodes.timeoutMs
+  for (;;) {
+    try {
+      return await work()
+    } catch (error) {
+      if (!isTransient(error) || performance.now() > untilMs || nodes.signal.aborted) throw error
+      await pause(retryMs, nodes.signal)
+    }
+  }
+}
 
 export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
   return nodes.admin('status', {})

@@ -1,3 +1,4 @@
+import { tryJsonObject } from '../../../base/lib/try-json.ts'
 import { type Colors, colorsFor } from '../core/colors.ts'
 import type { Output } from '../core/shell.ts'
 
@@ -35,12 +36,8 @@ const ownFields = new Set(['level', 'time', 'msg', 'node'])
  * and other output unchanged.
  */
 export function shortOf(colors: Colors, line: string): string | null {
-  let record: Record<string, unknown>
-  try {
-    record = JSON.parse(line)
-  } catch {
-    return line
-  }
+  const record = tryJsonObject(line)
+  if (record === null) return line
   if (typeof record !== 'object' || record === null) return line
   if (record.level !== 'warn' && record.level !== 'error') return null
   const level = record.level === 'warn' ? colors.yellow('warn') : colors.red('error')

@@ -1,7 +1,9 @@
 /** Validates the JSON requests of the GROUP.KAFKA commands. Any client can send them, so nothing in them is trusted. */
+
 import { invalid } from '../../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../../base/lib/bytes.ts'
 import { fits, type Shape } from '../../../../base/lib/shape.ts'
+import { tryJson } from '../../../../base/lib/try-json.ts'
 import {
   type ConsumerSettings,
   epochs,
@@ -167,12 +169,8 @@ export const memberShape: Shape<MemberRequest> = {
 
 /** Returns the request, or a description of what is wrong with it. */
 export function readRequest<Request extends object>(shape: Shape<Request>, bytes: Bytes): Request | string {
-  let value: unknown
-  try {
-    value = JSON.parse(toUtf8(bytes))
-  } catch {
-    return 'JSON'
-  }
+  const value = tryJson(toUtf8(bytes))
+  if (value === undefined) return 'JSON'
   const fields = Object.entries<Check>(shape)
   const failed = fields.find(([field, check]) => !fits({ [field]: check })(value))
   return failed === undefined ? (value as Request) : `field ${failed[0]}`
