@@ -4,7 +4,7 @@ import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
-import type { ScriptFlush } from '../../core/commands/scripts/calls.ts'
+import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls.ts'
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
@@ -85,13 +85,15 @@ export interface Call {
   readonly startWithinMs?: number | undefined
   readonly signal?: AbortSignal
   /** Called when a blocking pop or read has found nothing and starts to wait. */
-  readonly onWait?: () => void
+  readonly onWait?: (() => void) | undefined
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
   readonly access?: ScriptAccess
   /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
   trace?: Trace | undefined
   /** Called for each of the call's scripts that has flushed a database, even if the script has then failed. */
   onFlush?: (call: Call, flush: ScriptFlush) => void
+  /** Gets the undeclared keys that each of the call's scripts has read, before the reply. */
+  readonly onRead?: ((keys: ScriptReads) => void) | undefined
 }
 
 /** A protocol may define `signal` as a getter, which spreading alone does not copy. */

@@ -85,8 +85,8 @@ export class Keys {
   private births = 0
   /** The small collections that the current entry has tried to delete at once. */
   private smallDeletions = 0
-  /** Whether the current entry has stored a key. */
-  private hasStored = false
+  /** The keys that the current entry has stored, possibly with repetitions. */
+  private stored: string[] = []
   private isEntry = false
   drawMethod: DrawMethod = bySample
   /** Set while a supervisor may interrupt the call. It counts work that reads no rows, such as repeated choices. */
@@ -119,7 +119,7 @@ export class Keys {
     this.startRead(revision, logNowMs, null)
     this.term = term
     this.births = this.smallDeletions = 0
-    this.hasStored = false
+    if (this.stored.length > 0) this.stored = []
     this.isEntry = true
     this.level = level
     this.writeMebibytes = writeMebibytes
@@ -282,11 +282,17 @@ export class Keys {
   }
 
   /**
-   * Deletes all keys in constant time. Returns false, and does nothing, if some would have to be spared or missed: a
-   * transaction must find its locked keys unchanged, and a key that this entry has stored has the revision of the flush.
+   * Deletes all keys in constant time. Returns false, and does nothing, if some would have to be spared: a transaction must
+   * find its locked keys unchanged. A key that this entry has stored has the revision of the flush, so it is deleted by itself.
    */
   flush(): boolean {
-    if (this.level < featureLevels.flushes || this.onAccess !== null || this.hasStored) return false
+    if (this.level < featureLevels.flushes || this.onAccess !== null) return false
+    if (this.stored.length > 0 && this.level < featureLevels.flushAfterWrites) return false
+    for (const name of new Set(this.stored)) {
+      const bytes = this.rows.get(this.rowOf(name))
+      if (bytes !== undefined && revisionOfHeader(bytes) >= this.revision)
+        this.remove(name, decodeHeader(bytes))
+    }
     this.flushes.start(this.database, this.revision)
     writeCount(this.rows, systemRows.keys, 0)
     return true
@@ -331,7 +337,7 @@ export class Keys {
     events?: string,
   ): void {
     if (header.revision === 0) this.removeFlushed(name)
-    this.hasStored = true
+    this.stored.push(name)
     if (header.expiresAtMs !== expiresAtMs) {
       if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))
       if (expiresAtMs !== null) this.rows.put(dueKey(expiresAtMs, 'key', name), emptyRow)

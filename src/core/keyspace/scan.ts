@@ -202,6 +202,26 @@ export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   return found.length === 0 ? undefined : found[random.below(found.length)]
 }
 
+/**
+ * Returns the first live key behind a random position, however many dead ones precede it. This is for the case that `randomKey`
+ * finds none.
+ */
+export function anyLiveKey(keys: Keys, seed: number): Bytes | undefined {
+  if (keys.count === 0) return undefined
+  const { rows, flushedBefore } = keys
+  const start = randomPosition(rows, prefixes.header, new Prng(seed))
+  for (const [from, to] of [
+    [start, endOf(prefixes.header)],
+    [prefixes.header, start],
+  ] as const)
+    for (const [row, value] of rows.range(from, to)) {
+      const header = decodeHeader(value, false)
+      if (header.revision >= flushedBefore && keys.isLive(header))
+        return fromLatin1(row.slice(prefixes.header.length))
+    }
+  return undefined
+}
+
 function sampleKey(keys: Keys, random: Random): Bytes | undefined {
   const { rows, flushedBefore } = keys
   if (keys.count === 0) return undefined

@@ -9,7 +9,7 @@ import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Call, CallResult } from '../../cluster/node/ports.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { repliesOf } from '../../core/commands/server/atomic.ts'
-import { rejectionIn } from '../../core/commands/server/exec.ts'
+import { exec, rejectionIn } from '../../core/commands/server/exec.ts'
 import { commands } from '../../core/commands/table.ts'
 import { type Change, isInDoubt, justBefore, record, recorded } from './operation.ts'
 import { overriding } from './overriding.ts'
@@ -53,7 +53,9 @@ export function attributedService(service: NodeService, actor: string): NodeServ
   })
   const onFlush: Call['onFlush'] = (call, { command, stampMs }) => {
     const change = changeOf(call, command, [])
-    record(service, actor, { ...change, message: `${change.message} by a script`, ...justBefore(stampMs) })
+    // The flush of a MULTI runs as a script too.
+    const origin = call.command === exec.name ? 'in a transaction' : 'by a script'
+    record(service, actor, { ...change, message: `${change.message} ${origin}`, ...justBefore(stampMs) })
   }
   return overriding(service, {
     submit: (call, receiver) => service.submit?.(call, receiver) === true,
@@ -63,7 +65,13 @@ export function attributedService(service: NodeService, actor: string): NodeServ
         call.hops > 0 ? undefined : (commands.get(call.command) ?? commands.get(call.command.toUpperCase()))
       if (command === undefined) return service.execute(call)
       const { name, keys, destroys, operations } = command
-      if (keys === 'script' || operations !== undefined) call.onFlush = onFlush
+      if (keys === 'script' || operations !== undefined) {
+        const audit = call.onFlush
+        call.onFlush = (...args) => {
+          audit?.(...args)
+          onFlush(...args)
+        }
+      }
       const running = service.execute(call)
       if (destroys !== true && operations === undefined) return running
       const changes = (replies: readonly Reply[]) =>

@@ -103,7 +103,10 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
         // Without `access`, a script may do everything, so every call that can contain one gets it.
         if (needs?.kind === 'script' || needs?.kind === 'several')
           return service.execute(
-            changedCall(call, { access: scriptAccess(guard.rights(), database, denial) }),
+            changedCall(call, {
+              access: scriptAccess(guard.rights(), database, denial),
+              onFlush: (_, { command }) => guard.onAdministered(command, null),
+            }),
           )
       } catch (error) {
         return Promise.reject(error)

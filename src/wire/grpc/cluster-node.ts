@@ -222,16 +222,17 @@ export class ClusterNodeHandlers {
       if (message === null) return this.inBand(0n, error)
       use ??= message.transfer === undefined ? 'commands' : 'bulk'
       if (use === 'bulk') return this.chunk(message, stream.principal)
-      // A blocking pop must take no element for a client that may have gone.
-      const isBlocking = mayBlock(message.command.toUpperCase(), () => argumentsOf(message))
-      return this.command(message, stream, (isBlocking ? interrupt : abort).signal, order)
+      if (!mayBlock(message.command.toUpperCase(), () => argumentsOf(message)))
+        return this.command(message, stream, abort.signal, order)
+      return untilInputEnds(abort.signal, interrupt.signal, (signal, onWait) =>
+        this.command(message, stream, signal, order, onWait),
+      )
     }
     const window = new OrderedWindow(stream, windowLimits, memory, handle, this.shardOf)
     this.streams.add(window)
     stream.once('inputEnded', () => interrupt.abort())
     stream.once('cancelled', () => {
       window.abandon()
-      interrupt.abort()
       abort.abort()
     })
     stream.once('close', () => this.streams.delete(window))
@@ -251,6 +252,7 @@ export class ClusterNodeHandlers {
     stream: CommandStream,
     signal: AbortSignal,
     order: CallOrder,
+    onWait?: () => void,
   ): Promise<Buffer> | Buffer {
     const { isKeyed } = this.options
     const { service, caller } = stream.principal
@@ -272,6 +274,7 @@ export class ClusterNodeHandlers {
         timeoutMs: this.timeoutMs(stream.deadlineMs),
         callerTimeoutMs: callerTimeoutOf(stream.deadlineMs, message.startWithinMs),
         signal,
+        onWait,
         order,
         trace: traceOf(stream),
       }
@@ -313,6 +316,23 @@ export class ClusterNodeHandlers {
 
   private timeoutMs(deadlineMs: number): number {
     return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
+  }
+}
+
+/** Runs a blocking call. A client that has ended its input may have gone, so that ends the call too, but only once it has to wait. */
+async function untilInputEnds(
+  canceled: AbortSignal,
+  inputEnded: AbortSignal,
+  run: (signal: AbortSignal, onWait: () => void) => Promise<Buffer> | Buffer,
+): Promise<Buffer> {
+  const call = new AbortController()
+  const end = () => call.abort()
+  const endWith = (signal: AbortSignal) => (signal.aborted ? end() : signal.addEventListener('abort', end))
+  endWith(canceled)
+  try {
+    return await run(call.signal, () => endWith(inputEnded))
+  } finally {
+    for (const signal of [canceled, inputEnded]) signal.removeEventListener('abort', end)
   }
 }
 

@@ -53,9 +53,9 @@ const run =
       const value = await dispatcher.execute(client, plain.command, plain.args)
       return value.kind === 'null' || value.kind === 'null-array' ? null : replyOf(name)(value)
     }
-    return client.block(waitMs > 0, async signal => {
+    return client.block(waitMs > 0, async (signal, onWait) => {
       const taken = await client.principal.service.pops.take(
-        { type, keys, database, isReady, pop },
+        { type, keys, database, isReady, pop, onWait },
         waitMs,
         signal,
       )

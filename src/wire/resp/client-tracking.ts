@@ -4,12 +4,16 @@
  * Invariant: a reply is followed by an invalidation once its key changes. A key is tracked before its read starts, and
  * is untracked only together with an invalidation that goes out behind the replies of all commands started by then. A
  * reply therefore cannot overtake the invalidation that concerns it. An unneeded invalidation is always safe.
+ *
+ * The undeclared keys of a script are known only with its reply. Until then the connection receives the changes of all keys.
+ * Like any others, those are compared with the tracked keys only after the replies.
  */
 import { slotOf } from '../../base/api/slot.ts'
 import { hasCode } from '../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
 import type { Tracker, TrackingListener } from '../../cluster/node/tracking/ports.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
+import type { ScriptReads } from '../../core/commands/scripts/calls.ts'
 import { exec } from '../../core/commands/server/exec.ts'
 import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
@@ -27,6 +31,7 @@ interface Touched {
   readonly read: string[]
   readonly written: string[]
   isFlush: boolean
+  hasScript: boolean
   /** It may run on a shard other than that of `read` and `written`, so its revision cannot be used. */
   mayLeaveShard: boolean
 }
@@ -62,6 +67,8 @@ export class ClientTracking implements TrackingListener {
   private expected: { readonly command: string; readonly note: (revision: number) => void } | null = null
   /** The keys that the latest command tracked. */
   private lastRead: readonly string[] = []
+  /** The commands with scripts whose replies will be cached, and have not been written yet. */
+  private runningScripts = 0
   private settingsBytes = 0
   private isClosed = false
 
@@ -121,12 +128,15 @@ export class ClientTracking implements TrackingListener {
     const { read, written, isFlush } = touched
     this.lastRead = isCached ? read : []
     const added = this.lastRead.flatMap(key => this.track(key))
+    if (isCached && touched.hasScript) this.coverScript()
     // The change reaches this node's watch only after the reply. Until then the client would read its own old value.
     if (isFlush) this.lost()
     else if (!isNoLoop) this.invalidate(written.filter(key => this.isTracked(key)))
     // A revision belongs to one shard, and says nothing about a read that shares its entry with a write.
     if (
       isFlush ||
+      // An earlier script may turn out to have read a written key, so that change must not be skipped as the connection's own.
+      this.runningScripts > 0 ||
       touched.mayLeaveShard ||
       (read.length > 0 && written.length > 0) ||
       !isOneSlot([...read, ...written])
@@ -140,6 +150,25 @@ export class ClientTracking implements TrackingListener {
         for (const key of written) this.noteOwnWrite(`${database} ${revision} ${key}`)
       },
     }
+  }
+
+  private coverScript(): void {
+    const release = this.tracker.trackAll()
+    this.runningScripts++
+    this.client.pipeline.afterResponses(() => {
+      this.runningScripts--
+      release()
+    })
+  }
+
+  /** See `Call.onRead`. */
+  get onRead(): ((keys: ScriptReads) => void) | undefined {
+    return this.runningScripts > 0 ? this.trackReads : undefined
+  }
+
+  private readonly trackReads = (keys: ScriptReads): void => {
+    if (keys === 'too many') this.lost()
+    else for (const key of keys) this.track(key)
   }
 
   /** Called when the synchronous part of a command has run. */
@@ -272,7 +301,7 @@ function encode(version: RespVersion, lists: readonly RedisValue[]): Buffer {
 }
 
 function nothingTouched(): Touched {
-  return { read: [], written: [], isFlush: false, mayLeaveShard: false }
+  return { read: [], written: [], isFlush: false, hasScript: false, mayLeaveShard: false }
 }
 
 const scriptCall = /^EVAL(SHA)?(_RO)?$/
@@ -284,7 +313,7 @@ function touch(touched: Touched, name: string, args: readonly Bytes[]): void {
   }
   if (name === 'MULTI' || name === 'EXEC') return
   if (scriptCall.test(name)) {
-    touched.mayLeaveShard = true
+    touched.mayLeaveShard = touched.hasScript = true
     const keys = args.length < 2 ? [] : args.slice(2, 2 + Math.max(0, parseSafeInteger(args[1]!) ?? 0))
     add(touched.read, keys)
     return

@@ -105,6 +105,8 @@ export class RespClient implements PipelineProtocol<Request> {
   private queued: CallMemory | null = null
   /** Ends the wait of a blocking command. */
   private blocked: AbortController | null = null
+  /** That command has found that it must wait. Until then, the end of the client's input does not concern it. */
+  private isWaiting = false
   /** The number of commands that have blocked. */
   private blocks = 0
   /** A blocking read is not shown as `lastCommand` until it waits or ends, so that CLIENT UNBLOCK then works. */
@@ -208,11 +210,22 @@ export class RespClient implements PipelineProtocol<Request> {
     pipeline.flushPushed()
   }
 
-  /** Runs a command that may wait. `signal` aborts when it must stop waiting and take nothing more. */
-  async block(hasTimeout: boolean, run: (signal: AbortSignal) => Promise<RedisValue>): Promise<RedisValue> {
+  /**
+   * Runs a command that may wait. `signal` aborts when it must stop waiting and take nothing more. The command calls `onWait` once
+   * it knows that it has to wait.
+   */
+  async block(
+    hasTimeout: boolean,
+    run: (signal: AbortSignal, onWait: () => void) => Promise<RedisValue>,
+  ): Promise<RedisValue> {
     const { pipeline } = this
     const blocked = new AbortController()
-    if (pipeline.isInterrupted) blocked.abort()
+    if (pipeline.isGone || this.isEnding) blocked.abort()
+    const onWait = () => {
+      this.isWaiting = true
+      if (pipeline.isInterrupted) blocked.abort()
+    }
+    this.isWaiting = false
     this.blocked = blocked
     this.hasTimeout = hasTimeout
     this.blocks++
@@ -220,7 +233,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.showCommand()
     pipeline.setBlocked(true)
     try {
-      const reply = await run(blocked.signal)
+      const reply = await run(blocked.signal, onWait)
       // The client left while the command waited. As in Redis, the commands after it never run.
       if (pipeline.isInterrupted && (reply.kind === 'null-array' || reply.kind === 'null')) this.end()
       return reply
@@ -303,6 +316,8 @@ export class RespClient implements PipelineProtocol<Request> {
     const startedMs = this.dispatcher.options.clock.now()
     const trace = new Trace()
     trace.shareWaitMs = this.connection.costs.takeShareWaitMs()
+    // A batch of the total order can wait for its later commands, so it has no turn.
+    trace.turn = this.isOrderTotal ? null : this.connection.costs.turn
     this.trace = trace
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
     this.lastCommandMs = startedMs
@@ -337,10 +352,12 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   interrupt(): void {
-    this.blocked?.abort()
+    if (this.isWaiting) this.blocked?.abort()
   }
 
   gone(): void {
+    // An element that is popped for a client that has gone is lost.
+    this.blocked?.abort()
     this.replyAbort.abort()
   }
 
@@ -356,6 +373,7 @@ export class RespClient implements PipelineProtocol<Request> {
   /** For other clients it is gone at once, although its socket stays open until its client has read the last replies. */
   ending(): void {
     this.isEnding = true
+    this.blocked?.abort()
     this.tracking?.close()
     this.subscriptions.clear()
     this.dispatcher.clients.delete(this.id)

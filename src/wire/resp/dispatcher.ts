@@ -250,6 +250,7 @@ export class Dispatcher {
       totalOrder: name === 'PING' || name === 'ECHO' ? undefined : client.totalOrder,
       isAlone: client.pipeline.isExclusive,
       timeoutMs: this.options.messageTimeoutMs,
+      onRead: client.tracking?.onRead,
       signal,
       trace,
     }

@@ -5,6 +5,7 @@
 
 import type { SequenceNumber } from '../../base/api/sessions.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Call } from '../../cluster/node/ports.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import type { Trace } from '../../cluster/node/slow-log/trace.ts'
 import type { Command, Reply } from '../../core/commands/command.ts'
@@ -132,6 +133,7 @@ export interface TransactionPort<Client> {
 export interface TrackingPort<Client> {
   readonly settings: TrackingSettings<Client>
   readonly isRedirectBroken: boolean
+  readonly onRead: Call['onRead']
   isException: boolean
   configure(settings: TrackingSettings<Client>): Promise<void>
   changeUser(): void

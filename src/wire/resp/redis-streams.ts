@@ -22,8 +22,8 @@ export async function blockingRead(
   }))
   if (started.kind === 'done') return redisValue(command, args, started.result.reply)
   // The client counts as blocked only from here on, when it can no longer miss an entry.
-  return client.block(started.waitMs > 0, async signal => {
-    const pop = { ...started.pop, database: client.database }
+  return client.block(started.waitMs > 0, async (signal, onWait) => {
+    const pop = { ...started.pop, database: client.database, onWait }
     const found = await client.principal.service.pops.take(pop, started.waitMs, signal)
     if (found === null && signal.reason instanceof RespError) throw signal.reason
     return redisValue(command, args, found?.reply ?? { kind: 'nil' })

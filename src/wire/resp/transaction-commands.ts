@@ -1,6 +1,7 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. The logic is in transaction.ts. */
+import { revisionsOf } from './multi/watched-keys.ts'
 import { describe, type OwnCommand, plain } from './own-command.ts'
-import { revisionsOf, Transaction } from './transaction.ts'
+import { Transaction } from './transaction.ts'
 import { ok, RespError } from './values.ts'
 
 const flags = 'noscript loading stale fast'

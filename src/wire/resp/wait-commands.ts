@@ -39,7 +39,11 @@ function waitCommand(line: string, summary: string, parse: (args: readonly Bytes
     info: describe(line, 'generic', summary),
     run(client, args) {
       const wait = parse(args)
-      return client.block(Number.isFinite(wait.timeoutMs), signal => count(client, wait, signal))
+      return client.block(Number.isFinite(wait.timeoutMs), (signal, onWait) => {
+        // It counts the followers once, even if its signal has aborted.
+        onWait()
+        return count(client, wait, signal)
+      })
     },
     // As in Redis, it does not block inside a transaction.
     runQueued: (client, args) => count(client, { ...parse(args), timeoutMs: 0 }, client.signal),

@@ -5,6 +5,7 @@ import { isError } from '../../../src/base/errors.ts'
 import { featureLevels } from '../../../src/base/feature-levels.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { StateMachine } from '../../../src/core/commands/machine/machine.ts'
+import { requestArgs } from '../../../src/core/commands/scripts/request.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { reportedKeysMax } from '../../../src/core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
@@ -79,6 +80,31 @@ describe('a flush', () => {
     while (shard.machine.nextExpiry() !== null) shard.sweep(100)
     assert.equal(headers(), 0)
     assert.ok(Object.keys(shard.dump()).every(row => !row.startsWith(systemRows.flushed)))
+  })
+
+  it('deletes the keys that its own entry has stored, and leaves the others to the sweep', () => {
+    const shard = shardAt(featureLevels.flushAfterWrites, 1)
+    fill(shard, 1_000)
+    const script = `redis.call('set', 'new', 1) redis.call('hset', 'hash', 'f', 1) redis.call('set', '{a}filler1', 1, 'ex', 9)
+      redis.call('flushdb') redis.call('set', 'later', 1)`
+    const request = { routingKey: Buffer.from('a'), script: Buffer.from(script), form: 'body' } as const
+    const flags = { isReadOnly: false, isAllOrNothing: false, shardCount: 1, caller: 0, grants: null }
+    shard.call('SCRIPT.RUN', ...requestArgs({ ...request, ...flags, keys: [], args: [] }))
+    const headers = () => Object.keys(shard.dump()).filter(row => row.includes('filler')).length
+    assert.deepEqual(
+      [shard.call('DBSIZE'), shard.call('EXISTS', 'new', 'hash', '{a}filler1'), headers()],
+      [1, 0, 999],
+    )
+    while (shard.machine.nextExpiry() !== null) shard.sweep(100)
+    assert.deepEqual([headers(), shard.call('GET', 'later')], [0, '1'])
+  })
+
+  it('leaves RANDOMKEY the few keys that are written afterward', () => {
+    const shard = shardAt()
+    fill(shard, 4_000)
+    shard.call('FLUSHDB')
+    shard.call('SET', '{a}filler3000x', '')
+    for (let seed = 0; seed < 20; seed++) assert.equal(shard.call('RANDOMKEY', `${seed}`), '{a}filler3000x')
   })
 
   it('holds after a restart or a snapshot, and in a backup', () => {

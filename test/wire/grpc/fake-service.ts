@@ -156,6 +156,7 @@ export class FakeService implements NodeService {
       untrack() {},
       untrackAll() {},
       trackPrefix() {},
+      trackAll: () => () => {},
       close() {},
     }),
   }

@@ -1,6 +1,14 @@
 import assert from 'node:assert/strict'
-import { connect } from 'node:net'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
+import { credentials } from '@grpc/grpc-js'
+import {
+  ClusterNodeClient,
+  CommandRequest,
+  CommandResponse,
+} from '../../../src/base/gen/clusterpb/cluster.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
@@ -86,6 +94,86 @@ describe('a blocking pop', () => {
     assert.equal(await call(other, `CLIENT UNBLOCK ${id} NOW`), rejected)
     assert.equal(await call(other, `CLIENT UNBLOCK ${id} ERROR`), 1)
     assert.equal(await response, '-UNBLOCKED client unblocked via CLIENT UNBLOCK')
+  })
+
+  describe('of a client that has ended its input', () => {
+    const send = async (input: string) => {
+      const port = Number(cluster.addresses[0]!.split(':')[1])
+      return text(connect({ port, host: '127.0.0.1', allowHalfOpen: true }).end(input))
+    }
+    const fill = async () => {
+      for (const line of [
+        'DEL l z s after',
+        'RPUSH l job',
+        'ZADD z 1 job',
+        'XADD s 1-1 f job',
+        'XGROUP CREATE s g 0',
+      ])
+        await call(other, line)
+    }
+    const lines = [
+      ...['BLPOP l 0', 'BRPOP none l 0', 'BLMOVE l to LEFT LEFT 0', 'BRPOPLPUSH l to 0', 'BLMPOP 0 1 l LEFT'],
+      ...['BZPOPMIN z 0', 'BZPOPMAX z 0', 'BZMPOP 0 1 z MIN', 'XREAD BLOCK 0 STREAMS s 0'],
+      ...['XREADGROUP GROUP g c BLOCK 0 STREAMS s >', 'BLPOP awaited l 0'],
+    ]
+    // Another client waits for one key of the last command, which therefore joins the queues.
+    before(async () => void (await block('BLPOP awaited 0')).response.catch(() => {}))
+
+    it('returns an element that is there, and the commands behind it run', async () => {
+      for (const line of lines) {
+        await fill()
+        assert.match(await send(`SET before 1\r\n${line}\r\nINCR after\r\n`), /job\r\n.*:1\r\n$/s, line)
+      }
+    })
+
+    it('ends with nil if it has to wait, and the commands behind it do not run', async () => {
+      await fill()
+      for (const line of ['BLPOP none 0', 'BLPOP awaited 0', 'XREAD BLOCK 0 STREAMS s $'])
+        assert.equal(await send(`${line}\r\nINCR after\r\n`), '*-1\r\n', line)
+      assert.equal(await call(other, 'GET after'), null)
+    })
+
+    it('does the same over HTTP', async () => {
+      for (const line of [...lines, 'BLPOP none 0']) {
+        await fill()
+        const body = JSON.stringify({ command: line.split(' ') })
+        const head = `POST /command HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`
+        const response = await send(`${head}\r\n\r\n${body}`)
+        assert.match(response, /^HTTP\/1.1 200/, line)
+        assert.equal(response.includes('job'), line !== 'BLPOP none 0', line)
+      }
+    })
+
+    it('does the same in StreamCommand', async t => {
+      // gRPC has no way to close the sending side of its connection, so a proxy does that behind the request.
+      const proxy = createServer(socket => {
+        const port = Number(cluster.addresses[0]!.split(':')[1])
+        const node = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
+        for (const each of [socket, node]) each.on('error', () => {})
+        node.pipe(socket)
+        socket.on('close', () => node.destroy())
+        socket.on('data', chunk => {
+          if (!node.writableEnded) node.write(chunk)
+          if (/B[LRZ][A-Z]{3}|XREAD/.test(chunk.toString('latin1'))) node.end()
+        })
+      }).listen(0, '127.0.0.1')
+      await once(proxy, 'listening')
+      t.after(() => proxy.close())
+      const address = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
+      for (const line of [...lines, 'BLPOP none 0']) {
+        await fill()
+        const [command, key, ...args] = line.split(' ') as [string, string, ...string[]]
+        const options = { 'grpc.use_local_subchannel_pool': 1 }
+        const client = new ClusterNodeClient(address, credentials.createInsecure(), options)
+        t.after(() => client.close())
+        const stream = client.streamCommand({ deadline: Date.now() + 20_000 }).on('error', () => {})
+        stream.end(CommandRequest.create({ command, key, args: args.map(arg => Buffer.from(arg)) }))
+        const [response] = (await once(stream, 'data')) as [CommandResponse]
+        assert.equal(response.error, '', line)
+        const bytes = Buffer.from(CommandResponse.encode(response).finish())
+        assert.equal(bytes.includes('job'), line !== 'BLPOP none 0', line)
+      }
+    })
   })
 
   it('keeps waiting if its key changes type, while new callers are rejected', async () => {

@@ -146,14 +146,10 @@ describe('databases on two nodes', () => {
     }
   })
 
-  it('rejects commands and transactions across databases, and changes nothing', async () => {
+  it('rejects commands across databases, and changes nothing', async () => {
     await first('SELECT 1; SET a 1')
     for (const line of ['MOVE a 2', 'COPY a b DB 0', 'SWAPDB 1 2'])
       assert.match(String(await first(line)), /^-ERR .* is not supported/)
-    assert.match(
-      String((await first('MULTI; DEL a; SELECT 2; SET a 2; EXEC')).at(-1)),
-      /^-ERR the transaction has keys in databases 1 and 2/,
-    )
     assert.deepEqual(await first('COPY a b DB 1; DBSIZE; SELECT 2; DBSIZE'), [1, 2, 'OK', 0])
     assert.match(String(await second('INFO keyspace')), /^db1:keys=2,expires=0/m)
   })

@@ -95,6 +95,30 @@ describe('CLIENT TRACKING', () => {
     assert.equal(await peer.upTo('third'), invalidation('third'))
   })
 
+  it('tracks the undeclared keys that a script reads, in one shard, across shards and in a transaction', async () => {
+    const script = `"return redis.call('mget', unpack(ARGV))"`
+    const many = Array.from({ length: 8 }, (_, i) => `spread${i}`).join(' ')
+    for (const [key, ...lines] of [
+      ['{s}1', `EVAL_RO ${script} 0 {s}1`],
+      ['{s}2', `EVAL ${script} 1 {s} {s}2`],
+      ['spread7', `EVAL_RO ${script} 0 ${many}`],
+      ['{s}3', 'MULTI', `EVAL_RO ${script} 0 {s}3`, 'EXEC'],
+      ['{s}4', 'SELECT 3', `EVAL_RO ${script} 0 {s}4`],
+      ['spread6', ...many.split(' ').map(name => `EVAL_RO ${script} 1 declared-${name} ${name}`)],
+    ] as [string, ...string[]][]) {
+      const peer = await tracking()
+      await peer.run(...lines)
+      await write(...lines.filter(line => line.startsWith('SELECT')), 'SET unread 1', `SET ${key} 1`)
+      assert.equal(await peer.upTo(key), invalidation(key))
+    }
+  })
+
+  it('reports a write that follows the read of a script before its reply', async () => {
+    const peer = await tracking()
+    peer.socket.write(`SELECT 3\r\nEVAL_RO "return redis.call('get', 'next')" 0\r\nSET next 1\r\n`)
+    assert.equal(await peer.upTo('next'), `+OK _ +OK ${invalidation('next')}`)
+  })
+
   it('invalidates on the expiry of a key or a field, and on a flush', async () => {
     const peer = await tracking('BCAST PREFIX brief')
     for (const line of ['SET brief 1 PX 400', 'HSETEX brief PX 400 FIELDS 1 f v']) {

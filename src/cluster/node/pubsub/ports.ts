@@ -92,7 +92,7 @@ export interface WaitingPop<Result> {
   readonly pop: () => Promise<Result | null>
   /** `pop` only reports an element; the client removes it in a separate request. */
   readonly isDeferred?: true
-  /** Called once if there is no element yet. It may abort the signal. */
+  /** Called once if the caller has to wait: there is no element, or none is left by earlier waiters. It may abort the signal. */
   readonly onWait?: (() => void) | undefined
 }
 

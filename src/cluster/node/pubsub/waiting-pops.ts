@@ -63,7 +63,9 @@ export class WaitingPops implements PopService {
     if (signal.aborted) return null
     const isFirst = !names.some(name => this.queues.get(name)?.hasWaiters)
     const found = isReady && isFirst ? await pop.pop() : null
-    if (found === null) pop.onWait?.()
+    // Earlier waiters may leave an element, or wait for other keys. Only the queues can tell.
+    const isUndecided = isReady && !isFirst
+    if (found === null && !isUndecided) pop.onWait?.()
     if (found !== null || signal.aborted) return found
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (this.waiters.size >= waitersMax)
@@ -82,7 +84,11 @@ export class WaitingPops implements PopService {
       signal.addEventListener('abort', end, { once: true })
       this.waiters.add(waiter)
       const queues = pop.keys.map((key, i) => this.queueOf(names[i]!, key, pop))
-      for (const queue of queues) queue.join(waiter)
+      const served = queues.map(queue => queue.join(waiter))
+      if (isUndecided)
+        void Promise.all(served).then(() => {
+          if (this.waiters.has(waiter)) pop.onWait?.()
+        })
     })
   }
 
@@ -143,7 +149,8 @@ class KeyQueue {
    */
   private readonly claims: (() => void)[] = []
   private lastWaitedMs = 0
-  private isServing = false
+  /** Resolves when no element is left for the waiters. Null while none are being handed out. */
+  private serving: Promise<void> | null = null
   private isDue = false
   private isRetrying = false
 
@@ -161,9 +168,10 @@ class KeyQueue {
     return this.waiters.size > 0
   }
 
-  join(waiter: Waiter): void {
+  /** Resolves once the waiter has had its turn at the elements that are there now. */
+  join(waiter: Waiter): Promise<void> {
     this.waiters.add(waiter)
-    void this.serve()
+    return this.serve()
   }
 
   private async run(): Promise<void> {
@@ -216,16 +224,19 @@ class KeyQueue {
   }
 
   /** Hands out elements until the key or the queue is empty. */
-  private async serve(): Promise<void> {
+  private serve(): Promise<void> {
     this.isDue = true
-    if (this.isServing) return
-    this.isServing = true
+    this.serving ??= this.handOut()
+    return this.serving
+  }
+
+  private async handOut(): Promise<void> {
     while (this.isDue) {
       this.isDue = false
       for (let ready = await this.ready(); ready.length > 0; ready = await this.ready())
         await this.wakeAll(ready)
     }
-    this.isServing = false
+    this.serving = null
   }
 
   /** The pops start oldest first, and run concurrently. */

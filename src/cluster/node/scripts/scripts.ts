@@ -33,7 +33,7 @@ import { atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../../core/commands/server/exec.ts'
 import type { RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
 import { count, nested, nil, valueOrNil } from '../../../core/commands/shared/replies.ts'
-import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { Channels } from '../pubsub/channels.ts'
@@ -49,7 +49,7 @@ import { procedureOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
 import { findEarlierResult, missingSha } from './earlier-result.ts'
 import type { ScriptMode } from './ports.ts'
-import { ScriptCall } from './script-call.ts'
+import { reportsReads, ScriptCall } from './script-call.ts'
 import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
@@ -366,6 +366,7 @@ export class Scripts {
           isOnlyCopy,
           hasShortCursors: true,
           positions: state.positions,
+          reportsReads: reportsReads(call, levelIn(this.options.metadata())),
           shardCount,
           caller,
           grants,
@@ -408,6 +409,7 @@ export class Scripts {
       if (script === null || rejectionIn(reply) !== undefined) return reply
       const outcome = finishedIn(reply)
       if (outcome.flush !== null) call.onFlush?.(call, outcome.flush)
+      call.onRead?.(outcome.reads)
       if (outcome.caller === state.caller) outcomes.push(outcome)
       if (outcome.isNew) pending.push(this.spread(script, state, script.isReadOnly && transaction === null))
       else if (isInShard) this.bodies.noteAt(state.shard, script.sha)

@@ -1,7 +1,8 @@
 /** Runs a script in one pass of a trial, on the main thread. A long script pauses between its commands. */
 
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { assert } from '../../../base/lib/assert.ts'
+import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
 import { type Backend, type Evaluated, ScriptCalls } from '../../../core/commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../../core/commands/scripts/computation.ts'
@@ -17,8 +18,9 @@ import type { Meter } from '../../../core/commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import { rejectionIn } from '../../../core/commands/server/exec.ts'
 import type { CursorSearch, RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
-import { elementsOf } from '../../../core/commands/shared/replies.ts'
+import { done, elementsOf } from '../../../core/commands/shared/replies.ts'
 import { isRejection } from '../../../core/commands/transactions/piece.ts'
+import { readLevel } from '../../../core/keyspace/limits.ts'
 import type { Cost, Trial } from '../transactions/trial/ports.ts'
 import type { ScriptAccess } from './ports.ts'
 
@@ -27,6 +29,8 @@ export const trialScriptLimits = {
   incrementSteps: 2_000_000,
 }
 
+/** The keys of one DEL of a flush. */
+const deletedKeysMax = 256
 const totalStepsMax = 20 * scriptStepsMax
 /** Replicas pause in a piece by its number of arguments, so this much work for each does not block them. */
 const pacedStepsPerItem = 2_000
@@ -71,6 +75,7 @@ export interface TrialContext {
   readonly seed: number
   readonly isDatabaseFull: boolean
   readonly access: ScriptAccess | undefined
+  readonly declaredKeys: Backend['declaredKeys']
   readonly subscribers: SubscriberCounts
   readonly recallPosition: RecallPosition
   /** Gets the steps of each increment. */
@@ -123,12 +128,14 @@ class TrialBackend implements Backend {
   readonly shardCount: number
   readonly hasShortCursors = true
   readonly may: Backend['may']
+  readonly declaredKeys: Backend['declaredKeys']
   private readonly context: TrialContext
 
   constructor(context: TrialContext) {
     const { table, access } = context
     this.context = context
     this.table = table
+    this.declaredKeys = context.declaredKeys
     this.isDatabaseFull = context.isDatabaseFull
     this.level = context.trial.level
     this.shardCount = context.trial.shardCount
@@ -155,6 +162,7 @@ class TrialBackend implements Backend {
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
     const rejection = rejectionOf(command, args)
     if (rejection !== null) return rejection
+    if (command.name === 'FLUSHDB') return this.flush(meter)
     const lengthOf = (key: Bytes) => {
       const reply = this.call('STRLEN', [key], meter, 0)
       return reply.kind === 'count' ? Number(reply.count) : 0
@@ -164,6 +172,18 @@ class TrialBackend implements Backend {
     this.context.budget.noteCommand(steps, 0, 0)
     const reply = this.call(command.name, args, meter, stepsPerByte)
     return rejectionIn(reply) ?? reply
+  }
+
+  /** Deletes the keys that KEYS finds, so it has the guarantee of that command. */
+  private flush(meter: Meter): Reply | RoundhouseError {
+    const listing = this.call('KEYS', [fromLatin1('*')], meter, 0)
+    assert(listing.kind === 'list', 'KEYS returns a list')
+    for (let from = 0; from < listing.items.length; from += deletedKeysMax) {
+      const keys = listing.items.slice(from, from + deletedKeysMax).map(({ key }) => key!)
+      const rejection = rejectionIn(this.call('DEL', keys, meter, 0))
+      if (rejection !== undefined) return rejection
+    }
+    return done
   }
 
   /** The rows are charged after the command, because an exception inside it would count as a failure of the shard. */
@@ -195,14 +215,16 @@ function costOf(stepsPerByte: number): Cost {
 
 /** The trial checks everything else. */
 function rejectionOf(command: Command, args: readonly Bytes[]): RoundhouseError | null {
-  // Locks cover keys, so they cannot keep a count or a flush of all keys valid until the commit.
-  if (command.keys === 'every-shard' || (command.plan !== undefined && !listsKeys(command.name)))
+  // Locks cover keys of this database, so they cannot keep a count valid until the commit, or flush other databases.
+  const isListing = listsKeys(command.name) || command.name === 'FLUSHDB'
+  if (command.keys === 'every-shard' || (command.plan !== undefined && !isListing))
     return invalid(
       `${command.name} in a script in database 0`,
-      'KEYS, SCAN or commands that name their keys; call it outside the script, or select a database from 1 to 15',
+      'KEYS, SCAN, FLUSHDB or commands that name their keys; call it outside the script, or select a database from 1 to 15',
     )
   try {
     command.redis?.check?.(args)
+    if (command.name === 'FLUSHDB') command.check?.(args, 0, readLevel)
     return null
   } catch (error) {
     if (!isRejection(error)) throw error

@@ -40,6 +40,7 @@ export async function runBatch(
   const { isStationary = false, isNoTouch = false, timeoutMs, signal } = (writer ?? calls[0]!).call
   // Only calls with scripts have it, and they all come from one user.
   const access = calls.findLast(({ call }) => call.access !== undefined)?.call.access
+  const onRead = calls.findLast(({ call }) => call.onRead !== undefined)?.call.onRead
   try {
     const { reply } = await host.execute({
       command: exec.name,
@@ -59,6 +60,7 @@ export async function runBatch(
       timeoutMs,
       trace,
       batch: report,
+      onRead,
       ...(signal && { signal }),
       ...(access && { access }),
     })

@@ -22,6 +22,8 @@ export interface Tracker {
   /** Some later changes of these keys may still be reported. */
   untrackAll(): void
   trackPrefix(prefix: string): void
+  /** Reports the changes of all keys until the result is called. It must not be combined with prefixes. */
+  trackAll(): () => void
   close(): void
 }
 

@@ -83,6 +83,7 @@ export class Tracking implements TrackingService {
   open(listener: TrackingListener): Tracker {
     let keys = new Set<string>()
     const prefixes = new Set<string>()
+    let holdersOfAll = 0
     const untrack = (key: string) => {
       if (!keys.delete(key)) return
       this.index.remove('key', key, listener)
@@ -117,11 +118,17 @@ export class Tracking implements TrackingService {
         prefixes.add(prefix)
         this.index.add('prefix', prefix, listener)
       },
+      trackAll: () => {
+        if (holdersOfAll++ === 0 && this.listeners.has(listener)) this.index.add('prefix', '', listener)
+        return () => {
+          if (--holdersOfAll === 0) this.index.remove('prefix', '', listener)
+        }
+      },
       close: () => {
         this.listeners.delete(listener)
         this.doubted.delete(listener)
         untrackAll()
-        for (const prefix of prefixes) this.index.remove('prefix', prefix, listener)
+        for (const prefix of ['', ...prefixes]) this.index.remove('prefix', prefix, listener)
       },
     }
   }

@@ -26,6 +26,7 @@ import {
   scanOf,
   threadCursors,
 } from '../shared/numeric-cursors.ts'
+import { keysOf } from '../shared/scatter.ts'
 import { SortPatternError } from '../shared/sort.ts'
 import { readDecimalCursor, writeDecimalCursor } from './decimal-cursors.ts'
 import type { Program } from './engine.ts'
@@ -55,6 +56,8 @@ export interface Backend {
   findPosition(search: CursorSearch, meter: Meter): Bytes
   /** Null if the caller may do everything. */
   readonly may: ((need: ScriptNeed) => boolean) | null
+  /** Null unless the caller wants to know which keys the script reads besides these. */
+  readonly declaredKeys: readonly Bytes[] | null
 }
 
 export interface Message {
@@ -70,8 +73,14 @@ export interface ScriptFlush {
   readonly stampMs: number
 }
 
+/** The undeclared keys of a script's read commands, with one character per byte. */
+export type ScriptReads = readonly string[] | 'too many'
+
+const readBytesMax = 1024 * 1024
+
 export interface Evaluated extends Readonly<Pick<ScriptCalls, 'messages' | 'denied' | 'flush'>> {
   readonly value: RedisValue
+  readonly reads: ScriptReads
 }
 
 /** In steps (lua/budget.ts). */
@@ -108,12 +117,17 @@ export class ScriptCalls implements ScriptHost {
   denied: ScriptNeed | null = null
   /** For the event log. */
   flush: ScriptFlush | null = null
+  /** The declared keys and those in `reads`. Null if reads are not reported. */
+  private readonly knownKeys: Set<string> | null
+  private readonly reads: string[] = []
+  private readBytes = 0
   /** The last command that exceeded a limit, and the error value that the script received for it. */
   private overLimit: { readonly error: RoundhouseError; readonly text: string } | null = null
 
   /** Throws OOM. */
   constructor(backend: Backend, program: Program, isReadOnly: boolean) {
     this.backend = backend
+    this.knownKeys = backend.declaredKeys && new Set(backend.declaredKeys.map(key => toLatin1(key)))
     this.isReadOnly = isReadOnly || program.isReadOnly
     this.rejectsGrowth = backend.isDatabaseFull && !this.isReadOnly && program.allowsOom !== true
     // A script that declares its flags is rejected like a command that adds data, together with its transaction.
@@ -165,6 +179,8 @@ export class ScriptCalls implements ScriptHost {
       isCurrent ? withoutLongKeys(name, args, this.backend.table) : args,
       meter,
     )
+    // A script can return what it has concluded from an error too.
+    if (command.access === 'read') this.noteReads(command, args, reply)
     if (!(reply instanceof Error)) {
       // A session stores the outcome.
       if (command.destroys && this.backend.level >= featureLevels.restoreTimes)
@@ -183,7 +199,21 @@ export class ScriptCalls implements ScriptHost {
     const { overLimit } = this
     if (overLimit !== null && value.kind === 'error' && value.text.startsWith(overLimit.text))
       throw overLimit.error
-    return { value, messages: this.messages, denied: this.denied, flush: this.flush }
+    const reads = this.readBytes > readBytesMax ? 'too many' : this.reads
+    return { value, messages: this.messages, denied: this.denied, flush: this.flush, reads }
+  }
+
+  private noteReads(command: Command, args: readonly Bytes[], reply: Reply | RoundhouseError): void {
+    const { knownKeys } = this
+    // Any other error may mean that the arguments name no keys.
+    if (knownKeys === null || (reply instanceof Error && reply.code !== 'WRONG_TYPE')) return
+    for (const key of keysOf(command, args)) {
+      const name = toLatin1(key)
+      if (this.readBytes > readBytesMax || name.length > limits.keyBytesMax || knownKeys.has(name)) continue
+      knownKeys.add(name)
+      this.reads.push(name)
+      this.readBytes += name.length + 8
+    }
   }
 
   isAllowed(words: readonly Bytes[]): boolean | null {

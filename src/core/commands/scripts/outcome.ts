@@ -4,7 +4,7 @@ import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
-import type { Message, ScriptFlush } from './calls.ts'
+import type { Message, ScriptFlush, ScriptReads } from './calls.ts'
 import type { ScriptNeed } from './grants.ts'
 
 /** The script ran to its end or to an error, and its writes were applied. */
@@ -20,6 +20,8 @@ export interface Finished {
   readonly messages: readonly Message[]
   readonly denied: ScriptNeed | null
   readonly flush: ScriptFlush | null
+  /** Empty unless the request has asked for them. */
+  readonly reads: ScriptReads
 }
 
 /** The entry changed nothing and is not stored in the session, so the node can try again in another way. */
@@ -47,8 +49,11 @@ function needIn(bytes: Bytes): ScriptNeed {
   return { action: text.slice(0, space) as ScriptNeed['action'], name: text.slice(space + 1) }
 }
 
-/** An array: the value and, unless all are empty, `isNew`, `caller`, `denied`, three items for each message and two for a flush. */
-export function finishedReply({ value, isNew, caller, messages, denied, flush }: Finished): Reply {
+/**
+ * An array: the value and, unless all are empty, `isNew`, `caller`, `denied`, three items for each message and two for a flush. If
+ * there are `reads`, they come last: as an array, or as null for too many.
+ */
+export function finishedReply({ value, isNew, caller, messages, denied, flush, reads }: Finished): Reply {
   const items = [value]
   if (isNew || messages.length > 0 || denied !== null || flush !== null)
     items.push(
@@ -59,6 +64,8 @@ export function finishedReply({ value, isNew, caller, messages, denied, flush }:
   for (const { channel, message, isSharded } of messages)
     items.push(bulk(channel), bulk(message), integer(Number(isSharded)))
   if (flush !== null) items.push(bulk(fromLatin1(flush.command)), integer(flush.stampMs))
+  if (reads === 'too many') items.push({ kind: 'null' })
+  else if (reads.length > 0) items.push({ kind: 'array', items: reads.map(key => bulk(fromLatin1(key))) })
   return { kind: 'nested', value: { kind: 'array', items } }
 }
 
@@ -68,7 +75,9 @@ export function finishedIn(reply: Reply): Finished {
       why: 'the script has run, but its reply was too large to keep for a retry',
     })
   assert(reply.kind === 'nested' && reply.value.kind === 'array', 'a script has an outcome')
-  const { items } = reply.value
+  const all = reply.value.items
+  const reads = all.length > 1 ? readsIn(all.at(-1)!) : null
+  const items = reads === null ? all : all.slice(0, -1)
   const messages: Message[] = []
   let at = 4
   for (; at + 3 <= items.length; at += 3)
@@ -87,7 +96,13 @@ export function finishedIn(reply: Reply): Finished {
     messages,
     denied,
     flush,
+    reads: reads ?? [],
   }
+}
+
+function readsIn(item: RedisValue): ScriptReads | null {
+  if (item.kind === 'array') return item.items.map(key => toLatin1(bytesOf(key)))
+  return item.kind === 'null' ? 'too many' : null
 }
 
 /** No scan produces this cursor. */

@@ -7,6 +7,7 @@
  *  header  flags 1 byte (see `flags`) · varint shards · varint number of KEYS · varint caller
  *          [varint count · each grant: action 1 byte, verdict 1 byte, sized name]
  *          [varint count · each cursor: sized ID in UTF-8, sized position]
+ *          [1 byte: 1, if the outcome must have the undeclared keys that the script reads]
  * ```
  */
 import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
@@ -33,6 +34,8 @@ export interface ScriptRequest extends ScriptInput {
    * shard may ask for more. It needs feature level 11.
    */
   readonly positions?: ReadonlyMap<string, Bytes> | undefined
+  /** Only together with `positions`. It needs feature level 14. */
+  readonly reportsReads?: boolean
   readonly shardCount: number
   /** A random number that identifies the call at its node (outcome.ts). */
   readonly caller: number
@@ -81,6 +84,7 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
     header.sized(fromUtf8(id))
     header.sized(position)
   }
+  if (request.reportsReads === true) header.byte(1)
   return [request.routingKey, header.finish(), request.script, ...keys, ...request.args]
 }
 
@@ -114,6 +118,8 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     return { action, verdict, name: toLatin1(header.sized()) }
   })
   const positions = header.isAtEnd ? undefined : readPositions(header)
+  const reportsReads = !header.isAtEnd
+  if (reportsReads && header.byte() !== 1) throw new Malformed('header of a script')
   header.end()
   return {
     routingKey: args[0]!,
@@ -125,6 +131,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     isAllOrNothing: has(flags.allOrNothing),
     hasShortCursors: has(flags.shortCursors),
     positions,
+    ...(reportsReads && { reportsReads }),
     shardCount,
     caller,
     grants: has(flags.grants) ? { list, isComplete: has(flags.completeGrants) } : null,

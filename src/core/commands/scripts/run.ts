@@ -99,9 +99,10 @@ function evaluate(
   }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
   const calls = new ScriptCalls(backend, program, !mayWrite || request.isReadOnly)
-  const { value, messages, denied, flush } = calls.finish(runScript(program, request, calls, budget))
+  const evaluated = calls.finish(runScript(program, request, calls, budget))
+  const { value, messages, denied, flush, reads } = evaluated
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
-  return finishedReply({ value, isNew, caller, messages, denied, flush })
+  return finishedReply({ value, isNew, caller, messages, denied, flush, reads })
 }
 
 const put = write({

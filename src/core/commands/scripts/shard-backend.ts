@@ -38,6 +38,7 @@ export class ShardBackend implements Backend {
   readonly shardCount: number
   readonly hasShortCursors: boolean
   readonly may: Backend['may']
+  readonly declaredKeys: Backend['declaredKeys']
   private readonly keyspace: Keyspace
   private readonly inner: InnerRunner
   private readonly commands: Commands
@@ -58,6 +59,7 @@ export class ShardBackend implements Backend {
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
     this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
     this.positions = request.positions
+    this.declaredKeys = request.reportsReads === true ? request.keys : null
     this.shard = this.shardOf(request.routingKey)
     const decide = request.grants === null ? null : deciderOf(request.grants)
     this.may = decide && ((need: ScriptNeed) => decide(need) ?? abortForRetry({ kind: 'right', need }))

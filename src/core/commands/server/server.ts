@@ -5,7 +5,7 @@ import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { Prng } from '../../../base/lib/prng.ts'
 import { limits, readLevel } from '../../keyspace/limits.ts'
-import { countExpiring, randomKey } from '../../keyspace/scan.ts'
+import { anyLiveKey, countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { type Command, type Plan, type Reply, read, write } from '../command.ts'
 import { packedWrite } from '../machine/large-writes.ts'
 import { rejectSyntax } from '../shared/errors.ts'
@@ -123,7 +123,12 @@ const randomkey = read({
       },
     }
   },
-  run: (keyspace, [seed]) => valueOrNil(randomKey(keyspace.keys, seed === undefined ? 0 : parseSeed(seed))),
+  run({ keys, level }, [given]) {
+    const seed = given === undefined ? 0 : parseSeed(given)
+    // Below that level every replica runs a script, and must get the reply that it got first.
+    const maySearch = level >= featureLevels.effects
+    return valueOrNil(randomKey(keys, seed) ?? (maySearch ? anyLiveKey(keys, seed) : undefined))
+  },
 })
 
 function parseSeed(text: Uint8Array): number {

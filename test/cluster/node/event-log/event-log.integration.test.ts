@@ -146,7 +146,8 @@ describe('the event log of a node', () => {
       await admin.fetchTopicOffsets('topic')
       await admin.deleteTopicRecords({ topic: 'topic', partitions: [{ partition: 0, offset: '-1' }] })
       await admin.deleteTopics({ topics: ['topic'] })
-      await redis.multi().flushall().del('k').exec()
+      await redis.flushall()
+      await redis.multi().flushdb().del('k').exec()
       await redis.select(1)
       await redis.eval('redis.call("flushdb")', 0)
     } finally {
@@ -165,6 +166,7 @@ describe('the event log of a node', () => {
         'the stream topic was truncated before offset 0 of partition 0',
         'the stream topic was deleted',
         'all databases were flushed',
+        'database 0 was flushed in a transaction',
         'database 1 was flushed by a script',
       ],
     )

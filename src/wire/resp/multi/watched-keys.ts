@@ -1,0 +1,73 @@
+/** WATCH records a token for each key, which EXEC checks (commands/server/guard.ts). */
+
+import { hasCode } from '../../../base/errors.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Command } from '../../../core/commands/command.ts'
+import { guard, revision, watch } from '../../../core/commands/server/guard.ts'
+import type { RespClient } from '../client.ts'
+
+/** The tokens of the watched keys of one database. */
+export type Tokens = ReadonlyMap<string, number>
+
+const callsAtOnce = 512
+
+/** Returns the token of each key. A key's name starts with one character for its database. */
+export async function revisionsOf(
+  client: RespClient,
+  keys: readonly Bytes[],
+): Promise<ReadonlyMap<string, number>> {
+  const prefix = String.fromCharCode(client.database)
+  const tokens = await inSteps(keys, key => tokenOf(client, key))
+  return new Map(keys.map((key, i) => [prefix + toLatin1(key), tokens[i]!]))
+}
+
+/** `watched` has results of `revisionsOf`. */
+export function tokensByDatabase(watched: ReadonlyMap<string, number>): ReadonlyMap<number, Tokens> {
+  const databases = new Map<number, Map<string, number>>()
+  for (const [name, token] of watched) {
+    const database = name.charCodeAt(0)
+    databases.set(database, (databases.get(database) ?? new Map()).set(name.slice(1), token))
+  }
+  return databases
+}
+
+/** Checks keys of the selected database outside of a transaction. */
+export async function areUnchanged(client: RespClient, watched: Tokens): Promise<boolean> {
+  const isUnchanged = async ([key, token]: readonly [string, number]) => {
+    if (token >= 0) return (await countOf(client, revision, fromLatin1(key))) === token
+    try {
+      await client.dispatcher.call(client, guard, guardArgs(key, token))
+      return true
+    } catch (error) {
+      if (hasCode(error, 'CONDITION_NOT_MET')) return false
+      throw error
+    }
+  }
+  return (await inSteps([...watched], isUnchanged)).every(Boolean)
+}
+
+/** Makes one call per item, a limited number at a time. */
+async function inSteps<Item, Result>(
+  items: readonly Item[],
+  call: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = []
+  for (let from = 0; from < items.length; from += callsAtOnce)
+    results.push(...(await Promise.all(items.slice(from, from + callsAtOnce).map(call))))
+  return results
+}
+
+/** Watching an existing key is a read. Only a missing key costs a write. */
+async function tokenOf(client: RespClient, key: Bytes): Promise<number> {
+  const current = await countOf(client, revision, key)
+  return current !== 0 ? current : countOf(client, watch, key)
+}
+
+async function countOf(client: RespClient, command: Command, key: Bytes): Promise<number> {
+  const reply = await client.dispatcher.call(client, command, [key])
+  return reply.kind === 'count' ? Number(reply.count) : 0
+}
+
+export function guardArgs(key: string, token: number): readonly Bytes[] {
+  return [fromLatin1(key), fromLatin1(String(token))]
+}

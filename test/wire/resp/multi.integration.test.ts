@@ -1,0 +1,178 @@
+/** Commands without keys, and keys of several databases, in MULTI. */
+import assert from 'node:assert/strict'
+import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
+import { Prng } from '../../../src/base/lib/prng.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { keylessLimits } from '../../../src/wire/resp/multi/keyless.ts'
+import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+
+const defaults = { ...keylessLimits }
+const opened: RedisConnection[] = []
+let cluster: Cluster
+let send: Awaited<ReturnType<typeof open>>
+let other: typeof send
+
+/** Returns a function that sends commands, separated by semicolons, as one pipeline. */
+async function open(node: number) {
+  const connection = await RedisConnection.open(Number(cluster.addresses[node]!.split(':')[1]))
+  opened.push(connection)
+  return (lines: string) => Promise.all(lines.split('; ').map(line => connection.call(line.split(' '))))
+}
+
+const multi = async (lines: string) => (await send(`MULTI; ${lines}; EXEC`)).at(-1) as unknown[]
+const sorted = (reply: unknown) => (Array.isArray(reply) ? reply.toSorted() : reply)
+const pairs = (count: number) => Array.from({ length: count }, (_, i) => `key:${i} ${i}`).join(' ')
+
+before(async () => {
+  cluster = await startCluster({ nodes: 2, shardCount: 4, settings: { message_timeout: '30s' } })
+  send = await open(0)
+  other = await open(1)
+})
+beforeEach(() => Promise.all([send('SELECT 0; FLUSHALL'), other('SELECT 0')]))
+afterEach(() => Object.assign(keylessLimits, defaults))
+after(async () => {
+  for (const each of opened) each.close()
+  await cluster.stop()
+})
+
+for (const [name, database, listedKeysMax] of [
+  ['database 1', 1, defaults.listedKeysMax],
+  ['a small database 0', 0, defaults.listedKeysMax],
+  ['a large database 0', 0, -1],
+] as const)
+  describe(`MULTI in ${name}`, () => {
+    beforeEach(async () => {
+      Object.assign(keylessLimits, { listedKeysMax })
+      await Promise.all([send(`SELECT ${database}`), other(`SELECT ${database}`)])
+    })
+
+    it('runs each command at its position', async () => {
+      const random = new Prng(7)
+      const keys = new Set<string>()
+      const size = () => keys.size
+      const set = (key: string, reply: unknown) => {
+        keys.add(key)
+        return reply
+      }
+      const flush = () => {
+        keys.clear()
+        return 'OK'
+      }
+      const models: Record<string, (key: string) => unknown> = {
+        'SET K 1': key => set(key, 'OK'),
+        'MSET K 1 K 2': key => set(key, 'OK'),
+        "EVAL return(redis.call('set',ARGV[1],1)) 0 K": key => set(key, 'OK'),
+        'DEL K': key => Number(keys.delete(key)),
+        DBSIZE: size,
+        dbsize: size,
+        'keys *': () => [...keys].sort(),
+        FLUSHDB: flush,
+        FLUSHALL: flush,
+      }
+      const templates = Object.keys(models)
+      for (let round = 0; round < 25; round++) {
+        const chosen = Array.from({ length: 1 + random.below(7) }, () => ({
+          template: templates[random.below(templates.length)]!,
+          key: 'abcdef'[random.below(6)]!,
+        }))
+        const lines = chosen.map(({ template, key }) => template.replaceAll(/\bK\b/g, key)).join('; ')
+        const expected = chosen.map(({ template, key }) => models[template]!(key))
+        assert.deepEqual((await multi(lines)).map(sorted), expected, lines)
+      }
+    })
+
+    it('draws and scans the keys that exist at that position', async () => {
+      await send('SET old 1')
+      assert.deepEqual(
+        await multi('RANDOMKEY; DEL old; RANDOMKEY; SET new 1; RANDOMKEY; SCAN 0 COUNT 100; DEL new; SCAN 0'),
+        ['old', 1, null, 'OK', 'new', ['0', ['new']], 1, ['0', []]],
+      )
+    })
+
+    it('continues a scan inside and outside of transactions', async () => {
+      await send(`MSET ${pairs(60)}`)
+      const found = new Set<string>()
+      for (let [cursor, i] = ['0', 0]; i === 0 || cursor !== '0'; i++) {
+        const line = `SCAN ${cursor} COUNT 7`
+        const page = i % 2 === 0 ? (await multi(`GET a; ${line}; GET b`))[1] : (await send(line))[0]
+        const [next, keys] = page as [string, string[]]
+        for (const key of keys) found.add(key)
+        cursor = next
+      }
+      assert.equal(found.size, 60)
+    })
+
+    it('fails only a command with invalid arguments', async () => {
+      const replies = await multi('SET a 1; FLUSHDB NOW; SCAN x; DBSIZE; GET a')
+      assert.deepEqual(replies, ['OK', ...(await send('FLUSHDB NOW; SCAN x')), 1, '1'])
+    })
+
+    it('applies nothing if an argument exceeds a limit', async () => {
+      await send('SET a 1')
+      assert.match(String(await multi(`FLUSHDB; SET ${'k'.repeat(100_000)} 1`)), /^-ERR .*key/)
+      assert.deepEqual(await send('GET a'), ['1'])
+    })
+
+    it('applies nothing if a watched key has changed, and is not aborted by its own flush', async () => {
+      for (const lines of [
+        'FLUSHDB; SET a 2',
+        'DBSIZE; KEYS *; SET a 2',
+        'SET a 2; FLUSHALL; SET a 2',
+        'FLUSHDB',
+      ]) {
+        await send('SET a 0; WATCH a')
+        await other('SET a 1')
+        assert.equal(await multi(lines), null, lines)
+        assert.deepEqual(await send('GET a; WATCH a'), ['1', 'OK'])
+        assert.equal((await multi(lines)).at(-1), 'OK', lines)
+      }
+    })
+
+    it('flushes and lists thousands of keys between writes', async () => {
+      await send(`MSET ${pairs(3_000)}`)
+      const [, keys, ...rest] = await multi('SET a 1; KEYS *; DBSIZE; FLUSHDB; SET b 1; DBSIZE')
+      assert.deepEqual([(keys as string[]).length, ...rest], [3_001, 3_001, 'OK', 'OK', 1])
+      assert.deepEqual(await send('KEYS *; RANDOMKEY'), [['b'], 'b'])
+    })
+
+    if (listedKeysMax > 0)
+      it('shows no reader the empty database during a reload', async () => {
+        await send('SET price 0')
+        let isReloading = true
+        const reloading = (async () => {
+          for (let i = 0; i < 15; i++)
+            await multi(`${i % 2 ? 'FLUSHDB' : 'FLUSHALL'}; MSET price ${i} stock ${i}`)
+        })().finally(() => (isReloading = false))
+        while (isReloading) assert.notEqual((await other('GET price'))[0], null)
+        await reloading
+      })
+  })
+
+describe('MULTI in several databases', () => {
+  it('gives each command the reply of its position', async () => {
+    await send('SELECT 5; SET other 1; SELECT 1')
+    assert.deepEqual(
+      await multi('INCR a; SELECT 2; INCR a; SELECT 1; INCR a; FLUSHALL; INCR a; SELECT 0; INCR a; DBSIZE'),
+      [1, 'OK', 1, 'OK', 2, 'OK', 1, 'OK', 1, 1],
+    )
+    assert.deepEqual(await send('GET a; SELECT 2; DBSIZE; SELECT 5; DBSIZE'), ['1', 'OK', 0, 'OK', 0])
+  })
+
+  it('applies nothing in any database if a watched key has changed', async () => {
+    for (const lines of ['SET b 1; SELECT 1; SET a 2', 'SET b 1']) {
+      await send('SELECT 1; WATCH a; SELECT 2')
+      await other('SELECT 1; INCR a')
+      assert.equal(await multi(lines), null)
+      assert.deepEqual(await send('DBSIZE'), [0])
+    }
+  })
+
+  it('is rejected if it could overwrite a change of a watched key', async () => {
+    await send('SELECT 1; WATCH a; SELECT 2; WATCH a')
+    assert.match(
+      String(await multi('SET a 1; SELECT 1; SET a 1')),
+      /^-ERR WATCH cannot protect writes in both databases/,
+    )
+    assert.deepEqual(await send('DBSIZE; SELECT 1; DBSIZE'), [0, 'OK', 0])
+  })
+})
