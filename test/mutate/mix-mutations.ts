@@ -36,8 +36,8 @@ export const mixMutations: readonly Mutation[] = [
     reason:
       'A flush deletes a key that a prepared transaction has read, so the transaction applies another result.',
     file: 'src/core/keyspace/keys.ts',
-    find: 'this.onAccess !== null || this.hasStored',
-    replace: 'this.hasStored',
+    find: ' || this.onAccess !== null) return false',
+    replace: ') return false',
     needsTransactions: true,
   },
   {
@@ -95,8 +95,8 @@ export const mixMutations: readonly Mutation[] = [
     name: 'flush-spares-own-writes',
     reason: 'A key survives a flush in the same transaction or script.',
     file: 'src/core/keyspace/keys.ts',
-    find: ' || this.hasStored) return false',
-    replace: ') return false',
+    find: 'this.stored.push(name)',
+    replace: 'void name',
   },
   {
     name: 'flush-never-swept',

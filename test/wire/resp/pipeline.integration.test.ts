@@ -293,8 +293,9 @@ describe('a connection that ends', () => {
     it(`drops the commands behind a waiting pop (${how})`, async t => {
       const { node, socket, commands } = await open(t)
       let pops = 0
-      node.service.pops.take = async (_pop, _waitMs, signal) => {
+      node.service.pops.take = async (pop, _waitMs, signal) => {
         pops++
+        pop.onWait?.()
         if (!signal.aborted) await once(signal, 'abort')
         return null
       }
