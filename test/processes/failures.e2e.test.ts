@@ -80,7 +80,9 @@ describe('nodes that must not start', () => {
         '4',
       ])
       loner.start()
-      await eventually('it is a cluster of its own', rejectionMsMax, () => client.status(loner.address))
+      await eventually('it is a cluster of its own', rejectionMsMax, () =>
+        loner.output.includes('bootstrapped a cluster'),
+      )
       await loner.stop()
       loner.flags = seed
       const outsider = await rejection(loner)
