@@ -2,7 +2,7 @@
  * One chaos run: a cluster of real processes, a recorded workload, and faults from a seeded plan. Afterward all faults
  * are healed and the run is checked: every response with the linearizability checker, all acknowledged data by reading
  * it through every node, the replicas with `roundhouse verify`, and the recovery time against a limit. Transfers between
- * accounts (bank.ts) run throughout, and finally lose their coordinator.
+ * accounts (bank.ts) and pipelines (pipelines.ts) run throughout, and finally lose their node.
  */
 import { spawn } from 'node:child_process'
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs'
@@ -19,6 +19,7 @@ import { Secured } from '../support/secured.ts'
 import { Bank } from './bank.ts'
 import { Members } from './members.ts'
 import { type FaultKind, faultKinds, Nemesis, Plan } from './nemesis.ts'
+import { PipelineLoad } from './pipelines.ts'
 import { RecordLoad } from './records.ts'
 
 export interface ChaosOptions {
@@ -59,6 +60,7 @@ export interface ChaosResult {
   readonly keysRead: number
   readonly records: RecordLoad['counts']
   readonly bank: Bank['counts']
+  readonly pipelines: PipelineLoad['counts']
   readonly verdict: Verification['verdict']
   readonly checkedOperations: number
   readonly replicasEqual: boolean
@@ -121,6 +123,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   let nemesis: Nemesis | null = null
   let records: RecordLoad | null = null
   let bank: Bank | null = null
+  let pipelines: PipelineLoad | null = null
   const stop = () => nemesis?.stop()
   process.once('SIGINT', stop)
   try {
@@ -159,6 +162,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     })
     await records.start()
     bank = await Bank.start(members, random.fork(), options.lockMsMax)
+    pipelines = await PipelineLoad.start(members, random.fork())
     const { acknowledgedMs } = workload
     nemesis = new Nemesis({
       members,
@@ -177,6 +181,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     await attempt('background', () => nemesis!.finished(settleMsMax))
     await attempt('the workload', () => workload!.stop())
     await attempt('the producers', () => records!.stop())
+    await attempt('the pipelines', () => pipelines!.stop())
     let settledMs: number | null = null
     await attempt('after the faults', async () => {
       await members.whole(settleMsMax)
@@ -185,12 +190,15 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     report('settled', { ms: settledMs === null ? null : Math.round(settledMs) })
     // With fewer nodes, a shard has one voter, and so no quorum while it is down.
     if (settledMs !== null && members.members.length >= replicationFactor)
-      await attempt('a killed coordinator', async () => {
+      await attempt('a killed node', async () => {
         await bank!.killCoordinator(members.members[random.below(members.members.length)]!)
+        await members.settled(settleMsMax)
+        await pipelines!.killNode(members.members[random.below(members.members.length)]!)
         await members.settled(settleMsMax)
       })
     await attempt('the accounts', () => bank!.finish())
     report('audited', bank.counts)
+    report('pipelined', pipelines.counts)
     const addresses = members.members.map(({ id, process }) => ({ id, address: process.address }))
     let finalReads: FinalReads = { keys: 0, unreadable: ['nothing was read at the end'] }
     await attempt('the final reads', async () => {
@@ -214,6 +222,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       ...verification.inconclusiveReasons,
       ...nemesis.violations,
       ...members.deaths,
+      ...pipelines.violations,
     )
     violations.push(...records.violations.slice(0, recordViolationsMax), ...bank.violations)
     return resultOf(options, workload, nemesis, {
@@ -226,12 +235,14 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       checkedOperations: verification.operations,
       records: records.counts,
       bank: bank.counts,
+      pipelines: pipelines.counts,
     })
   } finally {
     process.removeListener('SIGINT', stop)
     nemesis?.stop()
     records?.close()
     await bank?.close()
+    await pipelines?.close()
     // An aborted run has its own error to report, which clients that keep running would hide.
     await workload?.stop().catch(() => {})
     writeLogs()
@@ -266,6 +277,7 @@ type Rest = Pick<
   | 'keysRead'
   | 'records'
   | 'bank'
+  | 'pipelines'
   | 'replicasEqual'
   | 'mistakes'
   | 'judgedS'

@@ -123,6 +123,7 @@ function textOf(run: ChaosResult): string {
     row('keys read everywhere', run.keysRead),
     row('records', run.records.produced, `read ${run.records.read}`),
     row('transfers', run.bank.transfers, `audits ${run.bank.audits}`),
+    row('pipelined calls', run.pipelines.done, `rounds ${run.pipelines.rounds}`),
     row('longest lock', seconds(run.bank.longestLockMs)),
     row('lost', lost),
     row('doubled', doubled),
