@@ -282,8 +282,8 @@ describe('the other protocols', () => {
       [
         5,
         [
-          ['1', ''],
           ['b', null],
+          ['1', ''],
           ['b', 'x'],
         ],
       ],
