@@ -308,7 +308,14 @@ describe('a watch in the client', () => {
     })
   })
 
-  it('resumes automatically after a node outage, and fails if the missed changes are gone', async () => {
+  it('resumes automatically after a node outage, and fails if the missed changes are gone', async t => {
+    // A sweep of an earlier test's keys could follow the end of the watch, and the only node would restart without that change.
+    const cluster = await startCluster({ nodes: 1 })
+    const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+    t.after(async () => {
+      await client.destroy()
+      await cluster.stop()
+    })
     const old = client.watch({ prefix: 'on:' })
     await old.ready()
     const { cursor } = old
