@@ -167,4 +167,6 @@ export const featureLevels = {
   scriptReads: 14,
   /** A flush takes constant time even if its script or transaction has already written. */
   flushAfterWrites: 14,
+  /** The steps of a transaction say whether they belong to a batch (node/transactions/steps.ts). */
+  batchSteps: 14,
 } as const

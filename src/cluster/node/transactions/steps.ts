@@ -1,6 +1,7 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
@@ -82,7 +83,6 @@ export interface StepScope {
 const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
 /** A step with less time may have failed only because earlier steps have used the rest. */
 const conclusiveMsMin = 1_000
-const markedStepsLevel = 14
 const drainPollMs = 10
 /** Checking a request of this size takes a few milliseconds. */
 const unpausedBytesMax = 64 * 1024
@@ -132,7 +132,7 @@ export class Steps {
     const timeoutMs = Math.max(1, scope.deadline - clock.now())
     const { batch } = scope
     const hasPiece = command === prepare || command === commit || command === readPiece
-    if (batch !== undefined && hasPiece && this.level >= markedStepsLevel) markAsOfBatch(args)
+    if (batch !== undefined && hasPiece && this.level >= featureLevels.batchSteps) markAsOfBatch(args)
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session, scope.trace)
     return this.shards.call({ shard, command, args }, call).then(outcome => {
