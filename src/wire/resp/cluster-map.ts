@@ -69,9 +69,11 @@ export class ClusterMap {
   followLeaders(countKeys: () => Promise<number>): () => void {
     const { service, clock, isStopping, former } = this
     former.follow({
-      shardCount: () => this.shardCount || service.status().shardCount,
-      // A new map shows each leader at once.
-      ownShards: () => new ClusterMap(service, clock, isStopping).ownShards(),
+      assigned() {
+        // A new map shows each leader at once.
+        const map = new ClusterMap(service, clock, isStopping)
+        return { all: map.shardsWhere(({ shown }) => shown !== null), own: map.ownShards() }
+      },
       countKeys,
     })
     return () => former.stop()

@@ -15,10 +15,8 @@ export const formerShardLimits = {
 } as const
 
 export interface ShardSource {
-  /** 0 until the node has joined. */
-  shardCount(): number
-  /** The shards that a new map would assign to this node. */
-  ownShards(): readonly number[]
+  /** The shards that a new map would assign to any node, and to this one. There are none until the node has joined. */
+  assigned(): { readonly all: readonly number[]; readonly own: readonly number[] }
   /** Counts the keys of the whole cluster. */
   countKeys(): Promise<number>
 }
@@ -57,11 +55,11 @@ export class FormerShards {
   }
 
   private check(source: ShardSource): void {
-    const shardCount = source.shardCount()
-    if (shardCount === 0) return
+    const { all, own } = source.assigned()
+    if (all.length === 0) return
     // Before it restarted, the node may have led any shard.
-    const before = this.owned ?? Array.from({ length: shardCount }, (_, shard) => shard)
-    this.owned = new Set(source.ownShards())
+    const before = this.owned ?? all
+    this.owned = new Set(own)
     for (const shard of before) if (!this.owned.has(shard)) this.uncounted.add(shard)
     if (this.uncounted.size > 0 && !this.isCounting) void this.count(source)
   }

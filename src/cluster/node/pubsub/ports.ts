@@ -51,7 +51,7 @@ export interface Announcement {
 export interface ChannelService {
   /**
    * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
-   * when this node has been cut off. The subscriber must then unsubscribe.
+   * when this node has been cut off. The subscriber must then unsubscribe. Throws NO_LEADER while that lasts.
    */
   subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
@@ -63,7 +63,7 @@ export interface ChannelService {
     scope: 'node' | 'cluster',
     isVisible?: (name: string) => boolean,
   ): Promise<ReadonlyMap<string, number>>
-  /** Resolves with the number of subscribers that received the message, on all nodes that respond. Throws OVERLOADED. */
+  /** Resolves with the number of subscribers that received the message, on all nodes that respond. Throws OVERLOADED and NO_LEADER. */
   publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number>
 }
 
