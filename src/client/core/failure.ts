@@ -109,6 +109,7 @@ function rejection(code: string, text: string, leader: string): Failure {
     case 'NO_LEADER':
     case 'NO_META_LEADER':
     case 'NOT_READY':
+    case 'RESTORING':
     case 'STREAM_RESTORING':
     case 'UNREACHABLE':
     case 'SHUTTING_DOWN':

@@ -32,6 +32,7 @@ import {
 import { KafkaReader } from './codec/reader.ts'
 import { incrementBytes } from './codec/schema.ts'
 import { errorCodes, expectedFailure, type Failure, KafkaError, type Resource } from './errors.ts'
+import { findCoordinator } from './groups/membership.ts'
 import { expand } from './memory-lines.ts'
 import { produce } from './records/produce.ts'
 import { ResponseMemory } from './response-memory.ts'
@@ -228,7 +229,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     const startedMs = clock.now()
     let response: unknown
     try {
-      if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
+      // FindCoordinator reads no data. A kafkajs consumer stops for good if it fails, but outlasts the errors of a coordinator.
+      const passesHold = api === findCoordinator
+      if (api.isPublic !== true)
+        this.connection.admit(context.principal, 'client', `call ${schema.name}`, passesHold)
       response = await (api.isWide === true
         ? memory.build(api.handle.bind(api, request, context), this.closedSignal)
         : api.handle(request, context))

@@ -317,7 +317,6 @@ type RestoreWith = (options?: {
   readonly rule?: Rule
   readonly path?: string
   readonly failsAt?: string
-  /** What the client takes for the cluster's feature level. */
   readonly extendsTtl?: boolean
 }) => Promise<Report>
 

@@ -129,8 +129,8 @@ it('a cluster waits for its restore, and Kafka and Redis clients then continue w
       )
       await assert.rejects(redis.call('GEO.SAVE', 'cars', 'a', '1', '2'), /^ReplyError: LOADING/)
       assert.match(await redis.info('persistence'), /^loading:1/m)
-      await assert.rejects(client.run('DBSIZE'), { code: 'RESTORING' })
-      await assert.rejects(client.streams.create('early'), { code: 'RESTORING' })
+      await assert.rejects(client.with({ timeout: 1_000 }).run('DBSIZE'), { code: 'RESTORING' })
+      await assert.rejects(client.with({ timeout: 1_000 }).streams.create('early'), { code: 'RESTORING' })
       assert.match(
         await roundhouse('stream', 'create', 'early', '--timeout', '300ms'),
         /^75 .*waiting for a backup/,

@@ -25,6 +25,9 @@ import type { Result } from '../subcommand.ts'
 import type { Backup, Operation, World } from '../world.ts'
 
 const conflict = /not restored because/
+/** The restore is complete, but a client has created one of its collections meanwhile. */
+const lateMix = /now mixes old and new keys/
+const anyOf = (...patterns: RegExp[]) => new RegExp(patterns.map(({ source }) => source).join('|'))
 
 /** Replacing a stream deletes it. */
 const mayBeForbidden = ({ setup }: World, flag: string) =>
@@ -95,8 +98,9 @@ async function restore(
     }
     return hasGivenUp ? 'restore --give-up' : line
   }
-  const mayFail = flag === '' ? conflict : mayBeForbidden(world, flag) ? forbiddenError : undefined
-  const { status, text } = await world.run(line, { resume, mayFail })
+  const mayFail = anyOf(conflict, lateMix, ...(mayBeForbidden(world, flag) ? [forbiddenError] : []))
+  const { text, ...result } = await world.run(line, { resume, mayFail })
+  const status = lateMix.test(text) ? 0 : result.status
   if (flag === '' && !hasGivenUp) checkConflict(world, selected, selection, status !== 0, wasInterrupted)
   // A conflict after an interruption may be with the restore's own data, if only its last response was missing.
   if (hasGivenUp || (status !== 0 && wasInterrupted)) expectPart(model)
@@ -105,6 +109,24 @@ async function restore(
     expectRestored(model, selected, { ...rule, isPartial: false })
   }
   return status === 0
+}
+
+/** An interrupted rewind holds the clients, so it is always completed. */
+async function rewind(world: World, { path, copy }: Backup, selection: Selection): Promise<void> {
+  const { model } = world
+  const line = `restore ${path} ${selection.flags} --rewind --yes`
+  const isEmptySelection = /neither it nor the cluster/
+  const mayFail = anyOf(isEmptySelection, ...(mayBeForbidden(world, '--overwrite') ? [forbiddenError] : []))
+  const { interruptions } = world
+  const { status, text } = await world.run(line, { resume: () => line, mayFail })
+  // An attempt may have completed before its interruption, and have left nothing to select.
+  if (status !== 0 && (world.interruptions === interruptions || !isEmptySelection.test(text))) return
+  for (const [, command] of text.matchAll(/roundhouse (stream change .*)/g)) await world.run(command!)
+  const selected = select(copy, selection)
+  model.remove(item => item.kind !== 'offset' && selection.item(item) !== null)
+  for (const name of streamNames)
+    if (selection.stream(name) !== null && !selected.streams.has(name)) model.deleteStream(name)
+  expectRestored(model, selected, { overwrites: true, replacesEmptyStreams: true, isPartial: false })
 }
 
 /** Without a rule, a restore is rejected if it would replace data, and only if the selection has data. */
@@ -170,10 +192,11 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       if (backup === undefined) return
       const selection = dice.chance(0.15) ? allKeys : someSelection(dice, backup.copy.streams, true)
       const flag = someRule(dice)
-      if (dice.chance(0.9)) await restore(world, backup, selection, flag)
+      if (!selection.flags.includes('--as') && dice.chance(0.35)) await rewind(world, backup, selection)
+      else if (dice.chance(0.9)) await restore(world, backup, selection, flag)
       else
         await world.run(`restore ${backup.path} ${selection.flags} ${flag} --dry-run`, {
-          mayFail: mayBeForbidden(world, flag) ? forbiddenError : conflict,
+          mayFail: anyOf(conflict, forbiddenError),
         })
     },
   },
@@ -201,7 +224,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
           throw new Fault('a flush has no time', cause)
         moment = momentAt(site, restoreAtMs ?? sinceMs, copy)
       })
-      await restore(world, moment, allKeys, '--keep-existing')
+      await rewind(world, moment, allKeys)
     },
   },
 

@@ -129,7 +129,6 @@ export const restoreSubcommand: Subcommand = {
       throw new UsageError(['--at and --skip-damaged exclude each other'])
     const nodes = Nodes.from(input, shell, stepMs)
     try {
-      if (input.options.rewind !== true) await rejectDuringRewind(nodes)
       // An unreachable cluster is reported before the work of downloading or rolling forward.
       const isSlow = at !== null || bucketAt(path) !== null
       const destinationId = isSlow ? (await fetchStatus(nodes)).clusterId : undefined
@@ -165,6 +164,7 @@ async function restoreFrom(
       })
     for (const name of names) choice.matches.onStream(name)
     const client = await nodes.connected()
+    if (!isRewind) await rejectDuringRewind(nodes)
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
     const damaged = await checkShards(storage, manifest.shards, {
       signal: shell.signal,
