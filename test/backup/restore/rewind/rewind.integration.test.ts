@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { Kafka, logLevel } from 'kafkajs'
 import { type Client, connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
@@ -146,6 +147,49 @@ describe('a rewind', () => {
         (await attempt('restore', directory, '--at', good.time, '--rewind', '--yes', ...flags)).stderr,
         reason,
       )
+  })
+
+  it('returns connected members of groups to the old offsets, and lets producers continue', async t => {
+    await client.streams.create('jobs', { partitions: 1 })
+    const kafka = new Kafka({
+      brokers: [...cluster.addresses],
+      logLevel: logLevel.NOTHING,
+      retry: { retries: 30 },
+    })
+    const producer = kafka.producer({ idempotent: true })
+    const consumer = kafka.consumer({ groupId: 'kafka', heartbeatInterval: 200, maxWaitTimeInMs: 100 })
+    const member = () => client.consume('jobs', { group: 'native', from: 'earliest', follow: true })
+    let native = member()
+    t.after(() => Promise.all([producer.disconnect(), consumer.disconnect(), native.close()]))
+    const send = (value: string) => producer.send({ topic: 'jobs', messages: [{ value }] })
+    await producer.connect()
+    await send('old')
+    // The groups are newer than this moment, so they must start over.
+    const time = await moment()
+    const received: Record<'kafka' | 'native', string[]> = { kafka: [], native: [] }
+    await consumer.subscribe({ topic: 'jobs', fromBeginning: true })
+    await consumer.run({
+      eachMessage: async ({ message }) => void received.kafka.push(String(message.value)),
+    })
+    const read = async () => {
+      for await (const { value } of native) received.native.push(value!)
+    }
+    const reading = assert.rejects(read, { code: 'STREAM_REMADE' }).then(() => {
+      native = member()
+      return read()
+    })
+    const haveRead = (value: string) =>
+      Promise.race([
+        reading,
+        eventually(value, 30_000, () => Object.values(received).every(each => each.includes(value))),
+      ])
+    for (const value of ['wrong', 'worse']) await send(value)
+    await haveRead('worse')
+    await rewind(time, '--stream', 'jobs')
+    await send('new')
+    await haveRead('new')
+    for (const values of Object.values(received))
+      assert.deepEqual([...new Set(values.slice(3))], ['old', 'new'])
   })
 
   it('keeps everything else out while it is unfinished, and is abandoned only on confirmation', async () => {
