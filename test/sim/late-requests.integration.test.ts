@@ -51,23 +51,23 @@ describe('a late duplicate of a request of a restore', () => {
     const deliver = duplicate(machine, 'META.RESTORE')
     for (const request of [end, start('second')]) await finish(cluster, copies.restore(request))
     await finish(cluster, deliver())
-    assert.equal(await finish(cluster, copies.restore(null)), 'second')
+    assert.equal((await finish(cluster, copies.restore(null)))?.note, 'second')
   })
 
   it('is told apart from a concurrent request', async () => {
     const cluster = await boot(3, 3)
     const { copies, controller } = cluster.machines[1]!.node!
     const execute = controller.execute.bind(controller)
-    let other: Promise<unknown> | undefined
+    let other: Promise<{ readonly note: string } | null> | undefined
     controller.execute = async (command, request, hops = 0, once = undefined) => {
       if (command === 'META.RESTORE' && hops === 0) {
         other ??= cluster.machines[0]!.node!.copies.restore(start('first'))
-        assert.equal(await other, 'first')
+        assert.equal((await other)?.note, 'first')
       }
       return execute(command, request, hops, once)
     }
     await finish(cluster, copies.restore(end))
-    assert.equal(await finish(cluster, copies.restore(null)), '')
+    assert.equal(await finish(cluster, copies.restore(null)), null)
   })
 })
 
