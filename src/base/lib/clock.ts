@@ -44,3 +44,23 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
     if (signal.aborted) done()
   })
 }
+
+/** A pause for one waiter at a time, which `wake` ends early. Unlike a Clock's timer, it keeps the process alive. */
+export class Pause {
+  private end: () => void = () => {}
+
+  wait(msMax: number): Promise<void> {
+    return new Promise(resolve => {
+      const timer = setTimeout(resolve, msMax)
+      this.end = () => {
+        clearTimeout(timer)
+        resolve()
+      }
+    })
+  }
+
+  /** It has no effect on later waits. */
+  wake(): void {
+    this.end()
+  }
+}

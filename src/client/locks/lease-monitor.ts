@@ -2,7 +2,9 @@
  * Waits for a lease to end. A watch reports a release at once, but it reports an expiry only after the next sweep. So the
  * monitor also reads the remaining time and sets its own timer. Both are hints: the caller always checks the key itself.
  */
+
 import { isTransient } from '../../base/errors.ts'
+import { Pause } from '../../base/lib/clock.ts'
 import { decodeBytes } from '../commands/reply.ts'
 import { Aborts } from '../core/aborts.ts'
 import { rejectionOf } from '../core/call.ts'
@@ -24,7 +26,7 @@ export class LeaseMonitor {
   private watchedMs = Number.NEGATIVE_INFINITY
   /** A wake-up arrived while the caller was not waiting. */
   private isWoken = false
-  private resume: () => void = () => {}
+  private readonly pause = new Pause()
 
   constructor(target: LeaseKey, wakesOn: 'removal' | 'change') {
     this.target = target
@@ -43,14 +45,7 @@ export class LeaseMonitor {
   /** Resolves after at most `ms`, and earlier if the key may have changed. */
   async wait(ms: number): Promise<void> {
     if (this.watcher === null && performance.now() - this.watchedMs >= pollMsMax) void this.watch()
-    if (!this.isWoken)
-      await new Promise<void>(resolve => {
-        const timer = setTimeout(resolve, Math.min(ms + 1, pollMsMax))
-        this.resume = () => {
-          clearTimeout(timer)
-          resolve()
-        }
-      })
+    if (!this.isWoken) await this.pause.wait(Math.min(ms + 1, pollMsMax))
     this.isWoken = false
   }
 
@@ -66,7 +61,7 @@ export class LeaseMonitor {
 
   wake(): void {
     this.isWoken = true
-    this.resume()
+    this.pause.wake()
   }
 
   close(): void {

@@ -10,6 +10,7 @@
  */
 
 import { isTransient } from '../../base/errors.ts'
+import { Pause } from '../../base/lib/clock.ts'
 import type { Decode } from '../commands/reply.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
@@ -86,11 +87,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private started: Promise<void> | null = null
   private closed: Promise<void> | null = null
   private isIterated = false
-  /** Ends the current wait. */
-  private wake: () => void = () => {}
+  private readonly idle = new Pause()
   private readonly onAbort = () => void this.close()
-  /** Set while the loop processes a record, and called when it has finished. */
-  private onReturn: (() => void) | null = null
+  /** Set while the loop processes a record, and woken when it has finished. */
+  private handling: Pause | null = null
 
   // --- Group state ---
   private member: GroupMember | null = null
@@ -161,10 +161,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
             // The partition had not reached the start offset when the reader opened.
             if (next <= reader.from) continue
             this.offsets[reader.partition] = next
-            this.onReturn = () => {}
+            this.handling = new Pause()
             yield readRecord(record, reader.partition, decode)
-            this.onReturn()
-            this.onReturn = null
+            this.handling.wake()
+            this.handling = null
             reader.read = next
             if (this.pending !== null) await this.inTurn(() => this.adopt())
             if (this.readers.get(reader.partition) !== reader) break
@@ -179,12 +179,12 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
           (this.member === null || (await this.member.isRestRead(each => this.readers.has(each))))
         )
           break
-        await this.until(this.member === null ? idleMsMax : heartbeatMs)
+        await this.idle.wait(this.member === null ? idleMsMax : heartbeatMs)
       }
     } finally {
       // After `break` or an error it is unknown whether the record was processed, so it is not committed.
-      this.onReturn?.()
-      this.onReturn = null
+      this.handling?.wake()
+      this.handling = null
       await this.close()
     }
     await this.check()
@@ -204,7 +204,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const { engine, signal } = this.options
     clearTimeout(this.growing)
     for (const reader of this.readers.values()) reader.close()
-    this.wake()
+    this.idle.wake()
     signal?.removeEventListener('abort', this.onAbort)
     if (this.member !== null) await this.leave(this.member)
     engine.unwatch(this)
@@ -286,7 +286,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     } catch (error) {
       // The next check repeats this one. A lasting failure of the cluster also ends the readers.
       if (!isTransient(error) && this.closed === null) this.failure ??= error
-      this.wake()
+      this.idle.wake()
       return count
     }
   }
@@ -302,7 +302,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       const start = offset === null ? starts.get(partition) : ({ kind: 'offset', offset } as const)
       if (this.closed === null) this.open(partition, start ?? null, offset)
     }
-    this.wake()
+    this.idle.wake()
   }
 
   /** A null `start` means that there is nothing to read. */
@@ -321,7 +321,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       committed,
       from: committed === null && typeof from === 'number' ? from : 0,
       isFollowing: this.requested.follow === true,
-      wake: () => this.wake(),
+      wake: () => this.idle.wake(),
     })
     reader.isDone = start === null
     this.readers.set(partition, reader)
@@ -397,7 +397,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       if (found === undefined) throw rejectionOf(name, 'NO_SUCH_PARTITION', count)
       if (performance.now() >= deadlineMs)
         throw rejectionOf(name, 'DEADLINE', `the end of ${stream}/${missing} is not known: ${found.error}`)
-      await this.until(pollMs)
+      await this.idle.wait(pollMs)
       await this.check()
     }
   }
@@ -420,7 +420,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private inTurn(work: () => Promise<void>): Promise<void> {
     const next = this.last.then(work).catch(error => {
       this.failure ??= error
-      this.wake()
+      this.idle.wake()
     })
     this.last = next
     return next
@@ -441,7 +441,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       // Reading continues during a transient failure. If it lasts too long, the group removes this member.
       else if (!isTransient(error)) throw error
     }
-    this.wake()
+    this.idle.wake()
   }
 
   private async adopt(): Promise<void> {
@@ -493,14 +493,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   private async leave(member: GroupMember): Promise<void> {
     if (this.beating !== null) clearTimeout(this.beating)
-    if (this.onReturn !== null)
-      await new Promise<void>(resolve => {
-        const timer = setTimeout(resolve, lastRecordMsMax)
-        this.onReturn = () => {
-          clearTimeout(timer)
-          resolve()
-        }
-      })
+    await this.handling?.wait(lastRecordMsMax)
     await this.last
     // After an abort it is unknown whether the last records were processed.
     const mayCommit = this.options.signal?.aborted !== true
@@ -540,17 +533,6 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (position >= first) throw error
     this.skipped(partition, `${position} to ${first - 1} are gone`)
     this.open(partition, { kind: 'offset', offset: first }, committed)
-  }
-
-  /** Waits for a wake-up, at most `ms`. */
-  private until(ms: number): Promise<void> {
-    return new Promise(resolve => {
-      const timer = setTimeout(resolve, ms)
-      this.wake = () => {
-        clearTimeout(timer)
-        resolve()
-      }
-    })
   }
 }
 

@@ -9,6 +9,7 @@ import {
   LogClient,
   type Record as ProtoRecord,
 } from '../../base/gen/log/v1/log.ts'
+import { Pause } from '../../base/lib/clock.ts'
 import { rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
@@ -61,7 +62,8 @@ export class PartitionReader {
   private call: ClientReadableStream<ConsumeResponse> | null = null
   private isStarted = false
   private isClosed = false
-  /** Ends the attempt or the pause. */
+  private readonly pause = new Pause()
+  /** Ends the attempt. */
   private end: (failure: Failure | null) => void = () => {}
   /** When the reader started waiting for the node, or 0 if it is not waiting. */
   private waitsSinceMs = 0
@@ -113,6 +115,7 @@ export class PartitionReader {
   close(): void {
     this.isClosed = true
     this.end(brokenOff('the node', 'the consumer was closed'))
+    this.pause.wake()
   }
 
   /** Never rejects. */
@@ -121,7 +124,7 @@ export class PartitionReader {
     const attempts = resumeAttempts(engine.nodes, {
       key,
       isClosed: () => this.isClosed,
-      pause: ms => this.pause(ms),
+      pause: ms => this.pause.wait(ms),
       progressAtMs: () => this.lastSuccessMs,
     })
     let isHealthy = false
@@ -169,16 +172,6 @@ export class PartitionReader {
       // Cancel outside the connection's callbacks; see `CommandStream.cancel`.
       setImmediate(() => call.cancel())
     }
-  }
-
-  private pause(ms: number): Promise<void> {
-    return new Promise(resolve => {
-      const timer = setTimeout(resolve, ms)
-      this.end = () => {
-        clearTimeout(timer)
-        resolve()
-      }
-    })
   }
 
   private request(): ConsumeRequest {

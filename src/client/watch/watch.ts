@@ -11,6 +11,7 @@
 import type { ServiceError } from '@grpc/grpc-js'
 import { parseCursor, type WatchCursor } from '../../base/api/watch-cursor.ts'
 import { WatchClient, WatchRequest, type WatchResponse } from '../../base/gen/roundhouse/v1/watch.ts'
+import { Pause } from '../../base/lib/clock.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
@@ -107,9 +108,8 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   private isIterated = false
   private isClosed = false
   private isOver = false
-  /** Ends the current wait. */
-  private wake: () => void = () => {}
-  private readonly onAbort = () => this.wake()
+  private readonly idle = new Pause()
+  private readonly onAbort = () => this.idle.wake()
 
   /** Use `Client.watch` to create a watch. */
   constructor(options: WatcherOptions<Data>) {
@@ -170,7 +170,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   close(): void {
     if (this.isClosed) return
     this.isClosed = true
-    this.wake()
+    this.idle.wake()
     // If no caller is waiting on the generator, it would otherwise never run its cleanup.
     if (!this.isOver) this.changes.return().catch(() => {})
   }
@@ -191,7 +191,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       for await (const { link } of resumeAttempts(engine.nodes, {
         key,
         isClosed,
-        pause: ms => this.until(ms),
+        pause: ms => this.idle.wait(ms),
       })) {
         if (isClosed()) break
         const failure = link === null ? engine.nodes.noConnection : yield* this.attempt(link)
@@ -227,10 +227,10 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     let error: ServiceError | null = null
     call.on('error', (thrown: ServiceError) => {
       error = thrown
-      this.wake()
+      this.idle.wake()
     })
-    call.on('readable', () => this.wake())
-    call.on('end', () => this.wake())
+    call.on('readable', () => this.idle.wake())
+    call.on('end', () => this.idle.wake())
     let lastContactMs = performance.now()
     try {
       for (;;) {
@@ -261,7 +261,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           link.timedOut(lastContactMs)
           return brokenOff(link.address, 'the node stopped responding')
         }
-        await this.until(leftMs)
+        await this.idle.wait(leftMs)
       }
     } finally {
       this.state.broken()
@@ -284,17 +284,6 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       values: hasValues,
       database: this.options.engine.database,
       progressMs: this.options.progressMs ?? progressMs,
-    })
-  }
-
-  /** Waits until `wake` is called, for at most `ms`. */
-  private until(ms: number): Promise<void> {
-    return new Promise(resolve => {
-      const timer = setTimeout(resolve, ms)
-      this.wake = () => {
-        clearTimeout(timer)
-        resolve()
-      }
     })
   }
 }
