@@ -86,7 +86,7 @@ function isVisible(rights: Rights, { kind, name, database, example }: Label): bo
   )
 }
 
-function ratesOf({ reads, writes, bytes, timeUs = 0 }: Counts): TopRates {
+function ratesOf({ reads, writes, bytes, timeUs }: Counts): TopRates {
   return {
     readsPerSecond: rounded(reads, 2),
     writesPerSecond: rounded(writes, 2),

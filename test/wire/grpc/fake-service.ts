@@ -142,7 +142,7 @@ export class FakeService implements NodeService {
   }
   readonly replication: NodeService['replication'] = { wait: async () => 0 }
   readonly top: NodeService['top'] = async () => ({
-    total: { reads: 0, writes: 0, bytes: 0 },
+    total: { reads: 0, writes: 0, bytes: 0, timeUs: 0 },
     rows: [],
     missing: [],
   })

@@ -15,11 +15,10 @@ export async function sampleCluster(
 ): Promise<ClusterSample> {
   if (query.shard !== undefined) requireShard(query.shard, requireJoined(context.shardCount()))
   const nodes = memberIds(context)
-  const request: PeerTopQuery = query.sort === 'time' ? { ...query, sort: 'calls', sortsByTime: true } : query
   const { responses, missing } = await queryNodes(
     context,
     nodes,
-    { method: 'top', request, timeoutMs: topWaitMs(query.durationMs) },
+    { method: 'top', request: query, timeoutMs: topWaitMs(query.durationMs) },
     own.sample(query),
   )
   const responders = nodes.filter(each => !missing.includes(each))
@@ -27,7 +26,7 @@ export async function sampleCluster(
   return { ...merge(samples, query.sort, shard => context.leaderOf(shard)), missing }
 }
 
-/** The query that `sampleCluster` has sent. */
+/** The query that another node has sent. */
 export const queryOf = (request: PeerTopQuery): TopQuery =>
   request.sortsByTime === true ? { ...request, sort: 'time' } : request
 

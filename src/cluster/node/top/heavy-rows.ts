@@ -12,14 +12,14 @@ interface RankedRow extends Row {
   rank: number
 }
 
-export const weightOf = ({ reads, writes, bytes, timeUs = 0 }: Counts, sort: TopSort): number =>
+export const weightOf = ({ reads, writes, bytes, timeUs }: Counts, sort: TopSort): number =>
   sort === 'bytes' ? bytes : sort === 'time' ? timeUs : reads + writes
 
-export function addCounts(to: Counts, { reads, writes, bytes, timeUs = 0 }: Counts): void {
+export function addCounts(to: Counts, { reads, writes, bytes, timeUs }: Counts): void {
   to.reads += reads
   to.writes += writes
   to.bytes += bytes
-  to.timeUs = (to.timeUs ?? 0) + timeUs
+  to.timeUs += timeUs
 }
 
 /** Most labels are keys of database 0, which need no new string. No such name has a character above U+00FF. */

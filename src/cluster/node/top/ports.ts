@@ -9,9 +9,9 @@ export interface TopQuery {
   readonly shard?: number | undefined
 }
 
-/** A query between nodes. Releases up to 0.11.0 reject the sort `time`, but ignore an unknown field. */
+/** A query between nodes. */
 export interface PeerTopQuery extends TopQuery {
-  /** Overrides `sort`. */
+  /** Overrides `sort`. Only release 0.13.0 sends it. */
   readonly sortsByTime?: boolean | undefined
 }
 
@@ -20,8 +20,8 @@ export interface Counts {
   writes: number
   /** The size of the arguments and the replies. */
   bytes: number
-  /** What the calls have cost (base/lib/prices.ts). Releases up to 0.11.0 leave it out. */
-  timeUs?: number
+  /** What the calls have cost (base/lib/prices.ts). */
+  timeUs: number
 }
 
 /** Identifies a row. Its name has one character per byte. */

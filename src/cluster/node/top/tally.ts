@@ -37,7 +37,7 @@ export class Tally {
   }
 
   sample(elapsedMs: number): Sample {
-    const rates = ({ reads, writes, bytes, timeUs = 0 }: Counts): Counts => ({
+    const rates = ({ reads, writes, bytes, timeUs }: Counts): Counts => ({
       reads: (1_000 * reads) / elapsedMs,
       writes: (1_000 * writes) / elapsedMs,
       bytes: (1_000 * bytes) / elapsedMs,

@@ -121,22 +121,22 @@ describe('the sampler of top', () => {
 })
 
 describe('the samples of several nodes', () => {
-  it('show which nodes were called, and which have reported no time', () => {
-    const sampleOf = (name: string, reads: number, time: { timeUs?: number } = {}): Sample => {
-      const total = { reads, writes: 0, bytes: 0, ...time }
+  it('show which nodes were called, also for a row without time', () => {
+    const sampleOf = (name: string, reads: number, timeUs: number): Sample => {
+      const total = { reads, writes: 0, bytes: 0, timeUs }
       return { total, rows: [{ label: { kind: 'key', name, database: 0 }, shard: 0, ...total }] }
     }
     const samples = new Map([
-      ['n1', sampleOf('hot', 3, { timeUs: 10 })],
-      ['n2', sampleOf('hot', 1, { timeUs: 90 })],
-      ['old', sampleOf('other', 9)],
+      ['n1', sampleOf('hot', 3, 10)],
+      ['n2', sampleOf('hot', 1, 90)],
+      ['n3', sampleOf('other', 9, 0)],
     ])
     const calledBy = (sort: TopQuery['sort']) =>
       merge(samples, sort, () => 'n1').rows.map(({ called }) =>
         called.map(each => `${each.nodeId} ${each.share}`).join(', '),
       )
-    assert.deepEqual(calledBy('calls'), ['old 1', 'n1 0.75, n2 0.25'])
-    assert.deepEqual(calledBy('time'), ['n2 0.9, n1 0.1', 'old 1'])
+    assert.deepEqual(calledBy('calls'), ['n3 1', 'n1 0.75, n2 0.25'])
+    assert.deepEqual(calledBy('time'), ['n2 0.9, n1 0.1', 'n3 1'])
   })
 })
 
@@ -144,7 +144,7 @@ describe('the heavy rows', () => {
   it('keep a row that becomes hot after the table has filled with older ones', () => {
     const rows = new HeavyRows('calls', 16)
     const add = (name: string, reads = 1) =>
-      rows.add({ label: { kind: 'key', name, database: 0 }, shard: 0, reads, writes: 0, bytes: 0 })
+      rows.add({ label: { kind: 'key', name, database: 0 }, shard: 0, reads, writes: 0, bytes: 0, timeUs: 0 })
     for (let i = 0; i < 16; i++) add(`old${i}`, 20 + i)
     for (let i = 0; i < 3_000; i++) add(i % 50 < 10 ? 'hot' : `cold${i}`)
     const all = rows.heaviest(100)
