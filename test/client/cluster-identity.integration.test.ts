@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
+import { supportedLevel } from '../../src/base/feature-levels.ts'
 import { CommandRequest } from '../../src/base/gen/clusterpb/cluster.ts'
 import { ClusterIdentity, sightingsMin } from '../../src/client/core/cluster-identity.ts'
 import { engineDefaults } from '../../src/client/core/engine-options.ts'
@@ -145,6 +146,7 @@ describe('a tool that copies data', { timeout: 6 * waitMsMax }, () => {
   }))
     it(`avoids a reused address, and stops at a replacement: ${name}`, async t => {
       const { own, other, add } = await start(t, 2)
+      own.facts = { level: supportedLevel }
       const nodes = new Nodes(
         own.nodes.map(({ address }) => address),
         waitMsMax,
