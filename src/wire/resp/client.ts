@@ -162,6 +162,12 @@ export class RespClient implements PipelineProtocol<Request> {
     this.ownTotalOrder ??= new TotalOrder({
       takeSequence: () => dispatcher.takeSequence(),
       isBackedUp: () => pipeline.isBackedUp,
+      // NOLOOP recognizes the connection's own changes by their revisions, except those of scripts.
+      needsRevision: ({ command }) => {
+        if (this.tracking?.settings.isNoLoop !== true) return false
+        const known = dispatcher.lookUp(command)?.command
+        return known?.access !== 'read' && known?.keys !== 'script'
+      },
     })
     return this.ownTotalOrder
   }

@@ -150,6 +150,17 @@ describe('CLIENT TRACKING', () => {
     assert.equal(await quiet.upTo('{q}2'), invalidation('{q}2'))
   })
 
+  it('suppresses the own writes of a pipeline across shards with NOLOOP', async () => {
+    const quiet = await tracking('BCAST NOLOOP PREFIX spread')
+    const writes = Array.from({ length: 8 }, (_, i) => `SET spread${i} 1`)
+    assert.equal(await quiet.run(...writes), writes.map(() => '+OK').join(' '))
+    // Each of these follows the connection's own changes in its shard.
+    for (let i = 0; i < writes.length; i++) {
+      await write(`SET spread${i} 2`)
+      assert.equal(await quiet.upTo(`spread${i}`), invalidation(`spread${i}`))
+    }
+  })
+
   it('follows CLIENT CACHING in the modes OPTIN and OPTOUT', async () => {
     const [optIn, optOut] = [await tracking('OPTIN'), await tracking('OPTOUT')]
     await optIn.run('GET {o}1', 'CLIENT CACHING YES', 'GET {o}3', 'GET {o}2')

@@ -13,7 +13,7 @@ export interface Member {
   readonly receiver: CallReceiver
   /** Null until it is needed, which it never is for a client that waits for each reply. */
   shape: Shape | null
-  /** Its batch has timed out, and a second one probably would too. */
+  /** It needs its revision, or its batch has timed out and a second one probably would too. */
   mustRunAlone: boolean
 }
 

@@ -13,7 +13,7 @@
  */
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { deferred } from '../../../base/lib/deferred.ts'
+import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import type { Call, CallQueue, CallReceiver, CallResult, OrderHost } from '../ports.ts'
@@ -26,6 +26,8 @@ export interface OrderedConnection {
   readonly takeSequence: () => SequenceNumber | null
   /** Whether so many replies wait for the client that no further call should start. The connection must `resume` the order afterward. */
   readonly isBackedUp: () => boolean
+  /** Whether the call that is being added needs the revision of its write, which a batch does not know. */
+  readonly needsRevision?: (call: Call) => boolean
 }
 
 /** Each shard also bounds the work and the replies of its piece (shard/writes/brief-steps.ts). */
@@ -37,7 +39,7 @@ const growth = 1.25
 /** The position of a PUBLISH. */
 interface Message {
   readonly kind: 'message'
-  readonly reach: () => void
+  readonly reached: Deferred<void> | null
   hasLeft: boolean
 }
 
@@ -62,7 +64,8 @@ export class TotalOrder implements CallQueue {
   /** The call must be in database 0, and have the connection's `order`. */
   add(host: OrderHost, call: Call, receiver: CallReceiver): void {
     this.host = host
-    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone: false })
+    const mustRunAlone = this.connection.needsRevision?.(call) === true
+    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone })
     this.resume()
   }
 
@@ -70,7 +73,9 @@ export class TotalOrder implements CallQueue {
   enterPublish(): PublishPosition {
     const isIdle = this.waiting.length + this.running === 0
     const reached = isIdle ? null : deferred<void>()
-    const message: Message = { kind: 'message', reach: () => reached?.resolve(), hasLeft: false }
+    // A transaction that fails leaves without waiting for its position.
+    reached?.promise.catch(() => {})
+    const message: Message = { kind: 'message', reached, hasLeft: false }
     this.waiting.push(message)
     return {
       previous: reached?.promise ?? null,
@@ -88,7 +93,7 @@ export class TotalOrder implements CallQueue {
     void Promise.resolve().then(this.advance)
   }
 
-  /** Fails every call that has not started, now or later. */
+  /** Fails every call that has not started, now or later, and the messages behind it. */
   abandon(): void {
     this.isAbandoned = true
     this.resume()
@@ -105,12 +110,13 @@ export class TotalOrder implements CallQueue {
     const first = this.waiting[0]!
     if (first.kind === 'message') {
       if (this.running > 0) return false
-      first.reach()
+      first.reached?.resolve()
       if (first.hasLeft) this.waiting.shift()
       return first.hasLeft
     }
     if (this.isAbandoned) {
-      this.fail(() => new RoundhouseError('NOT_READY', { why: 'the caller has gone' }))
+      for (const each of this.waiting) if (each.kind === 'message') each.reached?.reject(goneError())
+      this.fail(goneError)
       return true
     }
     if (this.connection.isBackedUp()) return false
@@ -195,8 +201,7 @@ export class TotalOrder implements CallQueue {
         const { call } = member
         const error = unavailableError(member, unreachable)
         if (error !== undefined) throw error
-        if (call.signal?.aborted === true)
-          throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+        if (call.signal?.aborted === true) throw goneError()
         calls.push({ call, parsed: parseSpanningCall(call.command, call.args, host.commands) })
       } catch (error) {
         errors.set(member, error as Error)
@@ -263,6 +268,8 @@ export class TotalOrder implements CallQueue {
     this.waiting = this.waiting.filter(({ kind }) => kind === 'message' || left-- <= 0)
   }
 }
+
+const goneError = () => new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
 
 function unavailableError({ shape }: Member, shards: ReadonlySet<number>): Error | undefined {
   const shard = shards.size === 0 ? undefined : shape!.shards.find(each => shards.has(each))
