@@ -64,6 +64,7 @@ const restore = defineGuarded<RestoreRequest>(
       // Only rewinds.ts ends or replaces a rewind, because the shards must be released first.
       if (note === null || id !== before.id)
         throw new RoundhouseError('RESTORE_UNFINISHED', { isRewind: true })
+      if (before.rewind.phase === 'releasing') throw new RoundhouseError('RESTORE_ENDED', {})
       const rewind = { ...before.rewind, seenMs: keyspace.nowMs }
       storeCluster(keyspace, { ...cluster, restore: { ...before, note, rewind } })
       return json({})

@@ -63,8 +63,9 @@ const change = define<ChangeRewind>(
   { restoreId: text, undoMs: id, undoCommand: optional(isCommand) },
   (keyspace, { restoreId, undoMs, undoCommand }) => {
     const rewind = loadRewind(keyspace, restoreId)
-    if (rewind === undefined) throw new RoundhouseError('RESTORE_ENDED', {})
-    if (rewind.phase !== 'holding') return json(rewind)
+    // A rewind that was canceled must not start to delete: some shards may serve clients already.
+    if (rewind === undefined || rewind.phase === 'releasing') throw new RoundhouseError('RESTORE_ENDED', {})
+    if (rewind.phase === 'changing') return json(rewind)
     // A roll-forward to that time must leave out the streams that the rewind publishes and deletes.
     if (keyspace.nowMs <= undoMs)
       throw new RoundhouseError('NOT_READY', { why: 'the clock of the meta shard is behind' })

@@ -64,17 +64,20 @@ export async function rewind(
   }
   const restoreId = note.nonce
   const filter = new Filter({ ...options, auditStream: await target.auditStream() })
-  // `status` tells a running rewind from an interrupted one by these writes.
-  const renewing = setInterval(() => {
-    const renewal = {
+  /** Throws RESTORE_ENDED once the rewind is canceled, replaced, or completed by another run. */
+  const renew = () =>
+    target.writeNote({
       text: JSON.stringify(note),
       restoreId,
       continues: true,
       holdsClients: true,
       replaced: [],
-    }
-    target.writeNote(renewal).catch(() => {})
-  }, rewindRenewalMs)
+    })
+  // `status` tells a running rewind from an interrupted one by these writes.
+  const renewing = setInterval(() => renew().catch(() => {}), rewindRenewalMs)
+  // No hold guards these deletions, and a run that was suspended must not delete what clients have created since the release.
+  const deleteEach = <Item>(items: readonly Item[], remove: (item: Item) => Promise<unknown>) =>
+    inParallel(items, 1, item => renew().then(() => remove(item)))
   try {
     const { held, confirmed } = await prepare(source, target, options, note, filter).catch(async error => {
       // This fails if a run has changed anything, and the clients then stay held.
@@ -83,17 +86,20 @@ export async function rewind(
     })
     options.onConfirmed(confirmed)
     // The restore creates the backup's fences once the geo objects and streams are in place.
-    for (const { namespace, fence } of filter.isAll ? await target.fences() : [])
-      await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
+    await deleteEach(filter.isAll ? await target.fences() : [], ({ namespace, fence }) =>
+      target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence]),
+    )
     const saved = new Set(manifest.streams.map(({ name }) => name))
     const deletedStreams = (await selectedStreams(target, filter)).filter(name => !saved.has(name))
-    for (const name of deletedStreams) await target.deleteStream(name)
+    await deleteEach(deletedStreams, name => target.deleteStream(name))
     const report = await restore(storage, manifest, target, {
       ...options,
       rule: 'overwrite',
       rewind: { note, number: Number(held.number), databases: held.databases },
     })
-    if (filter.isAll) await deleteUnusedGroups(target)
+    const unused = filter.isAll ? await unusedGroups(target) : []
+    await renew()
+    await inParallel(unused, callsAtOnce, name => target.run('GROUP.DELETE', [fromLatin1(name), 'FORCE']))
     await target.endRewind(restoreId, false)
     return { report, deletedStreams, undo: confirmed }
   } finally {
@@ -140,13 +146,12 @@ async function prepare(
 }
 
 /** A group that is newer than the backup has lost its offsets with the old streams. */
-async function deleteUnusedGroups(target: RewindTarget): Promise<void> {
+async function unusedGroups(target: RewindTarget): Promise<string[]> {
   const list = async (...stream: string[]) =>
     ((await target.run('GROUP.LIST', stream)) as Buffer[][]).map(([name]) => name!.toString('latin1'))
   const ids = [...(await target.streams()).values()]
   const used = new Set((await inParallel(ids, callsAtOnce, id => list(String(id)))).flat())
-  const unused = (await list()).filter(name => !used.has(name))
-  await inParallel(unused, callsAtOnce, name => target.run('GROUP.DELETE', [fromLatin1(name), 'FORCE']))
+  return (await list()).filter(name => !used.has(name))
 }
 
 async function selectedStreams(target: RewindTarget, filter: Filter): Promise<string[]> {
