@@ -1,9 +1,11 @@
 /** A rolling upgrade from the previous release, which is built from the Git history, while clients check every response and the nodes archive it. */
 
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { after, it } from 'node:test'
 import { levelMin, supportedLevel } from '../../src/base/feature-levels.ts'
-import { archived, contentOf } from '../backup/archive/cli.ts'
+import { connect } from '../../src/client/entry.ts'
+import { archived, contentOf, run } from '../backup/archive/cli.ts'
 import { Cluster } from '../support/cluster-harness.ts'
 import { removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
@@ -40,5 +42,21 @@ it('a cluster of the previous release is upgraded under load', { skip: !hasCommi
     ]
     assert.ok(live.length > 500)
     assert.deepEqual(restored, live)
+  }),
+)
+
+it('this CLI restores over the streams of the previous release', { skip: !hasCommit(previousCommit) }, t =>
+  Cluster.with({ nodes: 1, shardCount: 2, program: buildCommit(previousCommit) }, async cluster => {
+    const directory = temporaryDirectory()
+    t.after(() => removeDirectory(directory))
+    const [backup, node] = [join(directory, 'backup'), ['--node', cluster.anyNode()]]
+    const client = await connect({ addresses: [cluster.anyNode()] })
+    t.after(() => client.close())
+    await client.streams.create('orders', { partitions: 1 })
+    await client.produce('orders', 'old')
+    await run(null, 'backup', backup, ...node)
+    await client.produce('orders', 'new')
+    await run(null, 'restore', backup, '--overwrite', ...node)
+    assert.deepEqual(await contentOf(null, ...node), await contentOf(null, '--from', backup))
   }),
 )

@@ -2,6 +2,7 @@
 
 import { bytesOfJson } from '../../base/api/json/bytes.ts'
 import { hasCode, RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
   bytesOf,
@@ -205,6 +206,8 @@ export async function restore(
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
     restoreId: note.nonce,
+    // A node of an earlier release rejects GROUP.LIST while clients are held.
+    omitsNewerGroups: filter.isAll && level < featureLevels.rewinds,
     keepsRetention: (stream: StreamEntry) =>
       (rewind !== undefined || (filter.isAll && hasRetentionConfig(stream))) &&
       outlastsRetention(stream, manifest),

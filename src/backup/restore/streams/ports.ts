@@ -22,6 +22,8 @@ export interface StreamsOptions {
   readonly keepsRetention: (entry: StreamEntry) => boolean
   /** Each partition ends before its first open Kafka transaction, for a caller that copies the rest later. */
   readonly endsAtStable?: boolean | undefined
+  /** Only the groups of the backup must rejoin, because the cluster cannot list the others now. */
+  readonly omitsNewerGroups?: boolean
   /** Reads the backup and counts, but makes no call that changes the cluster. */
   readonly isDryRun: boolean
   readonly signal: AbortSignal

@@ -110,7 +110,7 @@ export async function restoreStreams(
     )
   }
   // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
-  const readers = await readersOf(target, streams, offsets)
+  const readers = await readersOf(target, streams, offsets, options)
   await inParallel([...readers], callsAtOnce, each => evictReaders(target, skipped, ...each))
   for (const { name } of streams.values()) recordsByStream.set(name, 0)
   for (const each of transfers)
@@ -221,11 +221,17 @@ function lowered(
 }
 
 /** Returns the IDs of the replaced streams by the groups that may read them, which include those that are newer than the backup. */
-async function readersOf(target: StreamsTarget, streams: Streams, offsets: readonly SavedOffset[]) {
+async function readersOf(
+  target: StreamsTarget,
+  streams: Streams,
+  offsets: readonly SavedOffset[],
+  { omitsNewerGroups }: StreamsOptions,
+) {
   const readers = new Map<string, Set<number>>()
   const add = (group: string, id: number) =>
     id !== 0 && readers.set(group, (readers.get(group) ?? new Set()).add(id))
   for (const { group, stream } of offsets) add(group, streams.get(stream)!.replacedId)
+  if (omitsNewerGroups) return readers
   const replaced = [...streams.values()].flatMap(({ replacedId }) => replacedId || [])
   await inParallel(replaced, shardsAtOnce, async id => {
     // Without this right, the caller could not remove the members either.
