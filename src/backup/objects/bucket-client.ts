@@ -1,11 +1,15 @@
 /** The SDK's client. Credentials, region and endpoint come from the standard `AWS_*` sources. */
 import { createHash } from 'node:crypto'
+import { setTimeout as pause } from 'node:timers/promises'
 import { S3 } from '@aws-sdk/client-s3'
 import { ConfiguredRetryStrategy } from '@smithy/core/retry'
+import type { RetryStrategyV2, StandardRetryToken } from '@smithy/types'
 import { lookupHost } from '../../base/net/names.ts'
 import { httpsAgentOf } from './https-agent.ts'
 
-export interface ClientOptions {
+export interface BucketOptions {
+  /** Aborts the requests in flight, and their retries. */
+  readonly signal?: AbortSignal | undefined
   /** The first pause before a retry. It doubles each time. */
   readonly retryMs?: number
   /** A request fails if its connection is silent for this long. */
@@ -23,11 +27,11 @@ const providerOptions = { ignoreCache: true }
 const md5Of = (bytes: Uint8Array | string) => createHash('md5').update(bytes).digest('base64')
 
 export class BucketClient {
-  private readonly options: ClientOptions
+  private readonly options: BucketOptions
   private client: Promise<S3> | null = null
   private renewal: { readonly startedMs: number; readonly ended: Promise<void> } | null = null
 
-  constructor(options: ClientOptions) {
+  constructor(options: BucketOptions) {
     this.options = options
   }
 
@@ -61,7 +65,26 @@ export class BucketClient {
   }
 }
 
-async function createClient({ retryMs = 100, silenceMsMax = 15_000 }: ClientOptions): Promise<S3> {
+/**
+ * One strategy of the SDK shares a quota among all requests, which an outage uses up. A single failure would then end a request
+ * long after the store has recovered. So each decision gets a new strategy, and only the request's token counts its attempts.
+ */
+function retryStrategyOf({ retryMs = 100, signal }: BucketOptions): RetryStrategyV2 {
+  const fresh = () => new ConfiguredRetryStrategy(attemptsMax, 0)
+  return {
+    acquireInitialRetryToken: scope => fresh().acquireInitialRetryToken(scope),
+    async refreshRetryTokenForRetry(token, error) {
+      const next = await fresh().refreshRetryTokenForRetry(token as StandardRetryToken, error)
+      // The SDK's own timer would keep a canceled program running.
+      await pause(retryMs * 2 ** (next.getRetryCount() - 2) * (1 + Math.random()), null, { signal })
+      return next
+    },
+    recordSuccess() {},
+  }
+}
+
+async function createClient(options: BucketOptions): Promise<S3> {
+  const { silenceMsMax = 15_000 } = options
   // The warning is about future versions of the library, and would go to the standard error of every command.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED ??= 'true'
   const { config } = new S3({})
@@ -73,10 +96,7 @@ async function createClient({ retryMs = 100, silenceMsMax = 15_000 }: ClientOpti
     followRegionRedirects: true,
     // Few stores other than AWS have a host name for each bucket.
     forcePathStyle: (await config.serviceConfiguredEndpoint?.()) !== undefined,
-    retryStrategy: new ConfiguredRetryStrategy(
-      attemptsMax,
-      retry => retryMs * 2 ** (retry - 2) * (1 + Math.random()),
-    ),
+    retryStrategy: retryStrategyOf(options),
     // Many stores reject the newer checksums. Every store accepts Content-MD5, and one with Object Lock requires it.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',

@@ -5,13 +5,10 @@ import { setTimeout as pause } from 'node:timers/promises'
 import type { S3, S3ServiceException } from '@aws-sdk/client-s3'
 import { isServerError, isThrottlingError, isTransientError } from '@smithy/core/retry'
 import type { SdkError } from '@smithy/types'
-import { BucketClient, type ClientOptions } from './bucket-client.ts'
+import { BucketClient, type BucketOptions } from './bucket-client.ts'
 import { StorageError } from './ports.ts'
 
-export interface BucketOptions extends ClientOptions {
-  /** Aborts the requests in flight, and their retries. */
-  readonly signal?: AbortSignal | undefined
-}
+export type { BucketOptions }
 
 export type Request<Response> = (s3: S3, options: { abortSignal: AbortSignal }) => Promise<Response>
 

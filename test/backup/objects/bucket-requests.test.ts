@@ -12,6 +12,7 @@ const server = createServer((request, response) =>
   request.resume().on('end', () => (responses.shift() ?? (() => response.end()))(request, response)),
 )
 const open = () => new BucketRequests('s3://backups', { retryMs: 1 })
+const unavailable: RequestListener = (_, response) => response.writeHead(503).end()
 
 before(async () => {
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -45,4 +46,31 @@ it('reports an unknown host or missing credentials, but waits for them in a runn
       .send('read a', request)
     assert.equal(attempts, 3)
   }
+})
+
+it('still retries after an outage in which many requests have failed', async () => {
+  const requests = open()
+  const write = () =>
+    requests.send('write a', (s3, limit) => s3.putObject({ Bucket: 'backups', Key: 'a', Body: 'x' }, limit))
+  const failing = 16
+  responses.push(...Array.from({ length: 8 * failing }, () => unavailable))
+  await Promise.all(Array.from({ length: failing }, () => assert.rejects(write(), /503/)))
+  assert.equal(responses.length, 0)
+  responses.push(unavailable)
+  await write()
+})
+
+it('leaves no timer when it is canceled in the pause before a retry', async () => {
+  const timers = () => process.getActiveResourcesInfo().filter(kind => kind === 'Timeout').length
+  const [before, canceling] = [timers(), new AbortController()]
+  responses.push((request, response) => {
+    unavailable(request, response)
+    setTimeout(() => canceling.abort(), 200).unref()
+  })
+  const requests = new BucketRequests('s3://backups', { retryMs: 20_000, signal: canceling.signal })
+  await assert.rejects(
+    requests.send('read a', (s3, limit) => s3.headObject({ Bucket: 'backups', Key: 'a' }, limit)),
+    { name: 'AbortError' },
+  )
+  assert.ok(timers() <= before)
 })
