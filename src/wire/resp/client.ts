@@ -161,7 +161,7 @@ export class RespClient implements PipelineProtocol<Request> {
       return undefined
     this.ownTotalOrder ??= new TotalOrder({
       takeSequence: () => dispatcher.takeSequence(),
-      isBackedUp: () => pipeline.isBackedUp,
+      isBackedUp: () => pipeline.waitsForClient(),
       // NOLOOP recognizes the connection's own changes by their revisions, except those of scripts.
       needsRevision: ({ command }) => {
         if (this.tracking?.settings.isNoLoop !== true) return false

@@ -160,6 +160,9 @@ export class Pipeline<Request> implements Session {
   private runningReads = 0
   /** What the running exclusive request holds of the request budget. */
   private exclusiveBytes = 0
+  /** The size of the other running requests, which count toward that budget unless they wait for the client. */
+  private overlappingBytes = 0
+  private isWaitingForClient = false
   private expectedBytes: number = pipelineLimits.firstResponseBytes
   /** Responses that wait in `slots` for their turn. */
   private waitingBytes = 0
@@ -227,7 +230,7 @@ export class Pipeline<Request> implements Session {
   }
 
   /** Whether so much waits only for the client to read it that no further work should start. */
-  get isBackedUp(): boolean {
+  private get isBackedUp(): boolean {
     return this.unsentBytes >= pipelineLimits.responseBytesMax && this.state !== 'closed'
   }
 
@@ -341,6 +344,26 @@ export class Pipeline<Request> implements Session {
   noteWaiting(): void {
     this.memory.addRunning(-this.exclusiveBytes)
     this.exclusiveBytes = 0
+  }
+
+  /**
+   * Returns `isBackedUp`, for a protocol that then holds its running requests back. They leave the request budget until the client has
+   * read, or it could delay the uploads of all others. No further request starts meanwhile.
+   */
+  waitsForClient(): boolean {
+    this.setWaitingForClient(this.isBackedUp)
+    return this.isWaitingForClient
+  }
+
+  private setWaitingForClient(isWaiting: boolean): void {
+    if (isWaiting === this.isWaitingForClient) return
+    this.isWaitingForClient = isWaiting
+    this.memory.addRunning(isWaiting ? -this.overlappingBytes : this.overlappingBytes)
+  }
+
+  private addOverlapping(bytes: number): void {
+    this.overlappingBytes += bytes
+    if (!this.isWaitingForClient) this.memory.addRunning(bytes)
   }
 
   /** Set while a request waits without limit. The socket is then read ahead, so that a close is noticed. */
@@ -557,14 +580,16 @@ export class Pipeline<Request> implements Session {
       this.running++
     }
     if (returnsData) this.runningReads++
-    this.memory.addRunning(bytes)
-    if (isExclusive) this.exclusiveBytes = bytes
+    if (isExclusive) {
+      this.memory.addRunning(bytes)
+      this.exclusiveBytes = bytes
+    } else this.addOverlapping(bytes)
     this.connection.costs.shareWaitMs = costMs > 0 ? this.flow.started(costMs) : 0
     this.connection.costs.turn = slot.turn!
     this.protocol.start(request, response => {
       if (costMs > 0) this.flow.ended(costMs)
       if (isExclusive) this.noteWaiting()
-      else this.memory.addRunning(-bytes)
+      else this.addOverlapping(-bytes)
       if (!isLocal) {
         this.running--
         this.runningLimit.ended()
@@ -720,6 +745,7 @@ export class Pipeline<Request> implements Session {
     this.cancelTimers()
     this.isStalled = false
     if (this.isSharedDue) this.flushSoon()
+    if (!this.isBackedUp) this.setWaitingForClient(false)
     this.protocol.sent?.()
     onSent?.()
   }

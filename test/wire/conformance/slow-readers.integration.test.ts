@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { deferred } from '../../../src/base/lib/deferred.ts'
+import { type OrderHost, outcomeOf } from '../../../src/cluster/node/ports.ts'
 import type { Readers } from '../../../src/cluster/node/routing/reply-budget.ts'
+import { commands } from '../../../src/core/commands/table.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { until } from '../grpc/harness.ts'
 import { type Endpoint, endpoints } from './endpoints.ts'
@@ -106,4 +108,36 @@ it('closes as many clients as it takes if the replies of one turn exceed the har
   await Promise.all(outcomes)
   const closed = (await node.counters()).connections_overflowed!
   assert.ok(closed >= 10 && closed < clients.length, `${closed} were closed`)
+})
+
+it('delays no upload for the writes that wait until their Redis client reads', async t => {
+  const redis = endpoints.find(({ port }) => port === 'redis')!
+  const node = await startNode(t, redis, { requestBytesMax: 4 * mebibyte })
+  const { service } = node
+  const read = deferred<Buffer>()
+  const host = {
+    commands,
+    shardCount: () => 8,
+    start: (call, receiver) => {
+      void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
+    },
+    count: () => {},
+  } satisfies Partial<OrderHost> as unknown as OrderHost
+  service.onExecute = call => outcomeOf(receiver => call.totalOrder!.add(host, call, receiver))
+  const set = `*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$${1.5 * mebibyte}\r\n${'x'.repeat(1.5 * mebibyte)}\r\n`
+  for (let i = 1; i <= 2; i++) {
+    const socket = (await node.socket()).pause()
+    socket.write('GET a\r\n')
+    await until('the read has started', () => service.calls.length === 3 * i - 2)
+    // The first write starts before the reply is sent, and the second waits behind it.
+    socket.write(`SET c 1\r\n${set}`)
+    await until('the writes have arrived', () => service.calls.length === 3 * i)
+  }
+  read.resolve(Buffer.alloc(24 * mebibyte))
+  await until('the replies wait', async () => (await node.counters()).calls_bytes! > 40 * mebibyte)
+  const before = (await node.counters()).requests_delayed
+  const other = await node.socket()
+  other.write(set)
+  await until('the upload has arrived', () => service.calls.length === 7)
+  assert.equal((await node.counters()).requests_delayed, before)
 })
