@@ -27,11 +27,16 @@ export interface Request extends Operation {
 /** Yields requests and receives their replies. Requests that are yielded together are reads, and may run concurrently. */
 export type Sequence<Result = Reply> = Generator<readonly Request[], Result, readonly Reply[]>
 
-/** The sequence throws the command's rejection. */
-export function sequenceOf(statement: Statement, shardCount: number, pacing: Pacing | null = null): Sequence {
+/** The sequence throws the command's rejection. `turn` is an integer that varies between calls, but not between the passes of one. */
+export function sequenceOf(
+  statement: Statement,
+  shardCount: number,
+  pacing: Pacing | null = null,
+  turn = 0,
+): Sequence {
   const { command, args } = statement
   const [source, destination] = args as [Bytes, Bytes]
-  if (command.gather !== undefined) return scatter(statement, command.name, shardCount)
+  if (command.gather !== undefined) return scatter(statement, command.name, shardCount, turn)
   if (command.name === 'SORT') return sortAndStore(args, command.destination!(args)!)
   if (command.across !== undefined) return follow(planAcross(command, args, shardCount, pacing), command.name)
   switch (command.name) {
@@ -103,11 +108,14 @@ function* exists(key: Bytes, wanted?: string): Sequence<boolean> {
   return true
 }
 
-function* scatter(statement: Statement, name: string, shardCount: number): Sequence {
+function* scatter(statement: Statement, name: string, shardCount: number, turn = 0): Sequence {
   const { command, args } = statement
   for (const precondition of command.preconditions?.(args) ?? []) yield* send(precondition)
   const parts: GatherPart[] = []
-  for (const positions of keysByShard(statement, shardCount).values()) {
+  const groups = [...keysByShard(statement, shardCount).values()]
+  // Otherwise a backlog in the first shard would fill every page, and the other shards would never be read.
+  if (command.isPageFull !== undefined) groups.push(...groups.splice(0, turn % groups.length))
+  for (const positions of groups) {
     if (command.isPageFull?.(parts) === true) break
     parts.push({
       positions,

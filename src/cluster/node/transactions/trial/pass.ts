@@ -203,7 +203,12 @@ export class Pass implements Trial {
       const isInOneShard = command.keys === 'first' || keysByShard(statement, this.shardCount).size === 1
       return isInOneShard
         ? (yield [{ command: command.name, args }])[0]!
-        : yield* sequenceOf(statement, this.shardCount, mayPause ? this.pacingOf(statement) : null)
+        : yield* sequenceOf(
+            statement,
+            this.shardCount,
+            mayPause ? this.pacingOf(statement) : null,
+            this.nowMs,
+          )
     } catch (error) {
       if (!isRejection(error)) throw error
       return errorReply(error)
