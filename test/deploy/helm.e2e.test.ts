@@ -112,7 +112,10 @@ async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: 
     '--show-only=templates/credentials.yaml',
     ...flags,
   ]
-  const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null' }
+  // Helm caches the responses in its home directory, or else in the working directory.
+  const home = mkdtempSync(join(tmpdir(), 'roundhouse-helm-'))
+  t.after(() => rmSync(home, { recursive: true }))
+  const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null', HOME: home }
   return parse((await promisify(execFile)('helm', args, { env })).stdout).data
 }
 
