@@ -22,7 +22,8 @@ x-node: &node
   security_opt: ['no-new-privileges:true']
 x-settings: &settings
   MEMORY: ${NODE_MEMORY:-1GiB}
-  TRUSTED_NETWORKS: local-subnets
+  # Docker Desktop can forward from 192.168.65.1 instead.
+  TRUSTED_NETWORKS: local-subnets,192.168.65.1
 
 services:
   node1:
