@@ -1,6 +1,6 @@
 /** The defaults for the address that a node listens on and the one that it advertises, which must be of one IP version. */
 import { isIPv4, isIPv6 } from 'node:net'
-import { addressIn, isLinkLocal, isLoopback, ownSubnets } from '../../base/net/networks.ts'
+import { addressIn, isIn, isLinkLocal, isLoopback, ownSubnets } from '../../base/net/networks.ts'
 import { isUnspecified, splitAddress } from './forms.ts'
 import type { Settings } from './table.ts'
 
@@ -16,9 +16,11 @@ export function hostsOf(settings: Addresses, subnets = ownSubnets): { host: stri
     .map(addressIn)
     .filter(ip => !isLoopback(ip) && !isLinkLocal(ip))
   const [v4, v6] = [own.find(ip => isIPv4(ip)), own.find(ip => isIPv6(ip))]
-  const needsV6 = isIPv6(advertisedHost(settings)) || (v4 === undefined && v6 !== undefined)
+  // A machine on an IPv6 network may still get a link-local IPv4 address, as a pod on Amazon EKS does.
+  const isV6Only = v6 !== undefined && own.every(ip => isIPv6(ip) || isIn(['169.254.0.0/16'], ip))
+  const needsV6 = isV6Only || isIPv6(advertisedHost(settings))
   const host = needsV6 && !settings.given.has('host') ? '::' : given
-  return { host, advertised: v4 ?? (isIPv6(host) ? v6 : undefined) ?? '127.0.0.1' }
+  return { host, advertised: (isV6Only && isIPv6(host) ? v6 : v4) ?? '127.0.0.1' }
 }
 
 export function addressErrors(settings: Addresses): string[] {

@@ -6,7 +6,7 @@
 import { isIP } from 'node:net'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../../base/lib/units.ts'
 import { isBareNumber } from '../../base/net/address.ts'
-import { localSubnets } from '../../base/net/networks.ts'
+import { isIn, localSubnets } from '../../base/net/networks.ts'
 
 /** The syntax of a value. `parse` returns undefined for invalid input. `accepted` completes the phrase "is not …". */
 export interface Form<T> {
@@ -191,8 +191,16 @@ export const trustedNetworks: Form<readonly string[]> = {
   accepted: `a comma-separated list of IP addresses, CIDR blocks or ${localSubnets}, such as 10.0.0.0/24,fd00::/64`,
   parse: value => {
     const list = value.split(',').flatMap(each => each.trim() || [])
-    return list.every(each => each === localSubnets || isNetwork(each)) ? list : undefined
+    return list.every(each => each === localSubnets || (isNetwork(each) && !hasIPv4Prefix(each)))
+      ? list
+      : undefined
   },
+}
+
+/** The prefix of `::ffff:10.0.0.0/8` counts from the start of the IPv6 address, so that range holds every IPv4 address. */
+function hasIPv4Prefix(network: string): boolean {
+  const [address, prefix = '128'] = network.split('/') as [string, string?]
+  return isIP(address) === 6 && Number(prefix) < 96 && isIn(['::ffff:0:0/96'], address)
 }
 
 function isNetwork(value: string): boolean {

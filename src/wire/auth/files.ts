@@ -25,6 +25,8 @@ export interface AccessPaths {
   readonly aclPolicyFile: string
   readonly peerSecretFile: string
   readonly auditStream: string
+  /** Only checked against the policy here. */
+  readonly trustedNetworks?: readonly string[]
 }
 
 export interface Access {
@@ -72,6 +74,10 @@ async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
     problems.push('audit_stream requires users_file or acl_policy_file, which identify the callers')
   const contents = await contentsOf(pathsOf(paths))
   const first = hasRules ? await load(paths, contents) : null
+  if (paths.trustedNetworks?.length && first?.files.rules?.rightsOf('anonymous') === null)
+    problems.push(
+      'trusted_networks has no effect, because acl_policy_file has no rule for the user anonymous, and no address is blocked: remove it, or add such a rule',
+    )
   return { secrets, secretContents, first, contents, problems: problems.concat(first?.problems ?? []) }
 }
 

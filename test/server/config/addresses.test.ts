@@ -19,6 +19,19 @@ it('the defaults use IPv6 only on a machine without IPv4', () => {
   )
 })
 
+it('a link-local IPv4 address is the default only on a machine without IPv6', () => {
+  assert.deepEqual(
+    [offline, v6].map(subnets => hostsOn(['169.254.172.7/22', ...subnets])),
+    ['0.0.0.0 169.254.172.7', ':: fd00::7'],
+  )
+})
+
+it('a trusted network in the IPv4-mapped form needs an IPv6 prefix length', () => {
+  const read = (value: string) => readSettings({}, { NODE_ID: 'n1', TRUSTED_NETWORKS: value }).trustedNetworks
+  assert.deepEqual(read('::ffff:10.0.0.0/104,::/0'), ['::ffff:10.0.0.0/104', '::/0'])
+  assert.throws(() => read('::ffff:10.0.0.0/8'), /TRUSTED_NETWORKS/)
+})
+
 it('a node advertises an address that it listens on', () => {
   assert.deepEqual(
     [hostsOn(v6, '::'), hostsOn(both, '::'), hostsOn(v6, '0.0.0.0'), hostsOn(both, 'fd00::7')],

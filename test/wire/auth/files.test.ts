@@ -17,6 +17,7 @@ const [oldSecret, newSecret] = ['the old secret of the nodes', 'the new secret o
 
 async function open(t: TestContext, users: string | Buffer, policy: string | Buffer, unset = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
+  t.after(() => rmSync(directory, { recursive: true }))
   const [usersFile, aclPolicyFile] = [join(directory, 'users'), join(directory, 'policy')]
   writeFileSync(usersFile, users)
   writeFileSync(aclPolicyFile, policy)
@@ -39,10 +40,7 @@ async function open(t: TestContext, users: string | Buffer, policy: string | Buf
     random: systemRandom,
     log: { ...silentLogger, error: (_, fields) => errors.push(fields?.why) },
   })
-  t.after(() => {
-    access.close()
-    rmSync(directory, { recursive: true })
-  })
+  t.after(() => access.close())
   const advance = (ms: number) =>
     new Promise<void>(resolve => {
       nowMs += ms
@@ -177,4 +175,10 @@ it('reports each kind of file whose reload has failed until it is valid again', 
   assert.deepEqual(node.access.failedReloads(), ['peer secrets', 'users and rules'])
   await node.reload(usersOf('ada'), readers('ada'))
   assert.deepEqual(node.access.failedReloads(), ['peer secrets'])
+})
+
+it('trusted networks stop the start unless the policy has a rule for anonymous', async t => {
+  const trusted = { trustedNetworks: ['10.0.0.0/24'] }
+  await assert.rejects(open(t, usersOf('ada'), readers('ada'), trusted), /trusted_networks has no effect/)
+  await open(t, usersOf('ada'), readers('ada', 'anonymous'), trusted)
 })
