@@ -34,6 +34,7 @@ export function openServer(
     service: node,
     peerService: node,
     identity: identityOf(directory),
+    onDeniedHeartbeat: from => node.membership.observeDenied(from),
     isKeyed: name =>
       ['first', 'all', 'alternate', 'pair'].includes(commands.get(name.toUpperCase())?.keys ?? ''),
     messageTimeoutMs: settings.messageTimeoutMs,

@@ -250,6 +250,10 @@ function run(
     isStopping = true
     return end()
   }
+  const anyMember = () => {
+    const { nodes } = node
+    return nodes.liveAddresses[0] ?? nodes.others.map(id => nodes.lastAddressOf(id))[0] ?? null
+  }
   const finished = new Promise<NodeExit>(resolve => {
     node
       .start()
@@ -272,7 +276,7 @@ function run(
       if (end.kind === 'failed') resolve({ code: 1 })
       else
         await stop().finally(() =>
-          resolve({ code: 0, ...(end.hadLeft && { setAside: () => setAside(directory.path) }) }),
+          resolve({ code: 0, ...(end.hadLeft && { setAside: () => setAside(directory.path, anyMember()) }) }),
         )
     })
   })

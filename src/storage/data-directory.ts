@@ -37,6 +37,7 @@ import { copyOwnership } from '../base/lib/replace-file.ts'
 import { systemReason } from '../base/lib/system-reason.ts'
 import { isLockName, type LockResult, lockDirectory } from './directory-lock.ts'
 import { reserveName } from './disk-space.ts'
+import { formerPeerFile, formerPeerName } from './former-peer-file.ts'
 import { isNoSpace } from './no-space.ts'
 
 const format = 1
@@ -48,7 +49,7 @@ const leftDraftName = 'left.new'
 /** Larger than any valid node.json. A longer file is not read. */
 const fileBytesMax = 4096
 /** Names that file systems and operators may have put in an otherwise unused directory. */
-const harmlessNames = ['lost+found', 'logs', temporaryName, leftName, leftDraftName]
+const harmlessNames = ['lost+found', 'logs', temporaryName, leftName, leftDraftName, formerPeerName]
 
 const nodeIdPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 const clusterIdPattern = /^[\x21-\x7e]{1,128}$/
@@ -120,9 +121,14 @@ export async function openDataDirectory({
 /**
  * Has the next start move the files of a node that has left its cluster aside, and so start as a new node. They replace any
  * that were moved earlier. The directory itself stays, because it may be a mount point. Returns where they will be. Throws DATA_DIR.
+ *
+ * With the address of a member, the new node joins there. No heartbeat would keep it from creating a cluster, since it is not listed.
  */
-export function setAside(path: string): string {
-  withOldFiles(path, () => mkdirSync(join(path, leftDraftName), { recursive: true }))
+export function setAside(path: string, member: string | null = null): string {
+  withOldFiles(path, () => {
+    formerPeerFile(path).keep(member)
+    mkdirSync(join(path, leftDraftName), { recursive: true })
+  })
   return join(path, leftName)
 }
 

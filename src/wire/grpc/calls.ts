@@ -110,9 +110,15 @@ export class GrpcCalls implements RequestService {
   private readonly later = new Map<string, () => void>()
   private readonly checkCluster: ClusterCheck
   private readonly identity: (() => Identity) | undefined
+  private readonly onDeniedHeartbeat: ((from: string) => void) | undefined
 
-  constructor(checkCluster: ClusterCheck = () => {}, identity?: () => Identity) {
+  constructor(
+    checkCluster: ClusterCheck = () => {},
+    identity?: () => Identity,
+    onDeniedHeartbeat?: (from: string) => void,
+  ) {
     this.identity = identity
+    this.onDeniedHeartbeat = onDeniedHeartbeat
     this.checkCluster = checkCluster
   }
 
@@ -176,8 +182,8 @@ export class GrpcCalls implements RequestService {
     // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
     const addressee = headerOf(headers, addresseeHeader)
     const reached = addressee && this.identity && reachedInstead(addressee, this.identity())
-    if (reached && !isForNamesake(path, addressee, this.identity!()))
-      return reject(stream, memory, wrongNodeStatus(reached))
+    const namesThisNode = () => addressee && this.identity && isForNamesake(path, addressee, this.identity())
+    if (reached && !namesThisNode()) return reject(stream, memory, wrongNodeStatus(reached))
     const clusterId = headerOf(headers, clusterHeader)
     try {
       if (clusterId !== undefined) this.checkCluster(clusterId, path)
@@ -189,6 +195,7 @@ export class GrpcCalls implements RequestService {
     const peerProof = headerOf(headers, peerHeader)
     const onDenied = (reason: string) => connection.reportDenied(path, reason)
     const deny = (error: unknown) => {
+      if (namesThisNode()) this.onDeniedHeartbeat?.(connection.from)
       if (reached) return reject(stream, memory, wrongNodeStatus(reached))
       const denial = statusOf(error)
       onDenied(denial.details)

@@ -38,6 +38,7 @@ export class GrpcService implements RequestService {
     this.calls = new GrpcCalls(
       clusterCheckOf(() => node.status().clusterId),
       options.identity,
+      options.onDeniedHeartbeat,
     )
     this.health = new Health(() => node.isServing(), clock)
     const clusterNode = new ClusterNodeHandlers(options)

@@ -75,6 +75,8 @@ export interface ProtocolOptions {
   readonly onUnexpected: (error: unknown) => void
   /** Who this node is. With it, a call that another node has addressed to a third one is rejected. */
   readonly identity?: () => Identity
+  /** Called if a heartbeat for this node's ID comes from a caller that is not admitted as a peer. */
+  readonly onDeniedHeartbeat?: (from: string) => void
   /** Whether this is the first process with its data directory. */
   readonly isNewNode?: boolean
   /** Host names that HTTP requests may use besides those of the members. `.example.com` covers all subdomains. */

@@ -50,6 +50,8 @@ export class Membership {
   private readonly controller: Controller
   private readonly parent: MembershipOptions
   private readonly former: FormerCluster
+  /** The address of a caller that has sent a heartbeat for this node's ID, and was not admitted. */
+  private deniedCaller: string | null = null
   private isAnnouncing = false
   /** The addresses from the last successful lookup of the cluster's DNS name. */
   private resolved: readonly string[] = []
@@ -77,9 +79,9 @@ export class Membership {
       if (this.parent.isStopping()) return
       if (this.former.address === null) return await this.bootstrap(awaitsRestore)
     }
-    if (this.former.address !== null)
+    if (this.former.address !== null && this.options.isBootstrap)
       log.warn(
-        'another cluster lists this node as a member, so the node joins it and creates none; if that cluster is lost, stop its nodes and start this one once with --start-empty',
+        'this node has been a member of another cluster, so it joins that one and creates none; if that cluster is lost, stop its nodes and start this one once with --start-empty',
         { address: this.former.address },
       )
     const hadCluster = this.clusterId !== null
@@ -100,6 +102,20 @@ export class Membership {
     else if (metadata !== null) this.former.observeAsMember(heartbeat, metadata)
     const { error } = this.former
     if (this.clusterId !== null && error !== null) this.parent.onFatal(error)
+  }
+
+  /**
+   * A node that has lost its directory no longer knows its members' addresses, and may have lost the peer secret too. Since the caller
+   * has proved nothing, it only keeps this process from creating a cluster, and nothing is stored.
+   */
+  observeDenied(caller: string): void {
+    const { isBootstrap, startsEmpty, log } = this.options
+    if (this.clusterId !== null || !isBootstrap || startsEmpty === true || this.deniedCaller !== null) return
+    this.deniedCaller = caller
+    log.error(
+      'a caller that this node does not admit lists it as a member, so the node creates no cluster; give it the --trusted-networks or the credentials of that cluster, or start it once with --start-empty',
+      { caller },
+    )
   }
 
   /** Throws if an earlier process was stopped by such a heartbeat. */
@@ -209,7 +225,8 @@ export class Membership {
       }
       // A DNS name without addresses counts as a silent seed.
       const leftMs = earliestMs - clock.now()
-      if (isResolved && seeds.every(seed => withoutCluster.has(seed)) && leftMs <= 0) return true
+      const isUnopposed = this.deniedCaller === null && seeds.every(seed => withoutCluster.has(seed))
+      if (isResolved && isUnopposed && leftMs <= 0) return true
       await sleep(clock, leftMs > 0 ? Math.min(Math.ceil(leftMs), joinPauseMs) : joinPauseMs)
     }
     return false
