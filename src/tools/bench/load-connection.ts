@@ -5,12 +5,10 @@
  * A unary connection makes one call per request. A pipelined connection uses StreamCommand or ProduceStream, which respond in
  * request order. It opens several streams, because a node processes at most 256 requests per stream at a time.
  */
+
 import { type ServiceError, status } from '@grpc/grpc-js'
-import {
-  ClusterNodeService,
-  type CommandRequest,
-  type CommandResponse,
-} from '../../base/gen/clusterpb/cluster.ts'
+import { CommandService } from '../../base/api/command-service.ts'
+import type { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { LogService, type ProduceRequest, type ProduceResponse } from '../../base/gen/log/v1/log.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import type { Security } from '../../client/core/tls.ts'
@@ -49,8 +47,8 @@ export const channelOptions = {
 } as const
 
 const commands: Contract<CommandRequest, CommandResponse> = {
-  unary: ClusterNodeService.runCommand,
-  stream: ClusterNodeService.streamCommand,
+  unary: CommandService.runCommand,
+  stream: CommandService.streamCommand,
   errorOf: ({ error, code }) => {
     if (error === '') return null
     return code === '' ? error : code

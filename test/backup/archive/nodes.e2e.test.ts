@@ -59,7 +59,7 @@ it('a node stops on SIGTERM while a system call on its backup storage hangs', {
   mkdirSync(join(manifest, '..'))
   // Opening a FIFO blocks until it has a writer.
   execFileSync('mkfifo', [manifest])
-  const flags = [...fastFlags, '--backup-dir', directory, '--backup-continuous']
+  const flags = [...fastFlags, '--backup-dir', directory, '--backup-continuous', '--start-empty']
   await Cluster.with({ nodes: 1, shardCount: 1, flags }, async cluster => {
     const node = cluster.node(1)
     // The run starts its backup, which reads all manifests, before the archive has its third file.

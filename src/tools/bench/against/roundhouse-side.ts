@@ -1,12 +1,8 @@
 /** The Roundhouse side of a comparison, on an existing or temporary cluster. Each call goes to its key's leader. */
 
+import { CommandService } from '../../../base/api/command-service.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import {
-  ClusterNodeService,
-  CommandRequest,
-  CommandResponse,
-  Read,
-} from '../../../base/gen/clusterpb/cluster.ts'
+import { CommandRequest, CommandResponse, Read } from '../../../base/gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { OwnCluster, type OwnClusterOptions } from '../own-cluster.ts'
 import type { BenchCluster } from '../shared/ports.ts'
@@ -73,7 +69,7 @@ export class RoundhouseSide implements Side {
   }
 
   path(): string {
-    return ClusterNodeService.runCommand.path
+    return CommandService.runCommand.path
   }
 
   message(call: CallName, key: string, value: Uint8Array): Uint8Array {
