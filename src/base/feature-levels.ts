@@ -169,4 +169,6 @@ export const featureLevels = {
   flushAfterWrites: 14,
   /** The steps of a transaction say whether they belong to a batch (node/transactions/steps.ts). */
   batchSteps: 14,
+  /** Watches see each command of a batch as a change of its own (KEY.STEPWISE, `Piece.isStepwise`). */
+  stepwiseChanges: 14,
 } as const

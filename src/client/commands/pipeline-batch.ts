@@ -25,14 +25,13 @@ export type BatchOutcome =
 const nodeTimeShare = 0.75
 /** These errors concern the client or its connections, and therefore every call. */
 const commonCodes: ReadonlySet<string> = new Set(['ABORTED', 'CLOSED', 'QUEUE_FULL', 'UNREACHABLE'])
-const zero = Buffer.from('0')
 
 /** The calls must have keys, and the same timeout and signal. */
 export async function runBatch(engine: Engine, calls: readonly CallSpec[]): Promise<BatchOutcome> {
   const writer = calls.find(({ access }) => access === 'write')
   const encoded = calls.map(({ command, args }) => protoCommand(command, args[0]!, args.slice(1)))
-  // A session stores long replies only if a command takes elements. This one takes none.
-  if (writer !== undefined) encoded.push(protoCommand('LPOP', writer.keys[0]!, [zero]))
+  // It also makes the session store long replies.
+  if (writer !== undefined) encoded.push(protoCommand('KEY.STEPWISE', writer.keys[0]!, []))
   const { database } = engine
   const { timeoutMs, signal, isContinuation, keys } = calls[0]!
   const bytes = encoded.reduce((sum, each) => sum + each.bytes, 0)
@@ -60,7 +59,7 @@ export async function runBatch(engine: Engine, calls: readonly CallSpec[]): Prom
     const { responses } = await (writer === undefined
       ? sendRequest(engine, { ...facts, access: 'read' }, sendWith(null))
       : sendWrite(engine, facts, sendWith))
-    // A session has plain successes in place of replies that exceed even its larger limit. LPOP never returns one.
+    // A session has plain successes in place of replies that exceed even its larger limit. KEY.STEPWISE never returns one.
     if (writer !== undefined && responses.at(-1)!.response?.$case === 'success')
       return { kind: 'ended', outcomes: calls.map(replyLost) }
     return { kind: 'ended', outcomes: calls.map((call, i) => resultOf(call, responses[i]!)) }

@@ -4,6 +4,7 @@ import { extended } from '../../base/lib/extended.ts'
 import { thisRelease } from '../../core/commands/machine/release.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { rejectWhileRestoring } from '../../core/metadata/backups.ts'
+import { levelIn } from '../../core/metadata/feature-level.ts'
 import { createClusterParts, type NodeHooks } from './cluster-parts.ts'
 import { passwordUse } from './control/password-use.ts'
 import { activityOf, addFeatureParts, type NodeParts, statsOf } from './feature-parts.ts'
@@ -92,6 +93,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     start: (call, receiver) => startCall(now, call, receiver),
     execute: now.execute,
     count: (...args) => router.countBatched(...args),
+    level: () => levelIn(controller.metadata),
     isUnreachable: shard => router.shards.isPartitioned(shard),
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',
   }

@@ -28,6 +28,7 @@ export interface OrderHost {
   execute(call: Call): Promise<CallResult>
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
+  level(): number
   isUnreachable(shard: number): boolean
   /** Whether the script certainly uses no shard but that of its keys. */
   staysInShard(command: Command, args: readonly Bytes[]): boolean
@@ -35,6 +36,10 @@ export interface OrderHost {
 
 /** What the transaction of a batch has found out, so that the batch can fail only the calls concerned. */
 export interface BatchReport {
+  /** Its pieces are stepwise (commands/server/stepwise.ts). */
+  readonly isStepwise: boolean
+  /** Committing it together with another batch hides no change from a watch. */
+  readonly mayBeMerged: boolean
   readonly unavailable: Set<number>
   /** Null unless the transaction has reached the scheduler, which commits it. */
   mayBeApplied: boolean | null

@@ -14,6 +14,7 @@ const buildingBlocks = new Set([
     'KEY.MATCH',
     'KEY.LOAD',
     'KEY.RAISE',
+    'KEY.STEPWISE',
     'KEY.TAIL',
     'FENCE.SET',
     'SHARD.CHECK',

@@ -20,7 +20,8 @@ import type { Service } from '../../cluster/node/service.ts'
 import { unappliedOf } from '../../cluster/node/total-order/batch.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
 import { requireRedisForm } from '../../core/commands/redis/call.ts'
-import { atomicArgs } from '../../core/commands/server/atomic.ts'
+import { atomicArgs, operationsOf } from '../../core/commands/server/atomic.ts'
+import { isStepwise, notStepwise, writesKeyTwice } from '../../core/commands/server/stepwise.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../core/commands/table.ts'
@@ -122,7 +123,15 @@ export async function readAtomic(
 
 /** Runs a batch of a client's pipeline. Returns the encoded response if shards are unavailable, which the client needs to know. */
 export async function executeBatch(service: Service, call: Call): Promise<CallResult | Buffer> {
-  const report: BatchReport = { unavailable: new Set(), mayBeApplied: null }
+  const operations = operationsOf(call.args)
+  const isMarked = isStepwise(operations)
+  if (isMarked && operations.some(mayNeedTrial) && writesKeyTwice(operations, commands)) throw notStepwise()
+  const report: BatchReport = {
+    isStepwise: isMarked,
+    mayBeMerged: false,
+    unavailable: new Set(),
+    mayBeApplied: null,
+  }
   try {
     return await service.execute(changedCall(call, { batch: report }))
   } catch (error) {
@@ -133,6 +142,12 @@ export async function executeBatch(service: Service, call: Call): Promise<CallRe
     const unavailable = { shards: [...unapplied.shards] }
     return encodeMessage(AtomicResponse, { responses: [], revision: 0n, unavailable })
   }
+}
+
+/** A script, or a command that can carry data between shards. */
+function mayNeedTrial({ command: name }: Operation): boolean {
+  const command = commands.get(name.toUpperCase())
+  return command?.keys !== 'first' && (command?.gather === undefined || command.preconditions !== undefined)
 }
 
 /** Returns one operation per partition, starting with that of the first record. */

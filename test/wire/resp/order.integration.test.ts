@@ -86,7 +86,7 @@ describe('a pipeline in database 0', () => {
       assert.deepEqual(new Set(await reader.mget(counters)), new Set(['30']))
     })
 
-  it('takes one transaction for what arrives together, and none for one shard', async () => {
+  it('shares a transaction among what arrives together, and none for one shard', async () => {
     const redis = open()
     await redis.ping()
     const first = await committed()
@@ -99,8 +99,56 @@ describe('a pipeline in database 0', () => {
       redis,
       keys('together', 50).map(key => ['SET', key, 1]),
     )
-    assert.equal(await committed(), first + 1)
+    // A busy node can end its turn within the pipeline.
+    const count = (await committed()) - first
+    assert.ok(count >= 1 && count <= 5, `${count} transactions`)
   })
+
+  const tasks: Readonly<
+    Record<string, (names: string[], words: (key: string) => Words[]) => Promise<unknown>>
+  > = {
+    'a Redis client': (names, words) => pipelined(open(), names.flatMap(words)),
+    'a Redis client with scripts': (names, words) =>
+      pipelined(
+        open(),
+        names.flatMap(key =>
+          words(key).map(each => ['EVAL', 'return redis.call(unpack(ARGV))', 1, key, ...each]),
+        ),
+      ),
+    'the TypeScript client': names => {
+      const pipeline = own.admin.pipeline()
+      for (const key of names) pipeline.set(key, 1).incr(key).append(key, 'x'.repeat(10_000)).del(key)
+      return pipeline.run()
+    },
+  }
+  for (const [index, [sender, send]] of Object.entries(tasks).entries())
+    for (const tag of ['', '{one}'])
+      it(`of ${sender} shows a watch every change${tag && ' in one shard'}`, async () => {
+        const prefix = `${tag}steps${index}`
+        const names = keys(prefix, 24)
+        const watcher = own.admin.watch({ prefix })
+        await watcher.ready()
+        await send(names, key => [
+          ['SET', key, 1],
+          ['INCR', key],
+          ['APPEND', key, 'x'.repeat(10_000)],
+          ['DEL', key],
+        ])
+        const seen = new Map(names.map(key => [key, [] as string[]]))
+        let count = 0
+        const reading = (async () => {
+          for await (const { key, kind, value } of watcher) {
+            seen.get(key)!.push(`${kind} ${value?.slice(0, 2) ?? ''}`)
+            count++
+          }
+        })()
+        await eventually('the watch has all changes', 20_000, () => count >= 4 * names.length).finally(() =>
+          watcher.close(),
+        )
+        await reading
+        for (const changes of seen.values())
+          assert.deepEqual(changes, ['set 1', 'set 2', 'set 2x', 'delete '])
+      })
 
   it('fails only the commands that are wrong', async () => {
     const replies = await pipelined(open(), [

@@ -30,11 +30,12 @@ export async function runBatch(
   host: OrderHost,
   takeSequence: () => SequenceNumber | null,
   calls: readonly BatchedCall[],
+  form: Pick<BatchReport, 'isStepwise' | 'mayBeMerged'>,
 ): Promise<BatchOutcome> {
   const writer = calls.find(({ parsed }) => parsed.statements.some(({ command }) => isWriting(command)))
   // A session stores rejections too, so the calls keep their own sequences for a later run.
   const sequence = writer === undefined ? null : takeSequence()
-  const report: BatchReport = { unavailable: new Set(), mayBeApplied: null }
+  const report: BatchReport = { unavailable: new Set(), mayBeApplied: null, ...form }
   const trace = new Trace()
   // The signal of a read also aborts when its reply is no longer wanted, which must not drop a write.
   const { isStationary = false, isNoTouch = false, timeoutMs, signal } = (writer ?? calls[0]!).call

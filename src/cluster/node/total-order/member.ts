@@ -1,4 +1,5 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
 import { exec } from '../../../core/commands/server/exec.ts'
@@ -25,6 +26,10 @@ export interface Shape {
   readonly onlyShard: number | null
   readonly mayJoinBatch: boolean
   readonly hasScript: boolean
+  /** It is one command that needs no trial, so each of its pieces is one step of a stepwise batch. */
+  readonly isPlain: boolean
+  /** The keys that it may write, if they are in one shard. Alone, it would then be a change of its own to each. */
+  readonly writtenKeys: readonly Bytes[]
   /** Its estimated work (commands/shared/work.ts). */
   readonly units: number
   readonly bytes: number
@@ -38,6 +43,8 @@ const unknownShape: Shape = {
   onlyShard: null,
   mayJoinBatch: false,
   hasScript: false,
+  isPlain: false,
+  writtenKeys: [],
   units: 0,
   bytes: 0,
 }
@@ -62,11 +69,13 @@ function findShape(call: Call, host: OrderHost): Shape {
     false,
   ]
   let units = 0
+  const written: Bytes[] = []
   for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
     const command = host.commands.get(name)!
     const keys = keysOf(command, args)
     if (keys.length === 0) return unknownShape
     for (const key of keys) shards.push(shardOfSlot(slotOf(key), shardCount))
+    if (command.access === 'write') for (const key of keys) written.push(key)
     mayJoinBatch &&= isIndependent(command)
     units += unitsOf(command, args)
     if (!isEvaluation(command)) continue
@@ -78,7 +87,10 @@ function findShape(call: Call, host: OrderHost): Shape {
   let bytes = 0
   for (const { length } of call.args) bytes += length
   const onlyShard = !mayLeaveShard && shards.every(shard => shard === shards[0]) ? shards[0]! : null
-  return { shards, onlyShard, mayJoinBatch, hasScript, units, bytes }
+  const isDivided = outer.gather !== undefined && outer.preconditions === undefined
+  const isPlain = !hasScript && outer.operations === undefined && (onlyShard !== null || isDivided)
+  const writtenKeys = onlyShard === null ? [] : written
+  return { shards, onlyShard, mayJoinBatch, hasScript, isPlain, writtenKeys, units, bytes }
 }
 
 /** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */

@@ -13,6 +13,8 @@
  */
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
@@ -158,10 +160,17 @@ export class TotalOrder implements CallQueue {
       if (!fits || !shape.mayJoinBatch || each.mustRunAlone || (hasMessage && shape.hasScript)) break
       members.push(each)
     }
+    if (!this.isStepwise(members) && !(members.length > 0 && this.areInOneShard(members)))
+      members.length = countBeforeRewrite(members)
     // Without keys in two shards, the calls would run as one entry, and any other would then wait for a long script.
     const shard = shapeOf(first, this.host!).shards[0]
     const spansShards = members.some(each => each.shape!.shards.some(other => other !== shard))
     return members.length > 1 && (spansShards || this.areInOneShard(members)) ? members : [first]
+  }
+
+  /** Whether watches can see the changes of each call in this batch (commands/server/stepwise.ts). */
+  private isStepwise(members: readonly Member[]): boolean {
+    return members.every(({ shape }) => shape!.isPlain) && this.host!.level() >= featureLevels.stepwiseChanges
   }
 
   private areInOneShard(members: readonly Member[]): boolean {
@@ -214,7 +223,9 @@ export class TotalOrder implements CallQueue {
     const host = this.host!
     const startedMs = host.clock.now()
     this.batch = members
-    const outcome = await runBatch(host, this.connection.takeSequence, calls)
+    const isStepwise = this.isStepwise(members)
+    const mayBeMerged = isStepwise || members.every(({ shape }) => shape!.writtenKeys.length === 0)
+    const outcome = await runBatch(host, this.connection.takeSequence, calls, { isStepwise, mayBeMerged })
     this.batch = null
     this.resume()
     switch (outcome.kind) {
@@ -267,6 +278,18 @@ export class TotalOrder implements CallQueue {
     let left = length
     this.waiting = this.waiting.filter(({ kind }) => kind === 'message' || left-- <= 0)
   }
+}
+
+/** In a batch that is not stepwise, the second write of a key would hide the first from watches. */
+function countBeforeRewrite(members: readonly Member[]): number {
+  const written = new Set<string>()
+  const end = members.findIndex(({ shape }) => {
+    const keys = shape!.writtenKeys.map(key => toLatin1(key))
+    if (keys.some(key => written.has(key))) return true
+    for (const key of keys) written.add(key)
+    return false
+  })
+  return end === -1 ? members.length : end
 }
 
 const goneError = () => new RoundhouseError('NOT_READY', { why: 'the caller has gone' })

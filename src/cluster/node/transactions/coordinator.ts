@@ -142,7 +142,7 @@ export class Coordinator {
     const { split, session, takes } = run
     // Claiming its keys in the queue was a pass of its own.
     if (split.statements.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
-    const planned = this.piecesOf(split, run.isIndependent)
+    const planned = this.piecesOf(split, run.isIndependent, run.batch?.isStepwise)
     const drawing = withDraws(this.steps, planned, attempt.transactionState)
     const pieces = drawing === null ? planned : await drawing
     const others = pieces.slice(0, -1)
@@ -187,12 +187,21 @@ export class Coordinator {
     }
   }
 
-  private piecesOf(split: Split, isIndependent: boolean): ShardPiece[] {
+  private piecesOf(split: Split, isIndependent: boolean, isStepwise = false): ShardPiece[] {
     const seed = this.steps.options.random.below(2 ** 32)
     const { level, writeMebibytes } = this.steps
     return [...split.pieces].map(([shard, operations]) => ({
       shard,
-      piece: { timeMs: 0, seed, level, writeMebibytes, isIndependent, isTried: false, operations },
+      piece: {
+        timeMs: 0,
+        seed,
+        level,
+        writeMebibytes,
+        isIndependent,
+        isTried: false,
+        isStepwise,
+        operations,
+      },
     }))
   }
 

@@ -74,7 +74,10 @@ export class Scheduler {
       job.settle(outcome)
     }
     // Shards limit the steps of a connection's batch, so it shares no commit with a transaction that a client has asked for.
-    this.queue.add({ ...job, batchKind: job.batchKind && `${job.batchKind} of a connection`, settle } as Job)
+    const batchKind = batch.mayBeMerged
+      ? job.batchKind && `${job.batchKind} of a connection ${batch.isStepwise}`
+      : null
+    this.queue.add({ ...job, batchKind, settle } as Job)
   }
 
   /** Fails the transactions that are out of time. Must be called every few ticks. */

@@ -15,6 +15,7 @@ import {
   prepareOperation,
 } from '../../../core/commands/machine/envelope.ts'
 import type { Applied } from '../../../core/commands/machine/machine.ts'
+import { isStepwise, notStepwise, writesKeyTwice } from '../../../core/commands/server/stepwise.ts'
 import type { EntryResult } from '../../../core/commands/shared/entry-result.ts'
 import { prepare } from '../../../core/commands/transactions/commands.ts'
 import type { Entry } from '../../../core/raft/types.ts'
@@ -159,11 +160,18 @@ export class Writes {
       : machine !== null && isBatchStep(write.operations[0]!)
         ? checkBrief(write, table, machine)
         : null
-    if (error !== null) reject([write], error)
-    else {
-      if (hasHeavyReads(write, table, machine)) this.heavy.add(write)
-      this.queued.push(write)
-    }
+    if (error === null && hasHeavyReads(write, table, machine)) this.heavy.add(write)
+    if (error !== null || this.wouldHideChanges(write)) reject([write], error ?? notStepwise())
+    else this.queued.push(write)
+  }
+
+  /** The effects of a job have only its final rows. The client divides such a batch, unless it is a copy of one that was applied. */
+  private wouldHideChanges(write: Write): boolean {
+    const { table, machine } = this.options
+    const { operations, session } = write
+    if (!isStepwise(operations) || !(this.heavy.has(write) || runsAtLeader(write, table))) return false
+    const isNew = session === null || machine.checkSession(session, machine.logClockMs).kind === 'new'
+    return isNew && writesKeyTwice(operations, table)
   }
 
   /** Proposes the queued writes that fit. Their bytes are subtracted from `budget`. */

@@ -1,10 +1,11 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Flushes } from '../../keyspace/flushes.ts'
 import { databaseOfRow } from '../../keyspace/rows/database-rows.ts'
-import type { RowValue } from '../../keyspace/rows/long-row.ts'
+import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { systemRows } from '../../keyspace/rows/rows.ts'
 import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
+import type { Step } from '../machine/key-events.ts'
 import { isGeoObjectRow, isKeyHeader } from './changes.ts'
 
 interface RowChange {
@@ -46,6 +47,26 @@ export class WatchedChanges {
     const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
     if (value === null && old === undefined) return
     held.add({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })
+  }
+
+  /** Like `add`, for all changes of a stepwise batch. */
+  addSteps(steps: readonly Step[]): void {
+    for (const change of this.changesOf(steps)) this.keys?.add(change)
+  }
+
+  /** Gives each step the header that it has replaced. The base must not have their rows yet. */
+  changesOf(steps: readonly Step[]): RowChange[] {
+    const latest = new Map<string, RowValue | null>()
+    const oldOf = (row: string) => {
+      const earlier = latest.get(row)
+      if (earlier !== undefined) return earlier === null ? undefined : bytesOf(earlier, true)
+      return this.flushes.hides(this.base, row) ? undefined : this.base.get(row, true)
+    }
+    return steps.map(({ row, header, events }) => {
+      const old = header === null ? oldOf(row) : undefined
+      latest.set(row, header)
+      return { row, value: header, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) }
+    })
   }
 
   record(revision: number, timeMs: number): void {

@@ -1,5 +1,7 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { rowInDatabase } from '../../keyspace/rows/database-rows.ts'
+import type { RowValue } from '../../keyspace/rows/long-row.ts'
+import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { ChangeKind, EventSource } from '../../keyspace/watch/changes.ts'
 import type { Command } from '../command.ts'
 import { eventsOf } from '../redis/events.ts'
@@ -7,6 +9,13 @@ import { sweep } from '../server/sweep.ts'
 
 /** Arrays that grew beyond this length are released before the next entry. */
 const retainedMax = 64
+
+/** What one command of a stepwise batch has left of a key. A null header is a deletion. */
+export interface Step {
+  readonly row: string
+  readonly header: RowValue | null
+  readonly events: string
+}
 
 /**
  * Collects the Redis notification events of the current entry per key, for the change ring. Several operations of an
@@ -22,6 +31,10 @@ export class KeyEvents implements EventSource {
   /** Index of the current operation's first change. */
   private operationStart = 0
   private byRow: Map<string, string> | null = null
+  /** Null unless the entry is a stepwise batch (server/stepwise.ts). */
+  steps: Step[] | null = null
+  /** The changes before this index are in `steps`. */
+  private stepped = 0
 
   start(): void {
     if (this.count > retainedMax) {
@@ -29,8 +42,8 @@ export class KeyEvents implements EventSource {
       this.kinds = []
       this.events = []
     }
-    this.count = this.operationStart = 0
-    this.byRow = null
+    this.count = this.operationStart = this.stepped = 0
+    this.byRow = this.steps = null
   }
 
   note(row: string, kind: ChangeKind, events?: string): void {
@@ -62,6 +75,22 @@ export class KeyEvents implements EventSource {
         : (events[i] ?? eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete'))
     }
     this.count = this.operationStart = retained
+  }
+
+  /** Retains the headers that the last operation has written, which later ones may replace. Must follow `applied`. */
+  endStep(rows: Overlay): void {
+    this.steps ??= []
+    const { steps } = this
+    const first = steps.length
+    for (let i = this.stepped; i < this.count; i++) {
+      const [row, events] = [this.rows[i]!, this.events[i]!]
+      // A key that has expired and is written again is one change.
+      const last = steps.length > first && steps.at(-1)!.row === row ? steps.pop()! : null
+      const header = rows.buffered(row)
+      if (header !== undefined)
+        steps.push({ row, header, events: last === null ? events : `${last.events} ${events}`.trim() })
+    }
+    this.stepped = this.count
   }
 
   /** The number of changes before the current operation. */

@@ -477,9 +477,11 @@ export class StateMachine {
     const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
     // Running the piece may have used up an increment.
     yield
+    const { steps } = this.events
+    if (steps !== null) this.watched.addSteps(steps)
     const commit = this.rows.commitIncrementally((row, value) => {
       this.noteRow(row, value)
-      this.watched.add(row, value, this.events.of(row))
+      if (steps === null) this.watched.add(row, value, this.events.of(row))
     }, transactionLimits.incrementItemsMax)
     yield* this.locks.noteIncrementally(commit)
     this.watched.record(revision, nowMs)
@@ -536,6 +538,10 @@ export class StateMachine {
     // A watch that followed a rewind key by key would show a mix of both states. It ends instead, as after a flush.
     if (this.operations.gate.isHeld && !isSweep)
       for (const ring of [this.changes, this.movements]) ring?.withhold()
+    const { steps } = this.events
+    if (steps !== null)
+      for (const change of this.watched.changesOf(steps))
+        this.changes?.noteStep(change.row, change.value, change.events, change.old)
     const { rowsWritten } = this
     this.rows.commit(this.beforeCommit)
     // Otherwise sweeps would cause further sweeps.
@@ -593,7 +599,7 @@ export class StateMachine {
   private noteWrite(row: string, value: RowValue | null): void {
     this.noteRow(row, value)
     if (value === null && this.keyspace.flushes.hides(this.base, row)) return
-    this.changes?.note(row, value, this.base)
+    if (this.events.steps === null) this.changes?.note(row, value, this.base)
     this.movements?.note(row, value, this.base)
   }
 

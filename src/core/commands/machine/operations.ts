@@ -11,6 +11,7 @@ import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { isLimitError } from '../server/limit-errors.ts'
+import { stepwise } from '../server/stepwise.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { itemBytesOf, itemCountOf } from '../shared/encoded-list.ts'
@@ -71,6 +72,7 @@ export class OperationRunner {
   ): Applied {
     const replies = new Array<Reply>(commands.length)
     let done = 0
+    const isStepwise = isIndependent && commands.at(-1) === stepwise
     try {
       let bytes = 0
       let elements = 0
@@ -90,6 +92,7 @@ export class OperationRunner {
           : command.run(keyspace, operations[i]!.args, this.inner)
         this.participant.checkUnlocked()
         this.events.applied(command, operations[i]!.args)
+        if (isStepwise) this.events.endStep(this.rows)
         // In a multi-operation entry, an unmet condition aborts the other operations.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
         if (commands.length > 1 && isUnmet && !isIndependent)
@@ -106,6 +109,7 @@ export class OperationRunner {
       }
     } catch (error) {
       this.rows.discard()
+      this.events.steps = null
       if (error instanceof Withdrawal)
         return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
       if (!(isRejection(error) || isContention(error)) || isOfLaterRelease(error)) throw error

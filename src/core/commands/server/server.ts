@@ -18,6 +18,7 @@ import { databaseCheck, databaseSizes } from './databases.ts'
 import { exec } from './exec.ts'
 import { guard, match, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
+import { stepwise } from './stepwise.ts'
 
 const pong = fromLatin1('PONG')
 
@@ -199,6 +200,7 @@ export const serverCommands = [
   exec,
   packedWrite,
   guard,
+  stepwise,
   match,
   revision,
   watch,

@@ -282,7 +282,15 @@ export class Participant {
   }
 
   private timed(piece: Piece, storedMs: number): Piece {
-    const { seed, level, writeMebibytes = 0, isIndependent, isTried = false, operations } = piece
+    const {
+      seed,
+      level,
+      writeMebibytes = 0,
+      isIndependent,
+      isTried = false,
+      isStepwise = false,
+      operations,
+    } = piece
     return piece.timeMs === 0
       ? {
           timeMs: storedMs || this.keyspace.nowMs,
@@ -291,6 +299,7 @@ export class Participant {
           writeMebibytes,
           isIndependent,
           isTried,
+          isStepwise,
           operations,
         }
       : piece
@@ -343,8 +352,17 @@ export class Participant {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
     if (operations.length === 0) return emptyBytes
     const writer = new ByteWriter()
-    const { timeMs, seed, level, writeMebibytes = 0, isTried = false } = piece
-    writePiece(writer, { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried, operations })
+    const { timeMs, seed, level, writeMebibytes = 0, isTried = false, isStepwise = false } = piece
+    writePiece(writer, {
+      timeMs,
+      seed,
+      level,
+      writeMebibytes,
+      isIndependent: true,
+      isTried,
+      isStepwise,
+      operations,
+    })
     return writer.finish(transactionArena)
   }
 

@@ -37,7 +37,8 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *  each: varint position · sized command · varint count · each argument sized · [varint count · each drawn name sized]
  *
  *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
- *         bit 3: it has draws, and each operation has a list of names; bit 4 (from level 12): it has a command with `slices`
+ *         bit 3: it has draws, and each operation has a list of names; bit 4 (from level 12): it has a command with `slices`;
+ *         bit 5 (from level 14): stepwise
  * ```
  */
 export interface Piece {
@@ -52,6 +53,8 @@ export interface Piece {
   readonly isIndependent: boolean
   /** The piece repeats a trial, whose body has seen the error of each limit and has decided what it means. */
   readonly isTried?: boolean
+  /** Watches see the changes of each operation separately (server/stepwise.ts). */
+  readonly isStepwise?: boolean
   readonly operations: readonly PieceOperation[]
 }
 
@@ -86,10 +89,11 @@ export const emptyPiece: Piece = {
 const flagIndependent = 1
 const flagLevel = 2
 const flagTried = 4
+const flagStepwise = 32
 
 export function writePiece(
   writer: ByteWriter,
-  { timeMs, seed, level, writeMebibytes = 0, isIndependent, isTried, operations }: Piece,
+  { timeMs, seed, level, writeMebibytes = 0, isIndependent, isTried, isStepwise, operations }: Piece,
 ): void {
   writer.varint(timeMs)
   writer.varint(seed)
@@ -98,7 +102,9 @@ export function writePiece(
   const isSliced =
     level >= featureLevels.elementSlices && operations.some(({ command }) => slicedNames.test(command))
   const workFlags = (hasNames ? flagDrawn : 0) | (isSliced ? flagSliced : 0)
-  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags | workFlags)
+  writer.byte(
+    (isIndependent ? flagIndependent : 0) | (isStepwise === true ? flagStepwise : 0) | levelFlags | workFlags,
+  )
   if (levelFlags !== 0) writer.varint(level)
   if (level >= featureLevels.writeMemory) writer.varint(writeMebibytes)
   writer.varint(operations.length)
@@ -149,6 +155,7 @@ export function readPiece(reader: ByteReader): Piece {
     writeMebibytes,
     isIndependent,
     isTried: (flags & flagTried) !== 0,
+    ...((flags & flagStepwise) !== 0 && { isStepwise: true }),
     operations,
   }
 }
@@ -372,6 +379,7 @@ export class PieceRunner {
       const reply = next?.value ?? command.run(this.keyspace, args)
       if (!piece.isIndependent) checkCondition(reply, operation)
       this.events?.applied(command, args)
+      if (piece.isStepwise === true) this.events?.endStep(this.rows)
       return reply
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error

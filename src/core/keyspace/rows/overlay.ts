@@ -169,6 +169,12 @@ export class Overlay implements RowStore {
     return new LongRow(long.head, { bytes, origin: { row: key, bytes } })
   }
 
+  /** Returns the buffered write of a row, null for a deletion, or undefined if there is none. No meter counts it. */
+  buffered(key: string): RowValue | null | undefined {
+    const at = this.indexOf(key)
+    return at === -1 ? undefined : this.values[at]!
+  }
+
   putPaged(key: string, row: LongRow): void {
     this.write(key, row)
   }

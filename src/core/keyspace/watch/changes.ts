@@ -30,7 +30,7 @@ import {
  * snapshots, so it starts at the index at which its replica started.
  *
  * A key has changed when its header is deleted or written with a new revision, or when fields of it expire. Only an
- * entry's final result matters, so changes are recorded when its rows are committed. They are stored in columns to
+ * entry's final result matters, except in a stepwise batch, so changes are recorded when its rows are committed. They are stored in columns to
  * avoid an allocation per change.
  *
  * An entry that does not name the changed keys of a database, or changes too many, leaves a *gap* in that database only.
@@ -288,6 +288,12 @@ export class ChangeRing {
     const isOver = isSweep || (expiresAtMs !== null && expiresAtMs <= timeMs)
     if (isOver) this.expiredKeys++
     this.add(row, isOver ? 'expire' : 'delete', typeOfHeader(old), timeMs, null)
+  }
+
+  /** Like `note`, for one of several changes that the entry makes to the key. `old` is the header that a deletion removes. */
+  noteStep(row: string, value: RowValue | null, events: string, old: Bytes | undefined): void {
+    this.entry.events = { of: () => events }
+    this.note(row, value, { get: () => old })
   }
 
   /** A flush does not name its keys. Its row has the entry's revision for each database that the entry has flushed. */

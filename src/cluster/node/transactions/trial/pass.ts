@@ -7,6 +7,7 @@ import type { Reply } from '../../../../core/commands/command.ts'
 import { scriptStepsMax } from '../../../../core/commands/scripts/engine.ts'
 import { revision as keyRevision } from '../../../../core/commands/server/guard.ts'
 import { errorReply } from '../../../../core/commands/server/limit-errors.ts'
+import { stepwise } from '../../../../core/commands/server/stepwise.ts'
 import type { Pacing } from '../../../../core/commands/shared/across.ts'
 import type { CursorSearch, RecallPosition } from '../../../../core/commands/shared/numeric-cursors.ts'
 import { checkOneSlot, maySpanShards } from '../../../../core/commands/shared/one-slot.ts'
@@ -242,7 +243,7 @@ export class Pass implements Trial {
     // If the trial fails, the next one locks the recorded keys. Those must not be keys that only a guess has led to.
     const { isExact } = sources
     // A guard could fail on a stale replica, so only the leader checks it.
-    if (command.isGuard === true) {
+    if (command.isGuard === true && command !== stepwise) {
       if (isExact) this.record(piece, { command: command.name, args, position: 0 }, encodeReplies([done]))
       return done
     }
