@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type CallReceiver, type OrderHost, plainCall } from '../../../src/cluster/node/ports.ts'
 import { publishInOrder } from '../../../src/cluster/node/routing/call-order.ts'
@@ -14,6 +15,7 @@ describe('a total order that is abandoned', () => {
     const host = {
       commands,
       shardCount: () => 8,
+      level: () => supportedLevel,
       start: (_, receiver) => void running.push(receiver),
       count: () => {},
     } satisfies Partial<OrderHost> as unknown as OrderHost
