@@ -96,6 +96,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     level: () => levelIn(controller.metadata),
     isUnreachable: shard => router.shards.isPartitioned(shard),
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',
+    mayPublish: (command, args) => scripts.mayPublish(command, args),
   }
   const submit: ClientCalls['submit'] = (call, receiver) => {
     if (call.totalOrder === undefined) return now.submit(call, receiver)

@@ -32,6 +32,8 @@ export interface OrderHost {
   isUnreachable(shard: number): boolean
   /** Whether the script certainly uses no shard but that of its keys. */
   staysInShard(command: Command, args: readonly Bytes[]): boolean
+  /** False if the script certainly publishes no message. */
+  mayPublish(command: Command, args: readonly Bytes[]): boolean
 }
 
 /** What the transaction of a batch has found out, so that the batch can fail only the calls concerned. */

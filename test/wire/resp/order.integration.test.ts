@@ -210,13 +210,20 @@ describe('a pipeline in database 0', () => {
         ['PUBLISH', 'news', key],
       ],
       [['EVAL', script, 1, key]],
+      [
+        ['EVAL', "redis.call('set', KEYS[1], 1)", 1, key],
+        ['PUBLISH', 'news', key],
+      ],
+      [['EVAL', script.replace("'publish'", 'ARGV[1]'), 1, key, 'publish']],
       [['MULTI'], ['SET', key, 1], ['PUBLISH', 'news', key], ['EXEC']],
     ]
-    const names = keys('published', 60)
-    await pipelined(
-      redis,
-      names.flatMap((key, i) => forms(key)[(i >> 2) % 3]!),
-    )
+    const names = keys('published', 120)
+    // The node knows the scripts by the second pipeline.
+    for (const half of [names.slice(0, 60), names.slice(60)])
+      await pipelined(
+        redis,
+        half.flatMap((key, i) => forms(key)[(i >> 2) % 5]!),
+      )
     await eventually('all messages arrive', 30_000, () => seen.length === names.length)
     assert.deepEqual(
       await Promise.all(seen),

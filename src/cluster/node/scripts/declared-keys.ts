@@ -46,6 +46,9 @@ export function usesOnlyDeclaredKeys(body: Bytes, commands: CommandTable): boole
   return !['redis', 'KEYS', ...indirect, ...variables].some(name => names.has(name))
 }
 
+/** A script that passes `usesOnlyDeclaredKeys` spells out the name of each command that it calls. */
+export const namesPublish = (body: Bytes) => /publish/i.test(toLatin1(body))
+
 /** Separates the tokens by spaces, without comments. A string keeps its text only if that is one word. */
 function normalized(source: string): string {
   const tokens = (source.match(token) ?? []).filter(each => !each.startsWith('--'))

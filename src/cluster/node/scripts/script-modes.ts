@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { ShardContext } from '../routing/context.ts'
-import { usesOnlyDeclaredKeys } from './declared-keys.ts'
+import { namesPublish, usesOnlyDeclaredKeys } from './declared-keys.ts'
 import type { ScriptMode } from './ports.ts'
 import type { ScriptCall } from './script-call.ts'
 
@@ -13,6 +13,8 @@ const scriptsMax = 4_096
 interface Behavior {
   /** Undefined until this node has seen the body. */
   usesOnlyDeclaredKeys?: boolean
+  /** It certainly publishes no message. */
+  isSilent?: boolean
   /** Whether it has ever left the shard of its declared keys in database 0. Undefined until it has run there. */
   hasCrossed?: boolean
 }
@@ -34,6 +36,10 @@ export class ScriptModes {
     return behaviors.every(each => each?.hasCrossed === false) ? 'one-shard-so-far' : 'alone'
   }
 
+  mayPublish(sha: string): boolean {
+    return this.behaviors?.get(sha)?.isSilent !== true
+  }
+
   spansShards(keys: readonly Bytes[], database: number): boolean {
     if (keys.length < 2 || database !== 0) return false
     const shardCount = this.options.shardCount() ?? 1
@@ -42,7 +48,9 @@ export class ScriptModes {
   }
 
   learn(sha: string, body: Bytes): void {
-    this.behaviorOf(sha).usesOnlyDeclaredKeys ??= usesOnlyDeclaredKeys(body, this.options.commands)
+    const behavior = this.behaviorOf(sha)
+    behavior.usesOnlyDeclaredKeys ??= usesOnlyDeclaredKeys(body, this.options.commands)
+    behavior.isSilent ??= behavior.usesOnlyDeclaredKeys && !namesPublish(body)
   }
 
   observe({ call, scripts }: ScriptCall, hasCrossed: boolean): void {

@@ -158,6 +158,11 @@ export class Scripts {
     }
   }
 
+  /** Throws if the call is malformed. */
+  mayPublish(command: Command, args: readonly Bytes[]): boolean {
+    return this.modes.mayPublish(evaluationOf(command, args).sha)
+  }
+
   /** Takes the call's position among those of its client at once. */
   private async start(scriptCall: ScriptCall): Promise<CallResult> {
     const { call, keys } = scriptCall
@@ -516,7 +521,9 @@ export class Scripts {
     const found = [...distinct].map(
       async ([sha, script]) => [sha, await this.bodies.source(script, timeoutMs)] as const,
     )
-    return new Map(await Promise.all(found))
+    const sources = new Map(await Promise.all(found))
+    for (const [sha, source] of sources) if (source !== null) this.modes.learn(sha, source.body())
+    return sources
   }
 }
 

@@ -25,7 +25,8 @@ export interface Shape {
   /** The shard whose order gives the call its position among others, or null if none does. */
   readonly onlyShard: number | null
   readonly mayJoinBatch: boolean
-  readonly hasScript: boolean
+  /** It has a script that may publish a message. */
+  readonly mayPublish: boolean
   /** It is one command that needs no trial, so each of its pieces is one step of a stepwise batch. */
   readonly isPlain: boolean
   /** The keys that it may write, if they are in one shard. Alone, it would then be a change of its own to each. */
@@ -42,7 +43,7 @@ const unknownShape: Shape = {
   shards: [],
   onlyShard: null,
   mayJoinBatch: false,
-  hasScript: false,
+  mayPublish: false,
   isPlain: false,
   writtenKeys: [],
   units: 0,
@@ -68,6 +69,7 @@ function findShape(call: Call, host: OrderHost): Shape {
     false,
     false,
   ]
+  let mayPublish = false
   let units = 0
   const written: Bytes[] = []
   for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
@@ -80,6 +82,7 @@ function findShape(call: Call, host: OrderHost): Shape {
     units += unitsOf(command, args)
     if (!isEvaluation(command)) continue
     hasScript = true
+    mayPublish ||= host.mayPublish(command, args)
     units += unitsPerScript
     // A script that writes keeps its ticket if it turns to other shards. One that only reads would be passed by the reads behind it.
     mayLeaveShard ||= name.endsWith('_RO') && !host.staysInShard(command, args)
@@ -90,7 +93,7 @@ function findShape(call: Call, host: OrderHost): Shape {
   const isDivided = outer.gather !== undefined && outer.preconditions === undefined
   const isPlain = !hasScript && outer.operations === undefined && (onlyShard !== null || isDivided)
   const writtenKeys = onlyShard === null ? [] : written
-  return { shards, onlyShard, mayJoinBatch, hasScript, isPlain, writtenKeys, units, bytes }
+  return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, writtenKeys, units, bytes }
 }
 
 /** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */

@@ -157,7 +157,7 @@ export class TotalOrder implements CallQueue {
       const fits =
         members.length + 1 <= this.callsMax && units <= lightUnitsMax && bytes <= orderedBatchLimits.bytesMax
       // The messages of a script would be published before the earlier one.
-      if (!fits || !shape.mayJoinBatch || each.mustRunAlone || (hasMessage && shape.hasScript)) break
+      if (!fits || !shape.mayJoinBatch || each.mustRunAlone || (hasMessage && shape.mayPublish)) break
       members.push(each)
     }
     if (!this.isStepwise(members) && !(members.length > 0 && this.areInOneShard(members)))
