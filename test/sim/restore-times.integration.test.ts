@@ -122,11 +122,15 @@ describe('the time just before a deletion', () => {
             callOf('EVAL', 'redis.call("publish", "c", "m") return redis.call(ARGV[1])', '0', 'flushdb'),
           ),
         () => assert.rejects(inDatabase(callOf('EVAL', 'redis.call("flushdb") error("late")', '0')), /late/),
-        () => inDatabase(transaction('KEY.EXEC', ['SET', 'k', 'v'], ['EVAL', 'redis.call("flushdb")', '0'])),
       ]) {
         await eventsOf(() => inDatabase(callOf('SET', 'k', 'v')))
         await check(run, message, 'a script')
       }
+      await check(
+        () => inDatabase(transaction('KEY.EXEC', ['SET', 'k', 'v'], ['EVAL', 'redis.call("flushdb")', '0'])),
+        'database 2 was flushed in a transaction',
+        'a script',
+      )
       const undone = transaction(
         'ATOMIC',
         ['SET', 'k', 'v'],

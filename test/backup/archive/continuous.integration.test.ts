@@ -140,6 +140,9 @@ describe('continuous backup by the nodes', () => {
     )!
     const copy = join(root, 'copy')
     await cp(directory, copy, { recursive: true })
+    // A later backup might need only the newest file of the archive.
+    const backups = (await readdir(copy)).filter(name => /^\d{4}-/.test(name)).sort()
+    for (const name of backups.slice(1)) await rm(join(copy, name), { recursive: true })
     const exported = (at: string) => start(null, 'export', '--from', copy, '--at', at, '--cluster', id).ended
     const early = await exported('2020-01-01 12:00')
     assert.deepEqual([early.status, early.stdout], [1, ''])

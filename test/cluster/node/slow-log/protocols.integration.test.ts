@@ -203,7 +203,7 @@ describe('the slow log of a cluster', () => {
       for (const each of clients) each.disconnect()
       await cluster.stop()
     })
-    const script = "for i = 1, 3e6 do end redis.call('INCR', KEYS[1]) error('no')"
+    const script = "for i = 1, 1e7 do end redis.call('INCR', KEYS[1]) error('no')"
     for (const each of clients) await assert.rejects(each.eval(script, 1, 'k'))
     const { calls } = JSON.parse(await cli(cluster.addresses[0]!, 'slowlog', '-o', 'json')) as SlowLogJson
     const scripts = calls.filter(({ command }) => command === 'EVAL')
