@@ -150,6 +150,46 @@ describe('a pipeline in database 0', () => {
           assert.deepEqual(changes, ['set 1', 'set 2', 'set 2x', 'delete '])
       })
 
+  /** The changes that a watch sees until `send` has ended. */
+  async function changesOf(prefix: string, send: () => Promise<unknown>): Promise<string[]> {
+    const watcher = own.admin.watch({ prefix })
+    await watcher.ready()
+    await send()
+    // The read waits until the shard has applied a batch that wrote the key.
+    await own.admin.get(`${prefix}a`)
+    await own.admin.set(`${prefix}end`, 1)
+    const changes: string[] = []
+    for await (const { key, kind } of watcher) {
+      if (key === `${prefix}end`) break
+      changes.push(`${kind} ${key.slice(prefix.length)}`)
+    }
+    return changes
+  }
+
+  it('shows a watch every change while the scripts of another client run in its shard', async () => {
+    const [others, rounds] = [[open(0), open(1), open(2)], 60]
+    const changes = await changesOf('{busy}:', async () => {
+      let isSending = true
+      const scripts = others.map(async redis => {
+        while (isSending) await redis.eval("return redis.call('incr', KEYS[1])", 1, '{busy}count')
+      })
+      for (let i = 0; i < rounds; i++) await own.admin.pipeline().set('{busy}:a', 1).del('{busy}:a').run()
+      isSending = false
+      await Promise.all(scripts)
+    })
+    assert.deepEqual(changes, Array.from({ length: rounds }, () => ['set a', 'delete a']).flat())
+  })
+
+  it('shows a watch one change of a key that one command names twice', async () => {
+    const changes = await changesOf('{twice}:', () =>
+      pipelined(open(), [
+        ['MSET', '{twice}:a', 1, '{twice}:b', 2, '{twice}:a', 3],
+        ...keys('beside', 16).map(key => ['SET', key, 1]),
+      ]),
+    )
+    assert.deepEqual(changes.sort(), ['set a', 'set b'])
+  })
+
   it('fails only the commands that are wrong', async () => {
     const replies = await pipelined(open(), [
       ['SET', 'e1', 'a'],

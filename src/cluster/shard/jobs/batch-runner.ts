@@ -16,7 +16,7 @@ import { decodeResult } from '../../../core/commands/shared/entry-result.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { mustWithdraw, type Write, withdraw } from '../writes/proposal.ts'
-import { batchedReplyBytesMax, type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
+import { batchedReplyBytesMax, type ComputedBatch, runsAtLeader } from './computed-batch.ts'
 import { runShort } from './short-runs.ts'
 
 const jobBatchLimits = {
@@ -41,6 +41,7 @@ export interface QueuedWrites {
   /** Throws the rejection of `Command.prepare`, and OOM. */
   readonly envelopeOf: (write: Write, stampMs: number) => Envelope
   readonly isOutOfSpace: () => boolean
+  readonly mayShareBatch: (write: Write) => boolean
   readonly isDatabaseFull: (database: number) => boolean
 }
 
@@ -93,7 +94,7 @@ export class BatchRunner {
     const isOutOfSpace = this.queue.isOutOfSpace()
     for (let write = this.queue.queued()[0]; write !== undefined; write = this.queue.queued()[0]) {
       const isFirst = batch.writes.length === 0
-      const isShared = mayShareBatch(write, table)
+      const isShared = this.queue.mayShareBatch(write)
       if (!isShared && (!isFirst || !runsAtLeader(write, table))) break
       const job = this.jobOf(write, batch, isOutOfSpace)
       if (job === null) continue

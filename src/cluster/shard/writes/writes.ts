@@ -104,6 +104,7 @@ export class Writes {
         return this.envelopeOf(write, { wallMs, random: options.random })
       },
       isOutOfSpace: () => this.space !== 'enough',
+      mayShareBatch: write => this.mayShareBatch(write),
       isDatabaseFull: database => this.sizeLimits?.isFull(database) === true,
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
@@ -169,9 +170,21 @@ export class Writes {
   private wouldHideChanges(write: Write): boolean {
     const { table, machine } = this.options
     const { operations, session } = write
-    if (!isStepwise(operations) || !(this.heavy.has(write) || runsAtLeader(write, table))) return false
+    if (!isStepwise(operations) || !this.isJob(write)) return false
     const isNew = session === null || machine.checkSession(session, machine.logClockMs).kind === 'new'
     return isNew && writesKeyTwice(operations, table)
+  }
+
+  private isJob(write: Write): boolean {
+    return runsAtLeader(write, this.options.table) || this.heavy.has(write)
+  }
+
+  /** For the same reason, a stepwise batch that writes a key twice does not join the jobs of others. */
+  private mayShareBatch(write: Write): boolean {
+    const { table } = this.options
+    const { operations } = write
+    if (!mayShareBatch(write, table)) return false
+    return !isStepwise(operations) || this.isJob(write) || !writesKeyTwice(operations, table)
   }
 
   /** Proposes the queued writes that fit. Their bytes are subtracted from `budget`. */
@@ -197,17 +210,15 @@ export class Writes {
   /** Removes the writes in front of the next batch from the queue. */
   private takeCommands(): Write[] {
     const { queued } = this
-    const { table } = this.options
     let count = 0
-    while (count < queued.length && !runsAtLeader(queued[count]!, table) && !this.heavy.has(queued[count]!))
-      count++
+    while (count < queued.length && !this.isJob(queued[count]!)) count++
     this.noteJobQueued(count < queued.length)
     if (count === queued.length) {
       this.queued = shortList()
       return queued
     }
     const mayJoin = count <= leadingWritesMax && this.runs.mayStart
-    return mayJoin && queued.slice(0, count).every(each => mayShareBatch(each, table))
+    return mayJoin && queued.slice(0, count).every(each => this.mayShareBatch(each))
       ? []
       : queued.splice(0, count)
   }

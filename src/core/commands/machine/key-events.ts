@@ -81,14 +81,20 @@ export class KeyEvents implements EventSource {
   endStep(rows: Overlay): void {
     this.steps ??= []
     const { steps } = this
-    const first = steps.length
+    // A key that has expired and is written again, or that the operation names twice, is one change.
+    const positions = this.count - this.stepped > 1 ? new Map<string, number>() : null
     for (let i = this.stepped; i < this.count; i++) {
       const [row, events] = [this.rows[i]!, this.events[i]!]
-      // A key that has expired and is written again is one change.
-      const last = steps.length > first && steps.at(-1)!.row === row ? steps.pop()! : null
       const header = rows.buffered(row)
-      if (header !== undefined)
-        steps.push({ row, header, events: last === null ? events : `${last.events} ${events}`.trim() })
+      if (header === undefined) continue
+      const position = positions?.get(row) ?? steps.length
+      const earlier = steps[position]?.events
+      steps[position] = {
+        row,
+        header,
+        events: earlier === undefined ? events : `${earlier} ${events}`.trim(),
+      }
+      positions?.set(row, position)
     }
     this.stepped = this.count
   }
