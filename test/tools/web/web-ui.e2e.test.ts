@@ -120,6 +120,8 @@ describe('the web UI in a browser', { skip }, () => {
         .waitFor()
       await page.getByRole('link', { name: 'Keys' }).click()
       await page.getByRole('link', { name: hostileKey }).click()
+      // The form for a new key has a field of the same name.
+      await page.getByRole('heading', { name: 'New key' }).waitFor({ state: 'detached' })
       const value = page.getByRole('textbox', { name: 'Value' })
       await value.waitFor()
       assert.equal(await value.inputValue(), '<b>1</b>')
