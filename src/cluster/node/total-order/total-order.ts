@@ -107,7 +107,7 @@ export class TotalOrder implements CallQueue {
     if (this.waiting.length === 0) this.callsMax = orderedBatchLimits.callsMax
   }
 
-  /** Returns false if the first waiting call or message has to go on waiting. */
+  /** Returns false if the first call or message must continue to wait. */
   private startNext(): boolean {
     const first = this.waiting[0]!
     if (first.kind === 'message') {
