@@ -141,6 +141,7 @@ export class Lifecycle {
   onMetadata(metadata: ClusterMetadata): void {
     const { parts } = this
     parts.nodes.update(metadata)
+    parts.membership.confirm(metadata)
     for (const { nodeId, storeId, state } of metadata.nodes) {
       if (state !== 'left') continue
       parts.clusterClock.forget(nodeId)

@@ -456,6 +456,34 @@ describe('a leaving node', () => {
     assert.equal(text(await execute(created, first, call('GET', 'k'))), 'v')
   })
 
+  for (const isRestarted of [false, true])
+    it(`knows that it left while it ran, without a poll since its ${isRestarted ? 'restart' : 'bootstrap'}`, async () => {
+      const created = new SimCluster(9, { shardCount: 1 })
+      const { network } = created
+      const peersOf = network.peersOf.bind(network)
+      let hasLeft = false
+      network.peersOf = (...parameters) => {
+        const peers = peersOf(...parameters)
+        const request = peers.request.bind(peers)
+        peers.request = (address, method, ...rest) =>
+          method === 'cluster' && !hasLeft ? new Promise(() => {}) : request(address, method, ...rest)
+        return peers
+      }
+      assert.ok(await created.boot(2))
+      const [first, second] = created.machines as [SimMachine, SimMachine]
+      if (isRestarted) {
+        first.crash()
+        start(first, {})
+        await until(created, 'it does not return', () => created.isSettled(2))
+      }
+      const { ended } = first.node!
+      void second.node!.administration.leave('node1', true).catch(() => {})
+      await until(created, 'it does not leave', () => stateOf(second, 'node1') === 'left')
+      hasLeft = true
+      await until(created, 'it does not end', () => first.ended !== null)
+      assert.deepEqual(await ended, { kind: 'left', hadLeft: false })
+    })
+
   it('leaves even if it is down', async () => {
     const created = await cluster(10, 4)
     const [first, second] = created.machines as [SimMachine, SimMachine]

@@ -4,7 +4,12 @@ import { sleep } from '../../../base/lib/clock.ts'
 import { thisRelease } from '../../../core/commands/machine/release.ts'
 import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
 import { levelIn, levelOfNode } from '../../../core/metadata/feature-level.ts'
-import { differencesOf, metaGroup, type NodeRecord } from '../../../core/metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  differencesOf,
+  metaGroup,
+  type NodeRecord,
+} from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -43,7 +48,7 @@ export interface MembershipOptions {
 
 export class Membership {
   clusterId: string | null
-  /** Whether another node has confirmed the membership since this one started. The local metadata may be stale. */
+  /** Whether the membership was confirmed since this node started. If not, a removal predates the start, and the node may rejoin. */
   wasMember = false
   private readonly options: NodeOptions
   private readonly host: Host
@@ -490,6 +495,13 @@ export class Membership {
       }
     }
     return null
+  }
+
+  /** A leave can finish before the first poll returns. Current metadata confirms the membership too, but stale metadata does not. */
+  confirm({ nodes }: ClusterMetadata): void {
+    const own = nodes.find(node => node.nodeId === this.options.nodeId)
+    if (own !== undefined && own.state !== 'left' && this.host.group(metaGroup)?.isFresh === true)
+      this.wasMember = true
   }
 
   /** Polls for this node's removal. The node leaves the meta shard first, so it may never receive that entry. */
