@@ -37,6 +37,9 @@ const defaultRules: RecordRules = {
   latestMs: producerTimestampMsMax,
 }
 
+/** Kafka's value for a record without a timestamp. Every other negative one is a time before 1970, which no record can store. */
+const noTimestamp = -1
+
 /** The invalid records that one response names. A few compressed bytes can hold thousands. */
 export const recordErrorsMax = 10_000
 
@@ -226,7 +229,7 @@ function timeFaultOf(
 ): string | null {
   if (Math.max(Math.abs(baseMs), Math.abs(timestampDelta), timestampMs) > producerTimestampMsMax)
     return `its timestamp exceeds ${producerTimestampMsMax}: expected milliseconds since 1970`
-  if (timestampMs < 0 || (timestampMs >= earliestMs && timestampMs <= latestMs)) return null
+  if (timestampMs === noTimestamp || (timestampMs >= earliestMs && timestampMs <= latestMs)) return null
   return `its timestamp is ${timestampMs}, but the topic accepts ${earliestMs} to ${latestMs}`
 }
 
