@@ -15,6 +15,8 @@ const numberedName = /^node(0|[1-9]\d{0,5})$/
 const hashedIdMin = 1_000_000
 const hashedIds = 2 ** 31 - hashedIdMin
 
+const hashOf = (text: string) => createHash('sha256').update(text).digest().readUInt32BE()
+
 /**
  * `node7` is broker 7, and any other name is hashed. An ID depends only on the name, so all nodes agree on it, across
  * restarts and membership changes. If two hashes collide, the later name in sort order is hashed again.
@@ -22,8 +24,7 @@ const hashedIds = 2 ** 31 - hashedIdMin
 export function brokerIds(names: readonly string[]): ReadonlyMap<string, number> {
   const ids = new Map<string, number>()
   const taken = new Set<number>()
-  const hash = (text: string) =>
-    hashedIdMin + (createHash('sha256').update(text).digest().readUInt32BE() % hashedIds)
+  const hash = (text: string) => hashedIdMin + (hashOf(text) % hashedIds)
   for (const name of [...names].sort()) {
     let id = Number(numberedName.exec(name)?.[1] ?? hash(name))
     for (let attempt = 1; taken.has(id); attempt++) id = hash(`${name} ${attempt}`)
@@ -92,6 +93,16 @@ export class BrokerView {
   leaderOf(shard: number): Broker {
     if (this.beyond.length > 0) return this.beyond[shard % this.beyond.length]!
     return this.brokerFor(this.status.shards[shard])
+  }
+
+  /**
+   * One broker for all partitions of a client, by rendezvous hashing. Every node chooses the same one, and the choice changes only
+   * when that broker goes or a preferred one comes.
+   */
+  brokerOfClient(client: string): Broker {
+    const weightOf = ({ nodeId }: Broker) => hashOf(`${nodeId} ${client}`)
+    const candidates = this.beyond.length > 0 ? this.beyond : this.live
+    return candidates.reduce((best, each) => (weightOf(each) > weightOf(best) ? each : best))
   }
 
   /** The shards whose groups and transactional IDs this node coordinates. */

@@ -69,6 +69,17 @@ describe('the brokers of a cluster', () => {
     assert.deepEqual(idsOf(viewWith({ isUnreachable: true }, null)), [1, 3])
   })
 
+  it('share the clients that need a single leader, and move only those of a broker that is down', () => {
+    const clients = Array.from({ length: 90 }, (_, i) => `10.0.0.${i} shop`)
+    const chosenBy = (view: BrokerView) => clients.map(client => view.brokerOfClient(client).nodeId)
+    const before = chosenBy(viewWith({}, 'node3'))
+    for (const id of [1, 2, 3]) assert.ok(before.filter(each => each === id).length >= 20, `broker ${id}`)
+    assert.deepEqual(chosenBy(viewWith({}, 'node2')), before)
+    for (const [i, id] of chosenBy(viewWith({ state: 'dead' }, 'node3')).entries())
+      assert.ok(before[i] === 2 ? id !== 2 : id === before[i])
+    assert.deepEqual(new Set(chosenBy(viewWith({ isUnreachable: true }, null, [], true))), new Set([2]))
+  })
+
   it('leave a live replica that is behind out of the in-sync replicas', () => {
     const view = viewWith({}, 'node3', [{ ...someLag, shard: 0, node: 'node2' }])
     assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [2, 3], inSync: [3] })

@@ -1,6 +1,6 @@
 /**
  * When kafkajs 2.2 retries a `send`, it skips the brokers that have already responded, even if they have become the leaders of further
- * partitions. It then resolves without those records. The guide has two ways to avoid the loss, and this test checks both.
+ * partitions. It then resolves without those records. The nodes therefore name one leader for all its partitions.
  */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
@@ -8,52 +8,54 @@ import kafkajs from 'kafkajs'
 import { connect } from '../../../src/client/entry.ts'
 import { Cluster, eventually } from '../../support/cluster-harness.ts'
 
-const topic = 'orders'
+const topics = ['orders', 'payments']
 const partitions = [0, 1, 2, 3, 4, 5, 6, 7]
-const messagesOf = (value: string) => partitions.map(partition => ({ partition, value }))
-const distinct = (items: readonly { partition: number }[]) =>
-  partitions.filter(each => items.some(({ partition }) => partition === each))
+const batchOf = (value: string) => ({
+  topicMessages: topics.map(topic => ({
+    topic,
+    messages: partitions.map(partition => ({ partition, value })),
+  })),
+})
 
-it('after the loss of a broker, stores every send to one partition, and every partition in a result', context =>
+it('stores every record of a send to several topics and partitions whose broker fails', () =>
   Cluster.with({ nodes: 3, shardCount: 8 }, async cluster => {
-    const addresses = [cluster.node(1).address]
+    const addresses = [1, 2, 3].map(number => cluster.node(number).address)
     const kafka = new kafkajs.Kafka({
       brokers: addresses,
       logLevel: kafkajs.logLevel.NOTHING,
       connectionTimeout: 10_000,
       retry: { retries: 60, maxRetryTime: 1_000 },
     })
-    const options = { createPartitioner: kafkajs.Partitioners.DefaultPartitioner }
-    const [admin, together, apart] = [kafka.admin(), kafka.producer(options), kafka.producer(options)]
+    const admin = kafka.admin()
+    const producer = kafka.producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner })
     const client = await connect({ addresses, timeout: 60_000 })
-    const stored = async (value: string) => {
-      const records: { partition: number }[] = []
-      for await (const record of client.consume(topic)) if (record.value === value) records.push(record)
-      return distinct(records)
-    }
     try {
-      await admin.createTopics({ topics: [{ topic, numPartitions: partitions.length }] })
-      for (const producer of [together, apart]) {
-        await producer.connect()
-        await producer.send({ topic, messages: messagesOf('before') })
-      }
-      let hasResponse = false
-      together.on(together.events.REQUEST, ({ payload }) => {
-        hasResponse ||= payload.apiName === 'Produce'
+      await admin.createTopics({ topics: topics.map(topic => ({ topic, numPartitions: partitions.length })) })
+      const described = (await admin.fetchTopicMetadata({ topics })).topics
+      assert.equal(new Set(described.flatMap(each => each.partitions.map(({ leader }) => leader))).size, 1)
+
+      const brokers: string[] = []
+      producer.on(producer.events.REQUEST, ({ payload }) => {
+        if (payload.apiName === 'Produce') brokers.push(payload.broker)
       })
-      cluster.node(2).freeze()
-      const sends = Promise.all([
-        together.send({ topic, messages: messagesOf('together') }),
-        ...messagesOf('apart').map(message => apart.send({ topic, messages: [message] })),
-      ])
-      await eventually('another broker has responded', 60_000, () => hasResponse)
-      await cluster.node(2).kill()
-      const [result] = await sends
-      context.diagnostic(`the send to all partitions returned ${distinct(result)}`)
-      assert.deepEqual(await stored('apart'), partitions)
-      const found = await stored('together')
-      for (const partition of distinct(result)) assert.ok(found.includes(partition))
+      await producer.connect()
+      await producer.sendBatch(batchOf('before'))
+      const failing = cluster.node(addresses.indexOf(brokers.at(-1)!) + 1)
+      failing.freeze()
+      const sent = producer.sendBatch(batchOf('during'))
+      // Any part of the send that went to another broker would be acknowledged by then.
+      await eventually('the other nodes accept records', 60_000, () =>
+        client.produce(topics[0]!, { value: 'other' }).then(Boolean, () => false),
+      )
+      await failing.kill()
+      await sent
+      for (const topic of topics) {
+        const stored = new Set<number>()
+        for await (const { value, partition } of client.consume(topic))
+          if (value === 'during') stored.add(partition)
+        assert.deepEqual([...stored].sort(), partitions)
+      }
     } finally {
-      await Promise.all([client.close(), ...[admin, together, apart].map(each => each.disconnect())])
+      await Promise.all([client.close(), admin.disconnect(), producer.disconnect()])
     }
   }))

@@ -20,6 +20,7 @@ import {
   uuid,
 } from '../codec/schema.ts'
 import { errorCodes } from '../errors.ts'
+import { clientOf } from '../groups/group-calls.ts'
 import { itemBytes, memoryLineLimits } from '../memory-lines.ts'
 import {
   checkTopicName,
@@ -81,6 +82,12 @@ type Wanted = NonNullable<RequestOf<typeof metadataSchema>['topics']>[number]
 /** The first version whose response can have a topic without a name. */
 const namelessVersion = 12
 
+/**
+ * kafkajs requests this version. When it retries a `send`, it skips the brokers that have responded, even if they now lead the
+ * partitions that failed, and then reports success without those records. With one leader for all partitions, a `send` is one request.
+ */
+const singleLeaderVersion = 6
+
 /** Kafka's brokers write these. A monitor that found an empty one would report that all is well, so they stay unknown. */
 const internalTopics: ReadonlySet<string> = new Set([
   '__cluster_metadata',
@@ -118,11 +125,11 @@ export const metadata = defineApi(metadataSchema, {
       context.connection.close('this node has not joined a cluster yet')
       return null
     }
-    const placements = new Map<number, Placement>()
+    const placementOf = placementsFor(brokers, context)
     const describe = (stream: StreamRecord): Topic => ({
       name: stream.name,
       topicId: topicIdOf(stream),
-      partitions: partitionsOf(stream, brokers, placements),
+      partitions: partitionsOf(stream, brokers, placementOf),
       topicAuthorizedOperations: request.includeTopicAuthorizedOperations
         ? topicOperations(stream.name, context)
         : undefined,
@@ -194,26 +201,33 @@ async function lookUp(
   }
 }
 
-/** The partitions of a shard share its entry in `placements`. */
 function partitionsOf(
   stream: StreamRecord,
   brokers: BrokerView,
-  placements: Map<number, Placement>,
+  placementOf: (shard: number) => Placement,
 ): Topic['partitions'] {
   return Array.from({ length: stream.partitions }, (_, partitionIndex) => {
     const shard = brokers.shardOf(partitionKey(stream, partitionIndex))
-    if (!placements.has(shard)) placements.set(shard, placementOf(shard, brokers))
-    const { leaderId, replicaNodes, isrNodes, offlineReplicas } = placements.get(shard)!
+    const { leaderId, replicaNodes, isrNodes, offlineReplicas } = placementOf(shard)
     return { partitionIndex, leaderId, replicaNodes, isrNodes, offlineReplicas }
   })
 }
 
-function placementOf(shard: number, brokers: BrokerView): Placement {
-  const { all, live, inSync } = brokers.replicasOf(shard)
-  return {
-    leaderId: brokers.leaderOf(shard).nodeId,
-    replicaNodes: all,
-    isrNodes: inSync,
-    offlineReplicas: all.filter(id => !live.includes(id)),
+/** Returns a function for one response, in which the partitions of a shard share their placement. */
+function placementsFor(brokers: BrokerView, context: RequestContext): (shard: number) => Placement {
+  const { host, clientId } = clientOf(context)
+  // A client refreshes its metadata through any of its connections, so the choice must not depend on the connection.
+  const single =
+    context.version === singleLeaderVersion ? brokers.brokerOfClient(`${host} ${clientId}`) : null
+  const placements: Placement[] = []
+  const placementOf = (shard: number): Placement => {
+    const { all, live, inSync } = brokers.replicasOf(shard)
+    return {
+      leaderId: (single ?? brokers.leaderOf(shard)).nodeId,
+      replicaNodes: all,
+      isrNodes: inSync,
+      offlineReplicas: all.filter(id => !live.includes(id)),
+    }
   }
+  return shard => (placements[shard] ??= placementOf(shard))
 }
