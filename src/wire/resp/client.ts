@@ -29,6 +29,7 @@ import { sharedBytesMin } from '../shared/shared-messages.ts'
 import type { Tally } from './client-totals.ts'
 import { failedBeforeExecution } from './command-stats.ts'
 import { KeyCall } from './key-call.ts'
+import { WatchSet } from './multi/watch-set.ts'
 import { ProtocolError, RespParser, respLimits } from './parser.ts'
 import {
   type DispatcherPort,
@@ -89,7 +90,7 @@ export class RespClient implements PipelineProtocol<Request> {
   trace = new Trace()
   private hasRunScript = false
   transaction: TransactionPort<RespClient> | null = null
-  watched: ReadonlyMap<string, number> = new Map()
+  watched = new WatchSet()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
   /** Called once it takes no more commands or messages, as after QUIT or CLIENT KILL. */
@@ -192,7 +193,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.replies = 'on'
     this.isNoTouch = this.isNoEvict = this.wantsMaintenancePushes = false
     this.transaction = null
-    this.watched = new Map()
+    this.watched = new WatchSet()
   }
 
   /** Sends something that no command asked for. */

@@ -21,6 +21,7 @@ import type { ClusterMap } from './cluster-map.ts'
 import type { CommandStats } from './command-stats.ts'
 import type { ExpiryCounts } from './expiry-counts.ts'
 import type { KeyCall } from './key-call.ts'
+import type { WatchSet } from './multi/watch-set.ts'
 import type { Sentinel } from './sentinel/sentinel.ts'
 
 /** How the node appears to a client: as one server that has all keys, as a member of a Redis Cluster, or as a sentinel. */
@@ -126,7 +127,7 @@ export interface TransactionPort<Client> {
   readonly isAborted: boolean
   abort(): void
   checked(check: () => void): void
-  exec(watched: ReadonlyMap<string, number>): Promise<RedisValue>
+  exec(watched: WatchSet): Promise<RedisValue>
 }
 
 /** Implemented by client-tracking.ts. */

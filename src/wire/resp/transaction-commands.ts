@@ -1,5 +1,6 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. The logic is in transaction.ts. */
-import { revisionsOf } from './multi/watched-keys.ts'
+import { WatchSet } from './multi/watch-set.ts'
+import { tokensOf } from './multi/watched-keys.ts'
 import { describe, type OwnCommand, plain } from './own-command.ts'
 import { Transaction } from './transaction.ts'
 import { ok, RespError } from './values.ts'
@@ -22,7 +23,7 @@ export const transactionCommands: readonly OwnCommand[] = [
       const { transaction, watched } = client
       if (transaction === null) throw new RespError('ERR EXEC without MULTI')
       client.transaction = null
-      client.watched = new Map()
+      client.watched = new WatchSet()
       return transaction.exec(watched)
     },
   },
@@ -31,7 +32,7 @@ export const transactionCommands: readonly OwnCommand[] = [
     run: client => {
       if (client.transaction === null) throw new RespError('ERR DISCARD without MULTI')
       client.transaction = null
-      client.watched = new Map()
+      client.watched = new WatchSet()
       return ok
     },
   },
@@ -40,17 +41,11 @@ export const transactionCommands: readonly OwnCommand[] = [
     run: (client, keys) => {
       if (client.transaction !== null) throw new RespError('ERR WATCH inside MULTI is not allowed')
       client.dispatcher.checkRedirect(client, keys)
-      const noted = async () => {
-        const revisions = await revisionsOf(client, keys)
-        // A key that is already watched keeps its first revision.
-        client.watched = new Map([...revisions, ...client.watched])
-        return ok
-      }
-      return noted()
+      return client.watched.add(client.database, keys, added => tokensOf(client, added)).then(() => ok)
     },
   },
   plain(of('unwatch 1 0 0 0', 'Stops watching all keys'), client => {
-    client.watched = new Map()
+    client.watched = new WatchSet()
     return ok
   }),
 ]

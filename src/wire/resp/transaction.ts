@@ -17,7 +17,7 @@ import { withKnownPosition } from './cursors.ts'
 import { selectable } from './databases.ts'
 import { Execution } from './multi/execution.ts'
 import { isOnAllKeys, type Local, type Queued, stepCommandsMax, type Unplaced } from './multi/queued.ts'
-import { tokensByDatabase } from './multi/watched-keys.ts'
+import type { WatchSet } from './multi/watch-set.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
 import { RespError } from './values.ts'
 
@@ -80,8 +80,8 @@ export class Transaction {
     if (commands.length > stepCommandsMax || !commands.some(({ kind }) => kind === 'keyed')) return false
     if (needsPauses({ length: this.argumentCount + this.client.watched.size })) return false
     if (this.hasScripts && this.client.database === 0) return false
-    for (const name of this.client.watched.keys())
-      if (name.charCodeAt(0) !== this.client.database) return false
+    for (const database of this.client.watched.byDatabase.keys())
+      if (database !== this.client.database) return false
     return commands.every(each =>
       each.kind === 'keyed'
         ? !isScan(each.name) || withKnownPosition(this.client, each.name, each.args) !== null
@@ -137,11 +137,11 @@ export class Transaction {
     return { kind: 'local', isMessage: false, run: () => dispatcher.execute(client, name, args) }
   }
 
-  /** `watched` has results of `revisionsOf`. */
-  async exec(watched: ReadonlyMap<string, number>): Promise<RedisValue> {
-    if (this.isAborted) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
+  async exec(watched: WatchSet): Promise<RedisValue> {
+    if (this.isAborted || watched.isIncomplete)
+      throw new RespError('EXECABORT Transaction discarded because of previous errors.')
     const { client, commands } = this
-    const execution = new Execution(client, tokensByDatabase(watched))
+    const execution = new Execution(client, watched.byDatabase)
     const local = commands.filter(each => each.kind === 'local')
     const run = (command: Local) => execution.runAlone(command, command.run)
     // A transaction that changes the connection's database while it runs has the connection to itself (`isOneEntry`).

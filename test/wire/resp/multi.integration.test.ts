@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { commandLimits } from '../../../src/core/keyspace/limits.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { keylessLimits } from '../../../src/wire/resp/multi/keyless.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
@@ -174,5 +175,16 @@ describe('MULTI in several databases', () => {
       /^-ERR WATCH cannot protect writes in both databases/,
     )
     assert.deepEqual(await send('DBSIZE; SELECT 1; DBSIZE'), [0, 'OK', 0])
+  })
+})
+
+describe('a WATCH beyond the limit', () => {
+  it('fails the EXEC behind it, and no later one', async () => {
+    const keys = Array.from({ length: commandLimits.operationsMax + 1 }, (_, i) => `k${i}`).join(' ')
+    const [watch, , , exec, value] = await send(`WATCH ${keys}; MULTI; SET k0 1; EXEC; GET k0`)
+    assert.match(JSON.stringify(watch), /number of watched keys 100001/)
+    assert.match(JSON.stringify(exec), /EXECABORT/)
+    assert.equal(value, null)
+    assert.deepEqual(await multi('INCR k0'), [1])
   })
 })

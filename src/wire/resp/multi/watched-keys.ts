@@ -1,7 +1,7 @@
 /** WATCH records a token for each key, which EXEC checks (commands/server/guard.ts). */
 
 import { hasCode } from '../../../base/errors.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { guard, revision, watch } from '../../../core/commands/server/guard.ts'
 import type { RespClient } from '../client.ts'
@@ -11,24 +11,9 @@ export type Tokens = ReadonlyMap<string, number>
 
 const callsAtOnce = 512
 
-/** Returns the token of each key. A key's name starts with one character for its database. */
-export async function revisionsOf(
-  client: RespClient,
-  keys: readonly Bytes[],
-): Promise<ReadonlyMap<string, number>> {
-  const prefix = String.fromCharCode(client.database)
-  const tokens = await inSteps(keys, key => tokenOf(client, key))
-  return new Map(keys.map((key, i) => [prefix + toLatin1(key), tokens[i]!]))
-}
-
-/** `watched` has results of `revisionsOf`. */
-export function tokensByDatabase(watched: ReadonlyMap<string, number>): ReadonlyMap<number, Tokens> {
-  const databases = new Map<number, Map<string, number>>()
-  for (const [name, token] of watched) {
-    const database = name.charCodeAt(0)
-    databases.set(database, (databases.get(database) ?? new Map()).set(name.slice(1), token))
-  }
-  return databases
+/** Returns the token of each key of the selected database. */
+export function tokensOf(client: RespClient, keys: readonly Bytes[]): Promise<number[]> {
+  return inSteps(keys, key => tokenOf(client, key))
 }
 
 /** Checks keys of the selected database outside of a transaction. */
