@@ -4,7 +4,9 @@
  */
 export class KeyIndex<Item> {
   private readonly tables = { key: new Map<string, Set<Item>>(), prefix: new Map<string, Set<Item>>() }
-  /** The distinct lengths of the prefixes in ascending order, or null after they have changed. */
+  /** The number of prefixes of each length. */
+  private readonly counts = new Map<number, number>()
+  /** Those lengths in ascending order, or null after they have changed. */
   private lengths: readonly number[] | null = null
 
   /** Oldest first. */
@@ -18,7 +20,7 @@ export class KeyIndex<Item> {
 
   add(kind: 'key' | 'prefix', name: string, item: Item): void {
     const table = this.tables[kind]
-    if (kind === 'prefix' && !table.has(name)) this.lengths = null
+    if (kind === 'prefix' && !table.has(name)) this.count(name, 1)
     table.set(name, (table.get(name) ?? new Set<Item>()).add(item))
   }
 
@@ -27,13 +29,20 @@ export class KeyIndex<Item> {
     const items = table.get(name)
     if (items?.delete(item) !== true || items.size > 0) return
     table.delete(name)
-    if (kind === 'prefix') this.lengths = null
+    if (kind === 'prefix') this.count(name, -1)
+  }
+
+  private count({ length }: string, change: 1 | -1): void {
+    const before = this.counts.get(length) ?? 0
+    if (before + change === 0) this.counts.delete(length)
+    else this.counts.set(length, before + change)
+    if (before === 0 || before + change === 0) this.lengths = null
   }
 
   /** Visits the items of the key, and those of each of its prefixes. An item may be in several of these groups. */
   visitMatches(key: string, visit: (items: ReadonlySet<Item>) => void): void {
     const { key: byKey, prefix: byPrefix } = this.tables
-    this.lengths ??= [...new Set([...byPrefix.keys()].map(({ length }) => length))].sort((a, b) => a - b)
+    this.lengths ??= [...this.counts.keys()].sort((a, b) => a - b)
     const exact = byKey.get(key)
     if (exact !== undefined) visit(exact)
     for (const length of this.lengths) {

@@ -91,6 +91,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     'catalog-sync:syncLimits.requestsMax',
     'names:lookupsMax',
     '(waiting-pops|directory-lock):waitersMax',
+    'waiting-pops:keysMax',
     'channels:defaultWaitingBytesMax',
     'backup/(jobs:jobsMax|shard-copies:copiesMax)',
     'image-uploads:uploadsMax',

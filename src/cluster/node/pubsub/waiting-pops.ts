@@ -1,6 +1,6 @@
 /**
  * The clients that wait on this node for an element of a list, sorted set or stream. Waiting is not replicated. Each key has a queue
- * of waiters and one watch. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
+ * of waiters and one watch, and costs nothing while it stays unchanged. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
  * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
  */
 import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
@@ -25,10 +25,12 @@ export interface WaitingPopsOptions {
 export const lengthCommands: Readonly<Record<CollectionType, string>> = { list: 'LLEN', zset: 'ZCARD' }
 
 const waitersMax = 50_000
+/** The distinct keys that they wait for. */
+const keysMax = 500_000
 /** An empty queue keeps its watch this long, because a client that took an element often returns for the next. */
 const idleMsMax = 5_000
 const watchBytesMax = 64 * 1024
-/** The polling interval while no watch is available or a count fails. */
+/** The polling interval while the key's watch or its count fails. */
 const retryMs = 200
 /** How long an element is set aside for a client that pops it in a separate request. */
 const claimMs = 200
@@ -70,12 +72,14 @@ export class WaitingPops implements PopService {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (this.waiters.size >= waitersMax)
       throw new RoundhouseError('OVERLOADED', { what: 'blocking pops on this node', max: waitersMax })
+    if (this.queues.size + names.filter(name => !this.queues.has(name)).length > keysMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'keys of blocking pops on this node', max: keysMax })
     return new Promise((resolve, reject) => {
       const waiter = new Waiter(pop, (result, error) => {
         cancelTimer()
         signal.removeEventListener('abort', end)
         this.waiters.delete(waiter)
-        for (const queue of queues) queue.waiters.delete(waiter)
+        for (const queue of queues) queue.leave(waiter)
         if (error === null) resolve(result as Result | null)
         else reject(error)
       })
@@ -135,7 +139,7 @@ class Waiter {
 
 /** The waiters for one key, oldest first. */
 class KeyQueue {
-  readonly waiters = new Set<Waiter>()
+  private readonly waiters = new Set<Waiter>()
   private readonly options: WaitingPopsOptions
   private readonly database: number
   private readonly key: Bytes
@@ -148,7 +152,10 @@ class KeyQueue {
    * every waiter; correctness does not depend on them.
    */
   private readonly claims: (() => void)[] = []
-  private lastWaitedMs = 0
+  private watch: OpenWatch | null = null
+  /** Cancels the end of a queue that has no waiters. */
+  private cancelEnd: (() => void) | null = null
+  private isEnded = false
   /** Resolves when no element is left for the waiters. Null while none are being handed out. */
   private serving: Promise<void> | null = null
   private isDue = false
@@ -170,8 +177,19 @@ class KeyQueue {
 
   /** Resolves once the waiter has had its turn at the elements that are there now. */
   join(waiter: Waiter): Promise<void> {
+    this.cancelEnd?.()
+    this.cancelEnd = null
     this.waiters.add(waiter)
     return this.serve()
+  }
+
+  leave(waiter: Waiter): void {
+    if (!this.waiters.delete(waiter) || this.hasWaiters) return
+    this.cancelEnd = this.options.clock.after(idleMsMax, () => {
+      this.isEnded = true
+      this.watch?.close()
+      this.onEnd()
+    })
   }
 
   private async run(): Promise<void> {
@@ -179,48 +197,40 @@ class KeyQueue {
     const budget = turnBudgetOf(clock)
     // The first waiter joins right after the constructor returns.
     await Promise.resolve()
-    while (this.isNeeded()) {
-      let watch: OpenWatch | null = null
+    while (!this.isEnded) {
       try {
         if (budget.isSpent) await budget.pause(waking)
-        watch = await watches.open({
+        this.watch = await watches.open({
           key: this.key,
           prefix: null,
           database: this.database,
           from: null,
           ignoresExpiry: true,
+          isInternal: true,
         })
         // The watch does not report elements that arrived before it opened.
         await this.serve()
-        while (this.isNeeded()) {
-          const found = await watch.next(watchBytesMax, idleMsMax)
+        while (!this.isEnded) {
+          const found = await this.watch.next(watchBytesMax, Number.POSITIVE_INFINITY)
           if (found.kind === 'idle') continue
           // A change is either the claimed pop or a push, and both make the count meaningful again.
           for (const cancel of this.claims.splice(0, found.changes.length)) cancel()
           await this.serve()
         }
       } catch (error) {
-        watch?.close()
+        this.watch?.close()
         this.endIfLeaderless(error)
         await sleep(clock, retryMs)
         await this.serve()
       } finally {
-        watch?.close()
+        this.watch?.close()
       }
     }
-    // No await lies between the last check and this call, so no waiter can join a queue that has ended.
-    this.onEnd()
   }
 
   /** Elements may be arriving through other nodes, so the waiters must try one of those. */
   private endIfLeaderless(error: unknown): void {
     if (hasCode(error, 'NO_LEADER')) for (const waiter of [...this.waiters]) waiter.end(error as Error)
-  }
-
-  private isNeeded(): boolean {
-    const nowMs = this.options.clock.now()
-    if (this.hasWaiters) this.lastWaitedMs = nowMs
-    return nowMs - this.lastWaitedMs < idleMsMax
   }
 
   /** Hands out elements until the key or the queue is empty. */

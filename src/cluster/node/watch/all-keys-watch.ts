@@ -43,6 +43,7 @@ export class AllKeysWatch {
       prefix: emptyBytes,
       database: 'all',
       from: null,
+      isInternal: true,
       isBlocked: () => false,
       ...options,
     }

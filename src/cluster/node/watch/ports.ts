@@ -20,6 +20,8 @@ export interface WatchOptions {
    * failing the call.
    */
   readonly isLenient?: true
+  /** The node itself is the caller and bounds the number of its watches, which do not count toward the limits of clients. */
+  readonly isInternal?: true
   /** The watch does not need expiries to be reported promptly (prompt-expiry.ts). */
   readonly ignoresExpiry?: true
   /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
@@ -60,7 +62,7 @@ export interface OpenWatch {
   /** The last entry read, by shard. It includes everything that `next` has returned. */
   readonly cursor: ReadonlyMap<number, number>
   /**
-   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after at most `waitMs` without any.
+   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after at most `waitMs`, which may be infinite.
    * A closed watch returns `idle` at once, so its caller must stop. Calls must not overlap. Throws SHUTTING_DOWN, NO_LEADER and
    * COMPACTED, after which `cursor` is the position to resume from.
    */

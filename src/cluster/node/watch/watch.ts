@@ -142,9 +142,9 @@ export class Watch implements OpenWatch, Subscriber {
 
   private awaken(ms: number): Promise<void> {
     return new Promise(resolve => {
-      const cancel = this.watches.clock.after(ms, () => resolve())
+      const cancel = Number.isFinite(ms) ? this.watches.clock.after(ms, () => resolve()) : null
       this.wake = () => {
-        cancel()
+        cancel?.()
         resolve()
       }
     })

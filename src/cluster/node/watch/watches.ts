@@ -50,7 +50,7 @@ export interface WatchesOptions extends StartPositionsOptions, LongPollsOptions 
 }
 
 export const watchLimits = {
-  /** Per node, including the long polls of other nodes. */
+  /** The watches of clients on one node. */
   watchesMax: 10_000,
   /** A watch has one subscription for each shard that may hold its keys. */
   subscriptionsMax: 200_000,
@@ -104,8 +104,10 @@ export class Watches implements WatchService, WatchOwner {
   private readonly watches = new Set<Watch>()
   private readonly prompt = new Set<Watch>()
   private readonly expiryListeners = new Set<Watch>()
-  private subscriptions = 0
-  private opening = 0
+  /** The watches that count toward the limits. */
+  private readonly counted = new Set<Watch>()
+  /** Their totals, including those that are being opened. */
+  private readonly reserved = { watches: 0, subscriptions: 0 }
   private historyFetches = 0
   private readonly historyFetchQueue: (() => void)[] = []
   private cancelCheck: (() => void) | null = null
@@ -146,8 +148,8 @@ export class Watches implements WatchService, WatchOwner {
         ? shardsOf(null, emptyBytes, shardCount)
         : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
     const given = from === null ? null : positionsFrom(from, shards, shardCount)
-    this.reserve(shards.length)
-    this.opening++
+    const isCounted = options.isInternal !== true
+    if (isCounted) this.reserve(shards.length)
     try {
       const positions =
         given === null
@@ -155,28 +157,35 @@ export class Watches implements WatchService, WatchOwner {
           : await this.positions.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       const watch = this.start(target, positions, options)
+      if (isCounted) this.counted.add(watch)
       if (options.isPrompt) this.prompt.add(watch)
       if (options.ignoresExpiry !== true) {
         this.expiryListeners.add(watch)
         this.options.onExpiryListener?.()
       }
       return watch
-    } finally {
-      this.opening--
-      this.subscriptions -= shards.length
+    } catch (error) {
+      if (isCounted) this.release(shards.length)
+      throw error
     }
   }
 
   private reserve(count: number): void {
     const { watchesMax, subscriptionsMax } = watchLimits
-    if (this.watches.size + this.opening >= watchesMax)
+    if (this.reserved.watches >= watchesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'watches on this node', max: watchesMax })
-    if (this.subscriptions + count > subscriptionsMax)
+    if (this.reserved.subscriptions + count > subscriptionsMax)
       throw new RoundhouseError('OVERLOADED', {
         what: 'watches on this node, counted per shard',
         max: subscriptionsMax,
       })
-    this.subscriptions += count
+    this.reserved.watches++
+    this.reserved.subscriptions += count
+  }
+
+  private release(count: number): void {
+    this.reserved.watches--
+    this.reserved.subscriptions -= count
   }
 
   private start(
@@ -186,7 +195,6 @@ export class Watches implements WatchService, WatchOwner {
   ): Watch {
     const watch = new Watch(this, target, positions, options)
     this.watches.add(watch)
-    this.subscriptions += positions.size
     for (const subscription of watch.subscriptions) {
       const { feed, retention } = this.shard(subscription.shard)
       feed.add(subscription)
@@ -200,7 +208,7 @@ export class Watches implements WatchService, WatchOwner {
     if (!this.watches.delete(watch)) return
     this.prompt.delete(watch)
     this.expiryListeners.delete(watch)
-    this.subscriptions -= watch.subscriptions.length
+    if (this.counted.delete(watch)) this.release(watch.subscriptions.length)
     for (const subscription of watch.subscriptions) {
       const shard = this.shards.get(subscription.shard)
       if (shard === undefined) continue
@@ -518,8 +526,7 @@ export class Watches implements WatchService, WatchOwner {
     const found = respond()
     if (request.waitMs === 0 || after < found.start || found.changes.length > 0 || found.gaps !== undefined)
       return found
-    this.reserve(1)
-    this.subscriptions--
+    // A node has one long poll per shard in flight, so they need no limit.
     const watch = this.start(
       target,
       new Map([[shard, found.upTo]]),

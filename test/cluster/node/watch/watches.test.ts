@@ -3,9 +3,11 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { parseCursor } from '../../../../src/base/api/watch-cursor.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
-import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
+import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { turnLimits } from '../../../../src/base/lib/turn-budget.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
+import type { Call, CallResult } from '../../../../src/cluster/node/ports.ts'
+import { WaitingPops } from '../../../../src/cluster/node/pubsub/waiting-pops.ts'
 import type { OpenWatch, WatchOptions } from '../../../../src/cluster/node/watch/ports.ts'
 import { patienceLimits } from '../../../../src/cluster/node/watch/watch.ts'
 import { Watches, watchLimits } from '../../../../src/cluster/node/watch/watches.ts'
@@ -456,11 +458,46 @@ describe('watches of a node', () => {
     const open: OpenWatch[] = []
     while (bench.nodes[0]!.size < watchLimits.watchesMax) open.push(await bench.open(0, 'x'))
     await assert.rejects(bench.open(0, ''), { code: 'OVERLOADED' })
+    await bench.open(0, { key: fromUtf8('internal'), isInternal: true })
     open.pop()!.close()
     open.push(await bench.open(0, ''))
     void bench.nodes[0]!.stop()
     await assert.rejects(next, { code: 'SHUTTING_DOWN' })
     await assert.rejects(bench.open(0, ''), { code: 'SHUTTING_DOWN' })
+  })
+
+  it('of blocking pops take none from clients, and cost nothing until their key changes', async t => {
+    const bench = new Bench()
+    bench.createReplica(0, 0)
+    const [watches, clock] = [bench.nodes[0]!, bench.clock]
+    const counted: string[] = []
+    let count = 0
+    const execute = async ({ args }: Call): Promise<CallResult> => {
+      counted.push(toUtf8(args[0]!))
+      return { reply: { kind: 'count', count }, revision: 0, lagMs: 0 }
+    }
+    const pops = new WaitingPops({ execute, watches, clock, timeoutMs: 1_000 })
+    const keys = Array.from({ length: watchLimits.watchesMax + 1 }, (_, i) => fromUtf8(`list${i}`))
+    const pop = { type: 'list', keys, isReady: async () => false, pop: async () => count-- } as const
+    const taken = pops.take(pop, 0, new AbortController().signal)
+    while (watches.size < keys.length || counted.length < 2 * keys.length) await settle()
+    await settle()
+    const own = await bench.open(0, 'settings')
+    own.close()
+
+    counted.length = 0
+    const timers = t.mock.method(clock, 'after')
+    await clock.pass(60_000)
+    assert.deepEqual(counted, [])
+    assert.equal(timers.mock.callCount(), 60_000 / watchLimits.pollMs)
+
+    count = 1
+    bench.write('list7')
+    bench.apply(0)
+    assert.equal(await taken, 1)
+    assert.deepEqual(counted, ['list7'])
+    await clock.pass(60_000)
+    assert.equal(watches.size, 0)
   })
 
   it('show each entry once and in order under any replica failure, except for ranges reported as COMPACTED', async () => {
