@@ -171,4 +171,6 @@ export const featureLevels = {
   batchSteps: 14,
   /** Watches see each command of a batch as a change of its own (KEY.STEPWISE, `Piece.isStepwise`). */
   stepwiseChanges: 14,
+  /** STREAM.DROP RANGES names the deleted streams instead of all others. */
+  droppedRanges: 14,
 } as const

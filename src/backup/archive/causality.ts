@@ -7,7 +7,8 @@
  */
 
 import { isError } from '../../base/errors.ts'
-import { type Bytes, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import { firstWhere } from '../../base/lib/bisect.ts'
+import { type Bytes, toUtf8 } from '../../base/lib/bytes.ts'
 import {
   decodeEntry,
   isEffectsEntry,
@@ -15,12 +16,13 @@ import {
   type Operation,
 } from '../../core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../core/commands/machine/machine.ts'
-import { streamDrop } from '../../core/commands/streams/streams.ts'
+import { droppedBy, streamDrop } from '../../core/commands/streams/streams.ts'
 import { commit, finish, forget } from '../../core/commands/transactions/commands.ts'
 import { decodeCommit, decodeFinish, decodeIds } from '../../core/commands/transactions/messages.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
-import { isGone } from '../../core/keyspace/streams/partitions.ts'
+import { type IdRange, rangesOf } from '../../core/keyspace/streams/deleted-streams.ts'
 import { deadlineOf, outcomeIn, type Participants } from '../../core/keyspace/transactions/rows.ts'
+import { goneOf } from '../../core/metadata/gone-streams.ts'
 import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
 import { type PublishEntry, publish } from '../../core/metadata/staged-streams.ts'
 import type { Entry } from '../../core/raft/types.ts'
@@ -83,7 +85,7 @@ export class Causality {
           )
         })
       case streamDrop.name:
-        return this.areDeleted(args.map(each => Number(toLatin1(each))))
+        return this.areDeleted(droppedBy(args))
       case publish.name: {
         // Otherwise a stream would appear, or replace another, without its records.
         const { revisions = [] } = JSON.parse(toUtf8(args[0]!)) as PublishEntry
@@ -113,10 +115,11 @@ export class Causality {
   }
 
   /** Otherwise a stream would be restored without the records that it had. */
-  private areDeleted([next, ...alive]: readonly number[]): boolean {
-    const { streams, stagedStreams, nextStream } = this.metadata()
-    const gone = { next: next!, alive: alive.sort((a, b) => a - b) }
-    const known = [...streams.values(), ...(stagedStreams?.values() ?? [])]
-    return next! <= nextStream && !known.some(({ id }) => isGone(gone, id))
+  private areDeleted(dropped: readonly IdRange[]): boolean {
+    const deleted = rangesOf(goneOf(this.metadata()))
+    return dropped.every(([from, to]) => {
+      const around = deleted[firstWhere(0, deleted.length, at => deleted[at]![1] >= to)]
+      return around !== undefined && around[0] <= from
+    })
   }
 }

@@ -28,10 +28,10 @@ export const descriptions: Readonly<Record<string, Describe>> = {
   'GROUP.RESET': ([group]) => groupEvent(`the offsets of the consumer group ${group} were reset`),
   'STREAM.TRIM': ([, id, partition, before], _, { streams }) =>
     streamEvent(streams.known(Number(id))?.name ?? `with ID ${id}`, truncatedText(partition!, before!)),
-  'STREAM.DROP': ([next]) => ({
+  'STREAM.DROP': ([next, from]) => ({
     kind: 'stream',
     stream: '*',
-    message: `STREAM.DROP deleted the records of streams with IDs below ${next}`,
+    message: `STREAM.DROP deleted the records of streams with IDs ${next === 'RANGES' ? `from ${from}` : `below ${next}`}`,
   }),
 }
 /** No description uses more arguments. */

@@ -92,16 +92,19 @@ describe('an entry of a roll-forward', () => {
     )
   })
 
-  it('removes no partitions of a stream that the meta shard has, or has yet to create', () => {
-    const drop = entryOf('STREAM.DROP', ['4', '3', '1'].map(fromLatin1))
-    const allowed = (nextStream: number, ids: number[], staged: number[] = []) => {
-      const [streams, stagedStreams] = [ids, staged].map(each => new Map(each.map(id => [`s${id}`, { id }])))
-      return setUp({ nextStream, streams, stagedStreams }).causality.allows(0, drop)
-    }
-    assert.deepEqual(
-      [allowed(4, [1, 2, 3]), allowed(4, [1], [2]), allowed(2, [1]), allowed(5, [1, 3, 4])],
-      [false, false, false, true],
-    )
-    assert.ok(mayDepend(drop.data))
-  })
+  for (const words of ['4 3 1', 'RANGES 2 3'])
+    it(`removes no partitions of a stream that the meta shard has, or has yet to create (${words})`, () => {
+      const drop = entryOf('STREAM.DROP', words.split(' ').map(fromLatin1))
+      const allowed = (nextStream: number, ids: number[], staged: number[] = []) => {
+        const [streams, stagedStreams] = [ids, staged].map(
+          each => new Map(each.map(id => [`s${id}`, { id }])),
+        )
+        return setUp({ nextStream, streams, stagedStreams }).causality.allows(0, drop)
+      }
+      assert.deepEqual(
+        [allowed(4, [1, 2, 3]), allowed(4, [1], [2]), allowed(2, [1]), allowed(5, [1, 3, 4])],
+        [false, false, false, true],
+      )
+      assert.ok(mayDepend(drop.data))
+    })
 })

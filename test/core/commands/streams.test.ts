@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import fc from 'fast-check'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { pack } from '../../../src/base/lib/packed.ts'
 import { StateMachine } from '../../../src/core/commands/machine/machine.ts'
@@ -85,6 +86,67 @@ describe('a deleted stream', () => {
     const machine = new StateMachine(rows, commands)
     const applied = machine.apply(3, shard.entries[0]!)
     assert.ok(applied.kind === 'rejected' && applied.error.code === 'NO_SUCH_STREAM')
+  })
+
+  it('is recorded exactly by any mix of ranges and lists, in as few rows as possible', () => {
+    const ids = Array.from({ length: 14 }, (_, i) => i + 1)
+    const id = fc.constantFrom(...ids)
+    const drop = fc.oneof(
+      fc.tuple(id, fc.integer({ min: 1, max: 3 })).map(([from, length]) => ({
+        words: ['RANGES', from, Math.min(15, from + length)],
+        has: (each: number) => each >= from && each < from + length,
+      })),
+      fc.tuple(id, fc.subarray(ids, { minLength: 9 })).map(([next, alive]) => ({
+        words: [next, ...alive],
+        has: (each: number) => each < next && !alive.includes(each),
+      })),
+    )
+    fc.assert(
+      fc.property(fc.array(drop, { maxLength: 8 }), drops => {
+        const shard = new Shard()
+        for (const stream of ids) append(shard, stream)
+        const dropped = drops.map(({ words }) => shard.call('STREAM.DROP', ...words.map(String)) as number)
+        const gone = ids.filter(each => drops.some(({ has }) => has(each)))
+        assert.equal(
+          dropped.reduce((sum, each) => sum + each, 0),
+          gone.length,
+        )
+        assert.deepEqual(
+          ids.filter(each => end(shard, each) === 0),
+          gone,
+        )
+        const bounds = (shard.call('STREAM.GONE', 'RANGES') as string[]).map(Number)
+        assert.deepEqual(
+          ids.filter(each => bounds.findLastIndex(bound => bound <= each) % 2 === 0),
+          gone,
+        )
+        for (const stream of ids)
+          if (gone.includes(stream)) assert.throws(() => append(shard, stream), { code: 'NO_SUCH_STREAM' })
+          else assert.equal(append(shard, stream), 1)
+        const inRanges = (each: number) => drops.some(({ words, has }) => words[0] === 'RANGES' && has(each))
+        const runs = ids.filter(each => inRanges(each) && !inRanges(each - 1)).length
+        assert.equal([...shard.rows.range('cgone', 'cgonf')].length, runs)
+      }),
+      { seed: 228, numRuns: 200 },
+    )
+  })
+
+  it('changes the same rows beside any number of live streams', () => {
+    const changedBeside = (streams: number) => {
+      const shard = new Shard()
+      for (let id = 1; id < 2 * streams; id += 2) shard.call('STREAM.DROP', 'RANGES', `${id}`, `${id + 1}`)
+      const before = shard.dump()
+      shard.call('STREAM.DROP', 'RANGES', '4', '5')
+      return Object.entries(shard.dump())
+        .filter(([row, value]) => before[row] !== value)
+        .map(([row, value]) => [row, value.length])
+    }
+    assert.deepEqual(changedBeside(500), changedBeside(5))
+  })
+
+  it('cannot be named by an incomplete or empty range', () => {
+    for (const bounds of [['3'], ['3', '3'], ['4', '2'], ['0', '2']])
+      assert.throws(() => new Shard().call('STREAM.DROP', 'RANGES', ...bounds), { code: 'INVALID_ARGUMENT' })
   })
 
   it('is tracked in one row whose size depends only on the number of live streams', () => {

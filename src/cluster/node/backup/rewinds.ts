@@ -8,14 +8,15 @@ import { sleep } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
 import { streamDrop } from '../../../core/commands/streams/streams.ts'
+import { rangesOf } from '../../../core/keyspace/streams/deleted-streams.ts'
 import { requireLevel } from '../../../core/metadata/feature-level.ts'
+import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
 import { plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
-import { goneOf } from '../streams/maintenance.ts'
 
 type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax'> & {
   readonly router: Pick<Router, 'execute'>
@@ -86,10 +87,10 @@ export class Rewinds {
     const number = await meta<number>('META.REWIND.RELEASE', request)
     if (number === 0) return
     if (!(await catchUp())) throw new RoundhouseError('NOT_READY', { why: 'its metadata is behind' })
-    const { next, alive } = goneOf(requireJoined(metadata()))
+    const deleted = rangesOf(goneOf(requireJoined(metadata())))
     await this.inAllShards(async shard => {
       // A node with stale metadata would otherwise commit a key together with a record for a stream that was replaced.
-      await this.run(shard, streamDrop.name, [next, ...alive])
+      await this.run(shard, streamDrop.name, ['RANGES', ...deleted.flat()])
       await this.run(shard, shardRelease.name, [number])
     })
     await meta('META.REWIND.END', request)
@@ -101,8 +102,8 @@ export class Rewinds {
     return inParallel([...Array(shardCount).keys()], shardsAtOnce, work)
   }
 
-  private run(shard: number, command: string, numbers: readonly number[]) {
-    const args = numbers.map(each => fromUtf8(String(each)))
+  private run(shard: number, command: string, words: readonly (number | string)[]) {
+    const args = words.map(each => fromUtf8(String(each)))
     return this.options.router.execute({ ...plainCall(command, args, this.options.timeoutMsMax), shard })
   }
 }

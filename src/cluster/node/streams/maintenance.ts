@@ -1,11 +1,21 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { recordsIn } from '../../../core/commands/streams/records-reply.ts'
 import { type Cutoffs, keepAll } from '../../../core/keyspace/streams/compacted.ts'
-import { type GoneStreams, isGone, stepLimits } from '../../../core/keyspace/streams/partitions.ts'
-import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
+import {
+  type GoneStreams,
+  type IdRange,
+  isGone,
+  rangesIn,
+  rangesOf,
+  without,
+} from '../../../core/keyspace/streams/deleted-streams.ts'
+import { stepLimits } from '../../../core/keyspace/streams/partitions.ts'
+import { goneOf } from '../../../core/metadata/gone-streams.ts'
+import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import { argsOf, type PartitionLocation, partitionKey } from '../../../core/metadata/partition-slots.ts'
 import { revisionOf } from '../../../core/metadata/streams.ts'
 import { tombstoneMsMinOf } from '../../../core/metadata/topic-configs.ts'
@@ -52,27 +62,10 @@ export const maintenanceLimits = {
   partitionsPerRoundMax: 1_000,
   /** How long a tombstone is retained, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
   deletionMs: 24 * 3_600_000,
-  /** Interval between searches for partitions of deleted streams; a deletion triggers one at once. */
+  /** Interval between searches for partitions of deleted streams; a deletion itself is reported at once. */
   sweepMs: 60_000,
   callMs: 5_000,
 } as const
-
-/**
- * Returns the deleted streams in a canonical form, in which `next - 1` is deleted unless nothing is. Creating a stream does
- * not change it. Higher IDs may belong to streams that this copy of the metadata does not have yet.
- */
-export function goneOf({
-  streams,
-  stagedStreams,
-  nextStream,
-}: Pick<ClusterMetadata, 'streams' | 'stagedStreams' | 'nextStream'>): GoneStreams {
-  const alive = [...streams.values(), ...(stagedStreams?.values() ?? [])]
-    .map(each => each.id)
-    .sort((a, b) => a - b)
-  let next = nextStream
-  while (alive.at(-1) === next - 1) next = alive.pop()!
-  return { next, alive }
-}
 
 export class StreamMaintenance {
   private readonly options: MaintenanceOptions
@@ -81,6 +74,8 @@ export class StreamMaintenance {
   private readonly trimOffsets = new Map<string, number>()
   /** The position among the led partitions at which the next round starts. */
   private readonly turns = { retention: 0, compaction: 0 }
+  /** The deletions that each shard is about to be sent, or `unknown` if it must be queried for those that it lacks. */
+  private readonly unreported = new Map<number, IdRange[] | 'unknown'>()
   private lastFailure: string | null = null
 
   constructor(options: MaintenanceOptions) {
@@ -243,36 +238,96 @@ export class StreamMaintenance {
     return countOf(await this.call('STREAM.COMPACT.CHECKED', location, step)) === to
   }
 
-  /** Reports deleted streams to the shards that this node leads, which then remove their partitions. */
+  /** Reports the deleted streams that they lack to the shards that this node leads, which then remove their partitions. */
   sweep(): void {
     const metadata = this.options.metadata()
     if (metadata === null) return
     const gone = goneOf(metadata)
     for (const partitionKey of this.trimOffsets.keys())
       if (isGone(gone, Number(partitionKey.split('/')[0]))) this.trimOffsets.delete(partitionKey)
-    for (const shard of this.options.led())
-      this.queue.add({
-        id: sweepId(shard),
-        shard,
-        step: () => this.sweepShard(shard, gone).then(() => false),
-        onFailing: error => this.report(`removal of deleted streams from shard ${shard}`, shard, error),
-      })
+    for (const shard of this.options.led()) this.scheduleSweep(shard, 'unknown', () => gone)
+  }
+
+  /** Like `sweep` for streams that have just been deleted, at a cost that does not depend on the others. */
+  deleted(ids: readonly number[]): void {
+    const metadata = this.options.metadata()
+    if (metadata === null || !this.hasRanges) {
+      this.sweep()
+      return
+    }
+    for (const shard of this.options.led()) {
+      const due = this.unreported.get(shard) ?? []
+      if (due !== 'unknown') for (const id of ids) due.push([id, id + 1])
+      this.scheduleSweep(shard, due, () => goneOf(metadata))
+    }
+  }
+
+  private get hasRanges(): boolean {
+    return (this.options.metadata()?.level ?? 0) >= featureLevels.droppedRanges
+  }
+
+  private scheduleSweep(shard: number, due: IdRange[] | 'unknown', gone: () => GoneStreams): void {
+    this.unreported.set(shard, due)
+    this.queue.add({
+      id: sweepId(shard),
+      shard,
+      step: async () => {
+        const taken = this.unreported.get(shard) ?? []
+        this.unreported.delete(shard)
+        try {
+          await (taken === 'unknown' ? this.sweepShard(shard, gone()) : this.dropRanges(shard, taken))
+          return false
+        } catch (error) {
+          this.unreported.set(shard, 'unknown')
+          throw error
+        }
+      },
+      onFailing: error => this.report(`removal of deleted streams from shard ${shard}`, shard, error),
+    })
   }
 
   private async sweepShard(shard: number, gone: GoneStreams): Promise<void> {
-    const call = plainCall('STREAM.GONE', [], maintenanceLimits.callMs)
-    const { reply } = await this.options.execute({ ...call, shard, read: 'stale' })
+    const { hasRanges } = this
+    const reply = await this.callShard(shard, 'STREAM.GONE', hasRanges ? ['RANGES'] : [], 'stale')
     if (reply.kind !== 'list') return
-    const [next = 1, ...alive] = reply.items.map(({ value }) => Number(toUtf8(value!)))
     // The shard may already know of these deletions, possibly from a node with newer metadata.
-    const isUpdate = gone.next > next || alive.some(id => isGone(gone, id))
-    if (isUpdate) await this.drop(shard, gone)
+    const known = reply.items.map(({ value }) => Number(toUtf8(value!)))
+    if (hasRanges) return this.dropRanges(shard, without(rangesOf(gone), rangesIn(known)))
+    const [next = 1, ...alive] = known
+    if (gone.next > next || alive.some(id => isGone(gone, id))) await this.dropAllBut(shard, gone)
   }
 
-  /** Resolves when the shard has recorded the deletions and rejects appends to those streams. */
-  async drop(shard: number, { next, alive }: GoneStreams): Promise<void> {
-    const call = plainCall('STREAM.DROP', [next, ...alive].map(text), maintenanceLimits.callMs)
-    await this.options.execute({ ...call, shard })
+  /**
+   * Resolves when these shards have recorded the deletion of a stream and reject appends to it. A shard that is unreachable now is
+   * updated later by its leader's sweep.
+   */
+  async drop(id: number, shards: readonly number[]): Promise<void> {
+    const metadata = this.options.metadata()
+    if (this.hasRanges) await Promise.allSettled(shards.map(shard => this.dropRanges(shard, [[id, id + 1]])))
+    // Otherwise the local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
+    else if (metadata !== null && id < metadata.nextStream) {
+      const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
+      const gone = goneOf({ ...metadata, streams })
+      await Promise.allSettled(shards.map(shard => this.dropAllBut(shard, gone)))
+    }
+  }
+
+  private async dropRanges(shard: number, ranges: readonly IdRange[]): Promise<void> {
+    if (ranges.length > 0) await this.callShard(shard, 'STREAM.DROP', ['RANGES', ...ranges.flat()])
+  }
+
+  private async dropAllBut(shard: number, { next, alive }: GoneStreams): Promise<void> {
+    await this.callShard(shard, 'STREAM.DROP', [next, ...alive])
+  }
+
+  private async callShard(
+    shard: number,
+    command: string,
+    words: readonly (number | string)[],
+    read: Call['read'] = 'linearizable',
+  ): Promise<Reply> {
+    const call = plainCall(command, words.map(text), maintenanceLimits.callMs)
+    return (await this.options.execute({ ...call, shard, read })).reply
   }
 
   private async call(

@@ -43,7 +43,7 @@ import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
 import { heldPartitions } from './held-back.ts'
-import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
+import { maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
 import type {
@@ -145,7 +145,9 @@ export class Streams implements StreamService {
     this.streams = streams
     if (gone.length === 0) return
     this.tails.dropped(new Map(gone.map(({ id, name }) => [id, name])))
-    this.maintenance.sweep()
+    // A recovered meta shard may have lost a stream without deleting it.
+    const isDeleted = (id: number) => id < metadata.nextStream && this.staged(id) === undefined
+    this.maintenance.deleted(gone.map(({ id }) => id).filter(isDeleted))
   }
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
@@ -181,14 +183,8 @@ export class Streams implements StreamService {
     const untilMs = this.options.clock.now() + shownMsMax
     while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
       await sleep(this.options.clock, 5)
-    const metadata = this.options.metadata()
-    // The local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
-    if (metadata === null || id >= metadata.nextStream) return
-    const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
-    const gone = goneOf({ ...metadata, streams })
     const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
-    // A shard that is unreachable now is updated later by its leader's sweep.
-    await Promise.allSettled([...new Set(shards)].map(shard => this.maintenance.drop(shard, gone)))
+    await this.maintenance.drop(id, [...new Set(shards)])
   }
 
   list(): readonly StreamRecord[] {

@@ -1,8 +1,11 @@
 /** Commands on one partition of a stream. */
 
-import { fromLatin1 } from '../../../base/lib/bytes.ts'
+import { invalid } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { type IdRange, rangesIn, rangesOf } from '../../keyspace/streams/deleted-streams.ts'
 import { recordCount } from '../../keyspace/streams/partitions.ts'
 import type { Isolation } from '../../keyspace/streams/visible-records.ts'
 import { type Command, read, write } from '../command.ts'
@@ -164,22 +167,38 @@ const streamTrim = write({
 export const streamDrop = write({
   name: 'STREAM.DROP',
   summary:
-    'Permanently deletes the partitions of all streams with an ID below next, except those listed, and returns their number',
-  usage: 'next [id …]',
+    'Permanently deletes the partitions of all streams with an ID below next, except those listed, or with an ID in a range, and returns their number',
+  usage: 'next|RANGES [id …]',
+  sinceOf: args => (hasRanges(args) ? featureLevels.droppedRanges : 1),
   keys: 'every-shard',
   mayBeAtomic: false,
   frees: true,
   destroys: true,
-  check: args => void idsOf(args),
+  check: args => void droppedBy(args),
   gather: parts =>
     count(parts.reduce((sum, { reply }) => sum + (reply.kind === 'count' ? Number(reply.count) : 0), 0)),
   run(keyspace, args) {
+    if (hasRanges(args))
+      return count(droppedBy(args).reduce((sum, range) => sum + keyspace.partitions.dropRange(range), 0))
     const [next, ...alive] = idsOf(args)
     return count(keyspace.partitions.drop(next!, alive))
   },
 })
 
-const idsOf = (args: Parameters<Command['run']>[1]) => args.map(each => amountOf(each, 'stream id', 1))
+const idsOf = (args: readonly Bytes[]) => args.map(each => amountOf(each, 'stream id', 1))
+const hasRanges = ([first]: readonly Bytes[]) => first !== undefined && toLatin1(first) === 'RANGES'
+
+/** Returns the streams that a STREAM.DROP with these arguments deletes. Throws INVALID_ARGUMENT. */
+export function droppedBy(args: readonly Bytes[]): IdRange[] {
+  if (!hasRanges(args)) {
+    const [next, ...alive] = idsOf(args)
+    return rangesOf({ next: next!, alive: alive.sort((a, b) => a - b) })
+  }
+  const bounds = idsOf(args.slice(1))
+  const ranges = rangesIn(bounds)
+  if (bounds.length % 2 === 0 && ranges.every(([from, to]) => from < to)) return ranges
+  throw invalid('ranges of stream IDs', 'for each range its first ID and a higher ID at which it ends')
+}
 
 /**
  * Segment boundaries differ between nodes, so the reply is only a proposal. The STREAM.TRIM that uses it decides for
@@ -203,18 +222,23 @@ const streamRetain = read({
   },
 })
 
-/** For a node's own cleanup, one shard at a time. The items are the ID bound, followed by the IDs of the exceptions. */
+/** For a node's own cleanup, one shard at a time. The items are arguments of STREAM.DROP. Only RANGES has all deletions. */
 const streamGone = read({
   name: 'STREAM.GONE',
-  summary: 'Returns the streams that a shard knows to be deleted: all below an ID, except those listed',
-  usage: '',
+  summary:
+    'Returns the streams that a shard knows to be deleted: all below an ID, except those listed, or the ranges of their IDs',
+  usage: '[RANGES]',
+  check(args) {
+    if (args.length > 0 && !hasRanges(args)) throw invalid('option of STREAM.GONE', 'RANGES')
+  },
   keys: 'every-shard',
   gather: parts => ({
     kind: 'list',
     items: parts.flatMap(({ reply }) => (reply.kind === 'list' ? reply.items : [])),
   }),
-  run(keyspace) {
-    const { next, alive } = keyspace.partitions.gone()
+  run({ partitions: { deleted } }, args) {
+    if (hasRanges(args)) return texts(...deleted.ranges().flat())
+    const { next, alive } = deleted.list()
     return texts(next, ...alive)
   },
 })

@@ -15,7 +15,7 @@ import {
   systemRows,
   writeCount,
 } from '../rows/rows.ts'
-import { isGone, Partitions } from '../streams/partitions.ts'
+import { Partitions } from '../streams/partitions.ts'
 import type { Strategy } from './assignment.ts'
 import {
   type Beat,
@@ -273,8 +273,8 @@ export class GroupStore {
 
   /** The limit exceeds the partitions of a cluster, so the offsets of deleted streams always make up the difference. */
   private removeOffsetsOfDeleted(row: GroupRow): void {
-    const gone = new Partitions(this.keys).gone()
-    for (const each of this.offsets(row, null)) if (isGone(gone, each.stream)) this.removeOffset(row, each)
+    const { deleted } = new Partitions(this.keys)
+    for (const each of this.offsets(row, null)) if (deleted.has(each.stream)) this.removeOffset(row, each)
   }
 
   removeOffset(row: GroupRow, partition: Partition): void {

@@ -35,7 +35,7 @@ import { PackedItems } from './packed-items.ts'
  *  'c' open                        the image that a restore is adding, see open-image.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
  *  'c' settings stream(8)          the lowest revision of its settings that may delete records, see streams/partitions.ts
- *  'c' streams                     deleted streams, see streams/partitions.ts
+ *  'c' streams | gone …            deleted streams, see streams/deleted-streams.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
  *  'e' due(8) 'f' key              –   the hash's earliest field expiry, or earlier
  *  'e' due(8) 'j' producer         –   see streams/producers.ts
@@ -142,6 +142,7 @@ export const systemRows = {
   groupGeneration: prefixes.clock + 'groupGeneration',
   settings: prefixes.clock + 'settings',
   streams: prefixes.clock + 'streams',
+  gone: prefixes.clock + 'gone',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
   image: prefixes.clock + 'image',

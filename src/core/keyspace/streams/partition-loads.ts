@@ -24,7 +24,6 @@ import type { OffsetRange } from './offset-ranges.ts'
 import {
   decodePartition,
   encodePartition,
-  isGone,
   lockOf,
   type Partition,
   type PartitionId,
@@ -120,12 +119,11 @@ export class PartitionLoads {
 
   /** Returns the partitions that `complete` accepts: the stream exists, and the partition has its rows and nothing else. */
   awaited(image: Image): (PartitionId & Partition)[] {
-    const gone = this.partitions.gone()
     return partitionsOf(image).filter(each => {
       const found = this.partitions.find(each)
       const hasRows = (found?.compacted?.records ?? 0) === (each.compacted?.records ?? 0)
       const hasRanges = found?.transactions?.abortedRecords === each.transactions?.abortedRecords
-      return hasRows && hasRanges && (found?.end ?? 0) === 0 && !isGone(gone, each.stream)
+      return hasRows && hasRanges && (found?.end ?? 0) === 0 && !this.partitions.isGone(each.stream)
     })
   }
 

@@ -1,6 +1,5 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
-import { firstWhere } from '../../../base/lib/bisect.ts'
 import { type Bytes, fromLatin1, readUint32, toLatin1, toUtf8, writeUint32 } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
 import { type Packed, PackedWalk, pack } from '../../../base/lib/packed.ts'
@@ -23,6 +22,7 @@ import {
 import { ChangedPartitions } from './changed-partitions.ts'
 import { type CompactedPart, CompactedRows, type Cutoffs, keepAll, lastOfKeys } from './compacted.ts'
 import { widthAt } from './compressed-batch.ts'
+import { DeletedStreams, type IdRange, isGone } from './deleted-streams.ts'
 import { expandRun } from './expand.ts'
 import type { OffsetRange, OffsetRanges } from './offset-ranges.ts'
 import {
@@ -86,13 +86,6 @@ export interface Partition {
 /** Records before this offset are in rows, and the rest are in the log. */
 export function logStart({ start, compacted }: Pick<Partition, 'start' | 'compacted'>): number {
   return compacted === null ? start : compacted.to
-}
-
-/** The deleted streams: all IDs below `next` except those in `alive`. */
-export interface GoneStreams {
-  readonly next: number
-  /** Ascending. */
-  readonly alive: readonly number[]
 }
 
 export interface Records extends PartitionRange, Page {}
@@ -241,13 +234,13 @@ export class Partitions {
   }
 
   /**
-   * Creates a partition unless its stream is deleted. This is the only check needed: `drop` removes a stream's
+   * Creates a partition unless its stream is deleted. This is the only check needed: a drop removes a stream's
    * partition rows in the entry that records the deletion, and partition-loads.ts checks too. The deletion is itself a
    * row, so it survives snapshots, restarts and leader changes, and it is never undone. A retry of an append that was
    * applied before the deletion does not get here, because its session has the reply.
    */
   create(id: PartitionId, key: Bytes): Partition {
-    if (isGone(this.gone(), id.stream))
+    if (this.isGone(id.stream))
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: toUtf8(key).replace(/\/\d+$/, '') })
     return { ...empty, birth: this.keys.revision, key }
   }
@@ -469,29 +462,38 @@ export class Partitions {
 
   // --- Deletion and retention ----------------------------------------------------------------------------------------
 
-  /**
-   * Marks all streams below `next` as deleted, except `alive`. The caller's view of the catalog may be stale, so it is
-   * merged with the known deletions. Drops the partitions of deleted streams and returns how many.
-   */
+  get deleted(): DeletedStreams {
+    return new DeletedStreams(this.keys)
+  }
+
+  /** Marks these streams as deleted, drops their partitions and returns how many. */
+  dropRange(range: IdRange): number {
+    const { rows } = this.keys
+    const [from, to] = range
+    this.deleted.add(range)
+    const dropped = [...this.all(prefixes.partition + numberKey(from), prefixes.partition + numberKey(to))]
+    for (const each of dropped) this.remove(each)
+    for (const [row] of [...rows.range(settingsRow(from), settingsRow(to))]) rows.delete(row)
+    return dropped.length
+  }
+
+  /** Like `dropRange`, for all streams below `next` except `alive`. */
   drop(next: number, alive: readonly number[]): number {
-    const known = this.gone()
-    const reported = { next, alive: alive.toSorted((a, b) => a - b) }
-    const [longer, shorter] = known.next > next ? [known, reported] : [reported, known]
-    const both = longer.alive.filter(id => id < longer.next && !isGone(shorter, id))
-    const merged = { next: longer.next, alive: [...new Set(both)] }
-    if (merged.next === known.next && merged.alive.length === known.alive.length) return 0
-    this.keys.rows.put(systemRows.streams, encodeGone(merged))
+    const merged = this.deleted.addToList({ next, alive: alive.toSorted((a, b) => a - b) })
+    if (merged === null) return 0
     const dropped = [...this.all()].filter(({ stream }) => isGone(merged, stream))
-    for (const each of dropped) {
-      this.keys.rows.records.drop(partitionLog(each, each.birth))
-      this.dropCompacted(each)
-      this.producerTimes.drop(each)
-      if (each.transactions !== null) this.transactions.drop(each)
-      this.keys.rows.delete(partitionRow(each))
-    }
+    for (const each of dropped) this.remove(each)
     for (const [row] of [...this.keys.rows.range(systemRows.settings, endOf(systemRows.settings))])
       if (isGone(merged, readNumberKey(row, systemRows.settings.length))) this.keys.rows.delete(row)
     return dropped.length
+  }
+
+  private remove(partition: PartitionId & Partition): void {
+    this.keys.rows.records.drop(partitionLog(partition, partition.birth))
+    this.dropCompacted(partition)
+    this.producerTimes.drop(partition)
+    if (partition.transactions !== null) this.transactions.drop(partition)
+    this.keys.rows.delete(partitionRow(partition))
   }
 
   /** Records that the stream's settings have reached this revision. A late or repeated entry never lowers it. */
@@ -506,13 +508,7 @@ export class Partitions {
   }
 
   isGone(stream: number): boolean {
-    return isGone(this.gone(), stream)
-  }
-
-  /** Returns the streams that this shard knows to be deleted. */
-  gone(): GoneStreams {
-    const bytes = this.keys.rows.get(systemRows.streams)
-    return bytes === undefined ? { next: 1, alive: [] } : decodeGone(bytes)
+    return this.deleted.has(stream)
   }
 
   /** Approximate size of the partition on this node's disk. */
@@ -544,9 +540,12 @@ export class Partitions {
     return new CompactedRows(rows, compacted).startWithout(excess, compacted.to, limits.rowsVisitedMax)
   }
 
-  /** Yields all partitions of this shard in ID order. */
-  *all(): Generator<PartitionId & Partition> {
-    for (const [row, bytes] of this.keys.rows.range(prefixes.partition, endOf(prefixes.partition)))
+  /** Yields the partitions of this shard in ID order, by default all of them. */
+  *all(
+    fromRow: string = prefixes.partition,
+    toRow = endOf(prefixes.partition),
+  ): Generator<PartitionId & Partition> {
+    for (const [row, bytes] of this.keys.rows.range(fromRow, toRow))
       yield { ...partitionIdOf(row), ...decodePartition(bytes) }
   }
 
@@ -646,21 +645,6 @@ export function decodePartition(bytes: Bytes): Partition {
     transactions: hasTransactions ? readTransactionState(bytes, stateAt) : null,
     key: bytes.subarray(stateAt + (hasTransactions ? transactionStateBytes : 0)),
   }
-}
-
-export function isGone({ next, alive }: GoneStreams, stream: number): boolean {
-  return stream < next && alive[firstWhere(0, alive.length, at => alive[at]! >= stream)] !== stream
-}
-
-function encodeGone({ next, alive }: GoneStreams): Bytes {
-  const bytes = new Uint8Array(8 + 8 * alive.length)
-  for (const [i, id] of [next, ...alive].entries()) writeNumber(bytes, 8 * i, id)
-  return bytes
-}
-
-function decodeGone(bytes: Bytes): GoneStreams {
-  const alive = Array.from({ length: bytes.length / 8 - 1 }, (_, i) => readNumber(bytes, 8 * (i + 1)))
-  return { next: readNumber(bytes, 0), alive }
 }
 
 /** Each record and batch starts with its checksum, so the chain covers only those instead of all bytes. */

@@ -2,16 +2,14 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
+import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import type { NewEvent } from '../../../../src/cluster/node/event-log/ports.ts'
 import type { Call, CallResult } from '../../../../src/cluster/node/ports.ts'
-import {
-  goneOf,
-  maintenanceLimits,
-  StreamMaintenance,
-} from '../../../../src/cluster/node/streams/maintenance.ts'
+import { maintenanceLimits, StreamMaintenance } from '../../../../src/cluster/node/streams/maintenance.ts'
 import { queueLimits } from '../../../../src/cluster/node/streams/maintenance-queue.ts'
+import { goneOf } from '../../../../src/core/metadata/gone-streams.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../../src/core/metadata/metadata.ts'
 
 const clusterMs = 1_000_000
@@ -34,6 +32,7 @@ class Bench {
   current: StreamRecord[] | null = null
   readonly events: NewEvent[] = []
   nextStream = 10
+  level = featureLevels.droppedRanges - 1
   readonly calls: string[] = []
   /** The replies of RETAIN by its arguments, and of GONE by shard. */
   proposals: Record<string, number> = {}
@@ -56,7 +55,7 @@ class Bench {
     log: silentLogger,
     metadata: () => {
       const streams = new Map(this.streams.map(each => [each.name, each]))
-      return { streams, nextStream: this.nextStream } as unknown as ClusterMetadata
+      return { streams, nextStream: this.nextStream, level: this.level } as unknown as ClusterMetadata
     },
     led: () => this.led,
     shardOf: key => Number(toUtf8(key).split('/').at(-1)),
@@ -296,6 +295,38 @@ describe('the sweep', () => {
     bench.gone = { 0: [8] }
     await bench.sweep()
     assert.deepEqual(bench.calls, ['STREAM.GONE on 0'])
+  })
+
+  it('sends a shard only the ranges that it lacks', async () => {
+    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges })
+    bench.streams = [stream(3), stream(7), stream(9)]
+    bench.gone = { 0: [1, 2, 5, 6, 8, 12], 1: [1, 3, 4, 7, 8, 9] }
+    await bench.sweep()
+    assert.deepEqual(bench.writes, ['STREAM.DROP RANGES 2 3 4 5 6 7 on 0 !'])
+  })
+
+  it('names only the deleted stream, however many others exist', async () => {
+    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges, nextStream: 3_001 })
+    bench.streams = Array.from({ length: 1_500 }, (_, i) => stream(2 * i + 1))
+    await bench.maintenance.drop(40, [1])
+    bench.maintenance.deleted([40])
+    await setImmediate()
+    assert.deepEqual(
+      bench.calls,
+      [1, 0, 1].map(shard => `STREAM.DROP RANGES 40 41 on ${shard} !`),
+    )
+  })
+
+  it('makes up for a failed report at the next deletion', async () => {
+    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges, led: [0], nextStream: 3 })
+    bench.gone = { 0: [] }
+    bench.onCall = () => Promise.reject(new RoundhouseError('NO_LEADER', { shard: 0 }))
+    bench.maintenance.deleted([1])
+    await setImmediate()
+    bench.onCall = () => {}
+    bench.maintenance.deleted([2])
+    await setImmediate()
+    assert.equal(bench.calls.at(-1), 'STREAM.DROP RANGES 1 3 on 0 !')
   })
 
   it('changes nothing when a stream is created', () => {
