@@ -10,14 +10,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { notReadyReason, unsettledReason } from './base/api/cluster-readiness.ts'
 import { isError } from './base/errors.ts'
-import { AdminClient, type StatusResponse } from './base/gen/roundhouse/v1/admin.ts'
+import type { StatusResponse } from './base/gen/roundhouse/v1/admin.ts'
 import { createLogger, loggerTo, silentLogger } from './base/lib/logger.ts'
 import { freePort } from './base/net/free-port.ts'
-import { NodeLink } from './client/core/node-link.ts'
-import { type Security, securityOf } from './client/core/tls.ts'
 import { readSettings } from './server/config/settings.ts'
-import type { RunningNode } from './server/ports.ts'
-import { startNode } from './server/start-node.ts'
+import { type LocalNode, startNode } from './server/start-node.ts'
 
 export interface ClusterOptions {
   /** The number of nodes. Defaults to 3. */
@@ -26,8 +23,8 @@ export interface ClusterOptions {
   readonly shardCount?: number
   /** Additional node settings by key, such as `{ message_timeout: '1s' }`. */
   readonly settings?: Readonly<Record<string, string>>
-  /** Paths of PEM files: the CA, the nodes' certificate, and an admin certificate for status queries. */
-  readonly tls?: { readonly ca: string; readonly node: Pair; readonly admin: Pair }
+  /** Paths of PEM files: the CA and the nodes' certificate. The cluster itself does not need the certificate of an `admin`. */
+  readonly tls?: { readonly ca: string; readonly node: Pair; readonly admin?: Pair }
   /** Nodes log nothing by default. */
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error' | 'silent'
   /** Receives each line of the nodes' logs as JSON, instead of standard error. */
@@ -54,7 +51,6 @@ export interface ClusterNode {
 
 const startMsMax = 30_000
 const pollMs = 20
-const requestMsMax = 2_000
 const portTriesMax = 5
 /** Timers that are long enough for an event loop shared by all nodes and the test. */
 const timers = { heartbeat_interval: '200ms', raft_tick: '25ms', journal_budget: '64MiB' }
@@ -80,7 +76,6 @@ export class Cluster {
   private readonly members: Member[] = []
   private readonly directory: string
   private readonly options: ClusterOptions
-  private readonly security: Security
   private stopped: Promise<void> | null = null
 
   /** Use `startCluster` instead. */
@@ -88,7 +83,6 @@ export class Cluster {
     this.nodes = this.members
     this.directory = directory
     this.options = options
-    this.security = securityOf(options.tls && { ca: options.tls.ca, ...options.tls.admin })
   }
 
   /** The `host:port` of each node, for `connect`. */
@@ -141,7 +135,7 @@ export class Cluster {
   private async waitFor(rule: typeof notReadyReason, timeoutMs: number): Promise<void> {
     const deadline = performance.now() + timeoutMs
     for (;;) {
-      const blocker = await this.blockerOf(rule)
+      const blocker = this.blockerOf(rule)
       if (blocker === null) return
       if (performance.now() > deadline)
         throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${blocker}`)
@@ -150,39 +144,12 @@ export class Cluster {
   }
 
   /** Returns why the cluster is not ready, or null if it is. */
-  private async blockerOf(rule: typeof notReadyReason): Promise<string | null> {
+  private blockerOf(rule: typeof notReadyReason): string | null {
     const running = this.members.filter(member => member.isRunning)
-    try {
-      const all = await Promise.all(running.map(({ address }) => this.status(address)))
-      return (
-        all
-          .map(status =>
-            rule(
-              status,
-              running.map(({ id }) => id),
-            ),
-          )
-          .find(each => each !== null) ?? null
-      )
-    } catch (error) {
-      return (error as Error).message
-    }
-  }
-
-  private async status(address: string): Promise<StatusResponse> {
-    const options = {
-      security: this.security,
-      userAgent: 'roundhouse-testing',
-      retry: { attemptMs: requestMsMax },
-    }
-    const link = new NodeLink(address, options)
-    try {
-      const attempt = await link.call(AdminClient, admin => admin.status, {}, requestMsMax)
-      if (attempt.ok) return attempt.response
-      throw new Error(attempt.failure.text)
-    } finally {
-      link.close()
-    }
+    const ids = running.map(({ id }) => id)
+    return (
+      running.map(member => member.blockerOf(status => rule(status, ids))).find(each => each !== null) ?? null
+    )
   }
 }
 
@@ -191,7 +158,7 @@ class Member implements ClusterNode {
   readonly address: string
   private readonly flags: Readonly<Record<string, string>>
   private readonly onLog: ClusterOptions['onLog']
-  private running: RunningNode | null = null
+  private running: LocalNode | null = null
 
   constructor(
     id: string,
@@ -216,6 +183,12 @@ class Member implements ClusterNode {
 
   get isRunning(): boolean {
     return this.running !== null
+  }
+
+  /** The status is read within the process, so that needs no credentials, whatever the access rules are. */
+  blockerOf(rule: (status: StatusResponse) => string | null): string | null {
+    const running = this.running!
+    return rule(running.status()) ?? (running.isServing() ? null : `${this.id} does not serve yet`)
   }
 
   async start(): Promise<void> {

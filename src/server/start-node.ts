@@ -21,6 +21,7 @@ import { ClockFile } from '../storage/clock-file.ts'
 import { openDataDirectory, setAside } from '../storage/data-directory.ts'
 import { formerPeerFile } from '../storage/former-peer-file.ts'
 import { isNoSpace } from '../storage/no-space.ts'
+import { statusMessage } from '../wire/admin/status-messages.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
 import { BacklogFile } from './backlog-file.ts'
 import { cgroupCpuPercent, cgroupMemoryBytes } from './cgroup.ts'
@@ -36,6 +37,11 @@ import { QuarantineDirectory } from './quarantine-directory.ts'
 import { backupSettingsOf, findBackupIn, scheduleBackups } from './schedule-backups.ts'
 import type { Closer, Memory, Startup } from './startup.ts'
 import { inlineGlobals, keepCallsInYoungGeneration } from './v8-settings.ts'
+
+/** A node whose process can also inspect it. */
+export interface LocalNode extends RunningNode, Pick<Node, 'isServing'> {
+  status(): ReturnType<typeof statusMessage>
+}
 
 /**
  * The composition root: binds a node's ports to the real disk, network and clock. `test/sim` binds them to simulated
@@ -71,13 +77,13 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
 }
 
 /** Starts a node that shares its process with other code. */
-export const startNode: StartNode = (settings, log) =>
+export const startNode: (...given: Parameters<StartNode>) => Promise<LocalNode> = (settings, log) =>
   start(settings, log, {
     plan: planMemory(settings.memoryBytes || Number.POSITIVE_INFINITY),
     isUnderPressure: () => false,
   })
 
-async function start(settings: Settings, log: Logger, memory: Memory): Promise<RunningNode> {
+async function start(settings: Settings, log: Logger, memory: Memory): Promise<LocalNode> {
   keepCallsInYoungGeneration()
   inlineGlobals()
   await loadAdapterFor(settings.backupDir)
@@ -111,7 +117,7 @@ async function start(settings: Settings, log: Logger, memory: Memory): Promise<R
   }
 }
 
-async function bind(startup: Startup, close: () => Promise<void>): Promise<RunningNode> {
+async function bind(startup: Startup, close: () => Promise<void>): Promise<LocalNode> {
   const { settings, log, memory, opened } = startup
   const { h64 } = await xxhash()
   const security = await openSecurity(startup)
@@ -244,7 +250,7 @@ function run(
   end: () => Promise<void>,
   rejectedByMajority: Promise<void>,
   onReady: () => Promise<void>,
-): RunningNode {
+): LocalNode {
   let isStopping = false
   const stop = () => {
     isStopping = true
@@ -280,7 +286,7 @@ function run(
         )
     })
   })
-  return { stop, finished }
+  return { stop, finished, status: () => statusMessage(node.status()), isServing: () => node.isServing() }
 }
 
 const cpus = availableParallelism()

@@ -4,7 +4,6 @@
  */
 import { unsettledReason } from '../../src/base/api/cluster-readiness.ts'
 import { type Cluster, type ClusterOptions, startCluster as start } from '../../src/testing.ts'
-import { eventually } from './cluster-harness.ts'
 
 const nodesMin = 3
 
@@ -17,13 +16,13 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
     // The test's own node has these ports.
     for (const key of Object.keys(settings)) if (key.endsWith('_port')) delete settings[key]
     while (cluster.nodes.length < nodesMin) await cluster.add()
-    const ids = cluster.nodes.map(({ id }) => id)
-    await eventually('the shards are spread', 90_000, async () => {
-      // biome-ignore lint/complexity/useLiteralKeys: the method is private
-      const status = await cluster['status'](cluster.addresses[0]!)
+    const unspreadReason: typeof unsettledReason = (status, ids) => {
       const own = status.shards.filter(({ voters }) => voters.includes(ids[0]!))
-      return own.length <= Math.ceil(status.shards.length / nodesMin) && unsettledReason(status, ids) === null
-    })
+      if (own.length > Math.ceil(status.shards.length / nodesMin)) return 'the shards are not spread'
+      return unsettledReason(status, ids)
+    }
+    // biome-ignore lint/complexity/useLiteralKeys: the method is private
+    await cluster['waitFor'](unspreadReason, 90_000)
     return cluster
   } catch (error) {
     await cluster.stop()
