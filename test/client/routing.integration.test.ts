@@ -90,6 +90,12 @@ describe('a client call', () => {
     assert.ok(nodes.filter(node => node.calls.length > 0).length > 1, 'not one node for all')
   })
 
+  it('reports an empty key, wherever the command has its other arguments', async () => {
+    const client = await connected()
+    const calls = [client.get(''), client.set('', 'v'), client.hset('', 'f', 'v'), client.del('', 'a')]
+    await Promise.all(calls.map(call => assert.rejects(call, { code: 'EMPTY_KEY', outcome: 'refused' })))
+  })
+
   it('is routed without a shard map', async () => {
     for (const node of nodes)
       node.mapError = new RoundhouseError('DENIED', { who: 'ada', what: 'call Map', needed: 'an admin' })
@@ -342,6 +348,78 @@ describe('calls made in the same tick', () => {
     assert.deepEqual(nodes[0]!.commands, ['SET k 1', 'GET k', 'SET k 2', 'GET k'])
     const [first] = nodes[0]!.calls
     assert.ok(first!.order !== undefined && nodes[0]!.calls.every(call => call.order === first!.order))
+  })
+
+  /** Returns the commands that the nodes have run. The first one that arrives is left to `first`. */
+  function runExceptFirst(first: () => Promise<CallResult>): string[] {
+    const applied: string[] = []
+    let isFirst = true
+    for (const node of nodes)
+      node.onExecute = async ({ command, args, chain }) => {
+        if (isFirst) {
+          isFirst = false
+          return await first()
+        }
+        // A replica starts a write in a later turn, unless its chain has broken by then.
+        await new Promise(setImmediate)
+        if (chain?.isBroken === true) throw new RoundhouseError('NOT_READY', { why: 'it was withdrawn' })
+        applied.push([command, ...args.map(arg => Buffer.from(arg))].join(' '))
+        return done
+      }
+    return applied
+  }
+
+  for (const error of [notLeader(null), new RoundhouseError('OVERLOADED', { what: 'calls', max: 1 })])
+    it(`keep their order if the leader rejects only the first with ${error.code}`, async () => {
+      const applied = runExceptFirst(() => Promise.reject(error))
+      const client = await connected()
+      await Promise.all(['1', '2', '3'].map(each => client.set('k', each)))
+      assert.deepEqual(applied, ['SET k 1', 'SET k 2', 'SET k 3'])
+    })
+
+  it('keep their order if one of them writes across shards', async () => {
+    const other = ['a', 'b', 'c', 'd'].find(key => shardOf(key) !== shardOf('k'))!
+    const across = `MSET k 2 ${other} 2`
+    for (const expected of [
+      ['SET k 1', across],
+      [across, 'SET k 3'],
+    ]) {
+      const applied = runExceptFirst(() => Promise.reject(new RoundhouseError('NOT_READY', { why: 'test' })))
+      const client = await connected()
+      await Promise.all(
+        expected.map(line => line.split(' ')).map(([name, ...args]) => client.run(name!, ...args)),
+      )
+      assert.deepEqual(applied, expected)
+    }
+  })
+
+  it('keep their order if the leader changes while the first is in flight', async () => {
+    const held = deferred<CallResult>()
+    const applied = runExceptFirst(() => held.promise)
+    const client = await connected({ retry: { attemptTimeout: '1m' }, timeout: '1m' })
+    const first = client.set('k', '1')
+    await eventually('the first write', 10_000, () => nodes[0]!.calls.length === 1)
+    // The rejection of a read of another shard makes the client fetch the map.
+    fakes.leaders = [1, 1, 1, 1]
+    const other = ['a', 'b', 'c', 'd'].find(key => shardOf(key) !== shardOf('k'))!
+    nodes[0]!.onExecute = () => Promise.reject(notLeader(null))
+    const third = ['a', 'b', 'c', 'd', 'e', 'f'].find(
+      key => ![shardOf('k'), shardOf(other)].includes(shardOf(key)),
+    )!
+    await client.set(other, 'x')
+    await eventually('the new map', 10_000, async () => {
+      const before = nodes[0]!.calls.length
+      await client.set(third, 'x')
+      return nodes[0]!.calls.length === before
+    })
+    const second = client.set('k', '2')
+    await client.set(other, 'x')
+    held.reject(notLeader(nodes[1]!.address))
+    await Promise.all([first, second])
+    assert.deepEqual(
+      applied.filter(line => line.startsWith('SET k')),
+      ['SET k 1', 'SET k 2'],
+    )
   })
 
   it('are spread over streams if they are reads that follow no write', async () => {

@@ -6,10 +6,12 @@
  *
  * oldest → [ in flight | in flight | waiting | waiting ]
  *
- * One gap remains: a node that rejects a call and immediately regains leadership may apply the calls after it.
+ * The calls in flight share one stream and form a chain (`CommandRequest.chain`), so the node starts none behind one that it rejects.
  */
 export class CallQueue<Member extends { isWaiting: boolean }> {
   readonly shard: number
+  /** The stream of the calls in flight. */
+  stream: object | null = null
   /** In the order of the calls. */
   private readonly members = new Set<Member>()
   private inFlight = 0
@@ -22,6 +24,15 @@ export class CallQueue<Member extends { isWaiting: boolean }> {
 
   get size(): number {
     return this.members.size
+  }
+
+  /** Whether the call that is being sent follows others that are in flight. */
+  get isPipelining(): boolean {
+    return this.inFlight > 1
+  }
+
+  isDetour(stream: object | null): boolean {
+    return this.inFlight > 0 && (stream === null || stream !== this.stream)
   }
 
   add(member: Member): void {

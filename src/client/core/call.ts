@@ -145,6 +145,12 @@ export function carriedBy(number: SequenceNumber | null) {
   }
 }
 
+/** A request cannot tell an empty first key from a missing one, so the client reports it as a node would. */
+export function emptyKeyError({ command, keys, args }: CallSpec): CallError | null {
+  if (keys[0]?.byteLength !== 0 || keys[0] !== args[0]) return null
+  return rejectionOf(command, 'EMPTY_KEY', `ERR empty key: '${command.toLowerCase()}' needs a key`)
+}
+
 export function requestOf(call: Call, database?: number): CommandRequest {
   const { command, args, keys, sequence } = call
   // An empty `keyBytes` means no key, so an empty first argument is sent with the other arguments.
@@ -169,6 +175,8 @@ export function requestOf(call: Call, database?: number): CommandRequest {
     hops: 0,
     transfer: undefined,
     database,
+    chain: undefined,
+    continuesChain: undefined,
   }
 }
 

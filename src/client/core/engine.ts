@@ -3,7 +3,7 @@
  * timeout. A write keeps its session and sequence number across attempts, so it is applied at most once. If no node
  * reports its result in time, its outcome is unknown.
  *
- * execute → [ queue, bounded by bytes ] → [ in flight, bounded ] → stream or unary call → settled
+ * execute → [ behind a write across shards ] → [ queue, bounded by bytes ] → [ in flight, bounded ] → stream or unary call → settled
  *
  * If the leader is known, the call disables forwarding, so that a former leader responds with the name of the new one.
  * If no leader is known or it does not respond, any other node receives the call and forwards it, waiting for an
@@ -23,6 +23,7 @@ import {
   type CallSpec,
   destroyedError,
   type EngineReply,
+  emptyKeyError,
   givenUp,
   lateFailure,
   newCall,
@@ -42,6 +43,7 @@ import {
   type RetryPolicy,
 } from './engine-options.ts'
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
+import { KeyOrder } from './key-order.ts'
 import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
 import { Operations } from './operations.ts'
@@ -78,6 +80,8 @@ export class Engine {
   private readonly operations = new Operations()
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
+  private readonly keyOrder = new KeyOrder<Call>()
+  private lastReplyMs = Number.NEGATIVE_INFINITY
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
   private timeRenewedMs = Number.NEGATIVE_INFINITY
@@ -102,7 +106,7 @@ export class Engine {
   execute(spec: CallSpec): Promise<EngineReply> {
     return new Promise((resolve, reject) => {
       const bytes = spec.args.reduce((sum, arg) => sum + arg.byteLength, 0)
-      const rejection = this.rejectionOf(spec, bytes)
+      const rejection = this.rejectionOf(spec, bytes) ?? emptyKeyError(spec)
       if (rejection !== null) {
         reject(rejection)
         return
@@ -113,7 +117,27 @@ export class Engine {
       const { signal } = spec
       if (signal !== null)
         call.unlisten = this.aborts.listen(signal, () => this.fail(call, aborted(call.command, signal, call)))
-      if (this.queue.length > 0 || !this.admit(call)) this.queue.push(call)
+      if (!this.enterKeyOrder(call)) this.hold(call)
+      else if (this.queue.length > 0 || !this.admit(call)) this.queue.push(call)
+    })
+  }
+
+  /** Returns false if the call must wait for earlier ones. */
+  private enterKeyOrder(call: Call): boolean {
+    const { keys, access, isStale } = call
+    if (keys.length === 0 || isStale || (access === 'read' && !this.keyOrder.isContended)) return true
+    const isAcrossShards = keys.length > 1 && this.shardOf(call) === null
+    return (isAcrossShards && access === 'read') || this.keyOrder.enter(call, isAcrossShards)
+  }
+
+  /** The call waits for as long as other calls get replies. Its own timeout starts when it is admitted. */
+  private hold(call: Call): void {
+    const sinceMs = performance.now()
+    call.startedMs ||= sinceMs
+    this.wait(call, sinceMs + call.timeoutMs, () => {
+      if (this.lastReplyMs > sinceMs) return this.hold(call)
+      call.last = lateFailure(`waited ${Math.round(call.timeoutMs)} ms behind earlier writes of its keys`)
+      this.abandon(call)
     })
   }
 
@@ -325,7 +349,9 @@ export class Engine {
     if (call.attemptId > 0) call.shard = this.shardOf(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
-    if (call.queue?.mayGo(call, !target.isLeader || !link.isReady) === false) {
+    // Only a stream keeps the order, so a call that would take another than those in flight waits for them.
+    const isDetour = call.queue?.isDetour(link.orderedStream(call.queue.shard)) === true
+    if (call.queue?.mayGo(call, !target.isLeader || !link.isReady || isDetour) === false) {
       this.wait(call, call.deadlineMs)
       return
     }
@@ -396,7 +422,11 @@ export class Engine {
       const timeoutMs = Math.max(1, left - Math.min(responseMsMax, left / 10))
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
     } else if (call.queue === null) call.commandStream = link.sendRead(request, settle)
-    else call.commandStream = link.sendOrdered(call.shard!, request, settle)
+    else {
+      const { queue } = call
+      call.commandStream = link.sendOrdered(queue.shard, request, queue.isPipelining, settle)
+      queue.stream = call.commandStream
+    }
     if (call.access === 'read' && longReads.has(call.command)) this.waitWhileAlive(call, link.pinger())
   }
 
@@ -428,6 +458,7 @@ export class Engine {
       // The reply to an abandoned attempt is valid too, because all attempts have the same sequence number.
       if (call.mustForward && call.shard !== null) this.nodes.refreshSoon()
       if (call.isToLeader) call.queue?.trust()
+      this.lastReplyMs = performance.now()
       this.settle(call, true)
       call.resolve({ response: attempt.response, address })
       return
@@ -583,6 +614,11 @@ export class Engine {
       this.window.ended(call, performance.now())
     }
     this.dequeueOrdered(call, hasResponded)
+    for (const next of this.keyOrder.leave(call)) {
+      if (next.timer !== null) clearTimeout(next.timer)
+      next.timer = null
+      this.queue.push(next)
+    }
     if (this.queue.length > 0) this.admitMore()
     this.settled()
   }

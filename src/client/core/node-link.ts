@@ -195,8 +195,15 @@ export class NodeLink {
     return isReady
   }
 
-  /** Sends a command in order with all earlier ones that were sent this way to the same shard. */
-  sendOrdered(shard: number, request: CommandRequest, settle: Listener): CommandStream {
+  /** The stream that `sendOrdered` would use, or null if it would open one. */
+  orderedStream(shard: number): CommandStream | null {
+    return this.ordered[shard % orderedStreams] ?? null
+  }
+
+  /** Sends a command in order with the earlier ones of its shard. With `continues`, it does not run if one of those must be retried. */
+  sendOrdered(shard: number, request: CommandRequest, continues: boolean, settle: Listener): CommandStream {
+    request.chain = Math.floor(shard / orderedStreams)
+    request.continuesChain = continues || undefined
     return this.sendOn(this.ordered, shard % orderedStreams, request, settle)
   }
 

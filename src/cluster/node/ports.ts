@@ -8,6 +8,7 @@ import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
+import type { CallChain } from './routing/call-chain.ts'
 import type { CallOrder, KeptTicket } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
 import type { Trace } from './slow-log/trace.ts'
@@ -74,6 +75,8 @@ export interface Call {
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
   readonly order?: CallOrder
+  /** With `order`: the call does not start once this is broken. */
+  readonly chain?: CallChain | undefined
   /** With `order`, which holds only within each shard: these calls also keep their order across shards. */
   readonly totalOrder?: CallQueue | undefined
   /** The call is the transaction of a batch of such calls (total-order/batch.ts). */

@@ -5,6 +5,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { crc32 } from '@node-rs/crc32'
+import { shardCountMax } from '../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
   AtomicResponse,
@@ -20,6 +21,7 @@ import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { Respond } from '../../base/net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../base/net/grpc/status.ts'
 import type { Call, CallReceiver, CallResult, Session } from '../../cluster/node/ports.ts'
+import { CallChain } from '../../cluster/node/routing/call-chain.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
@@ -65,6 +67,12 @@ const windowLimits = { requestsMax: grpcLimits.windowRequestsMax, bytesMax: grpc
 
 type Unary<Message> = GrpcCall<Arrived<Message>>
 type CommandStream = GrpcCall<Arrived<CommandRequest>>
+
+interface StreamOrder {
+  readonly calls: CallOrder
+  /** The latest chain with each number. */
+  readonly chains: Map<number, CallChain>
+}
 
 export class ClusterNodeHandlers {
   private readonly options: ProtocolOptions
@@ -216,7 +224,7 @@ export class ClusterNodeHandlers {
     const [abort, interrupt] = [new AbortController(), new AbortController()]
     // Every call in the window may listen.
     setMaxListeners(0, abort.signal, interrupt.signal)
-    const order = new CallOrder()
+    const order: StreamOrder = { calls: new CallOrder(), chains: new Map() }
     const memory = stream.memory
     const handle = ({ message, error }: Arrived<CommandRequest>) => {
       if (message === null) return this.inBand(0n, error)
@@ -251,13 +259,20 @@ export class ClusterNodeHandlers {
     message: CommandRequest,
     stream: CommandStream,
     signal: AbortSignal,
-    order: CallOrder,
+    order: StreamOrder,
     onWait?: () => void,
   ): Promise<Buffer> | Buffer {
     const { isKeyed } = this.options
     const { service, caller } = stream.principal
+    let chain: CallChain | undefined
+    const fail = (error: unknown) => {
+      chain?.noteFailure(error)
+      return this.inBand(message.id, chain?.explain(error) ?? error)
+    }
     try {
       if (message.transfer !== undefined) throw misplacedTransfer()
+      chain = chainOf(message, order.chains)
+      if (chain?.isBroken === true) throw new RoundhouseError('NOT_READY', { why: 'its chain is broken' })
       const requested = readRequest(message, isKeyed)
       requireForwarder(caller, requested)
       if (!stream.isGokv) requireRedisForm(requested.command, requested.args)
@@ -275,15 +290,16 @@ export class ClusterNodeHandlers {
         callerTimeoutMs: callerTimeoutOf(stream.deadlineMs, message.startWithinMs),
         signal,
         onWait,
-        order,
+        order: order.calls,
+        chain,
         trace: traceOf(stream),
       }
       return service
         .execute(call)
         .then(result => this.encode(result, message.id, stream.memory))
-        .catch((error: unknown) => this.inBand(message.id, error))
+        .catch(fail)
     } catch (error) {
-      return this.inBand(message.id, error)
+      return fail(error)
     }
   }
 
@@ -317,6 +333,17 @@ export class ClusterNodeHandlers {
   private timeoutMs(deadlineMs: number): number {
     return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
   }
+}
+
+function chainOf(
+  { chain: number, continuesChain }: CommandRequest,
+  chains: StreamOrder['chains'],
+): CallChain | undefined {
+  if (number === undefined) return undefined
+  if (number > shardCountMax) throw invalid('chain', `a number from 0 to ${shardCountMax}`)
+  const chain = (continuesChain === true ? chains.get(number) : undefined) ?? new CallChain()
+  chains.set(number, chain)
+  return chain
 }
 
 /** Runs a blocking call. A client that has ended its input may have gone, so that ends the call too, but only once it has to wait. */

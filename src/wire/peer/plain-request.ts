@@ -20,6 +20,8 @@ const tags = {
   ackedBelow: numberTag(19),
   noForward: numberTag(21),
   keyBytes: bytesTag(23),
+  chain: numberTag(28),
+  continuesChain: numberTag(29),
 } as const
 
 /** Returns null if the request is not of that kind. The result shares no memory with `bytes`. */
@@ -49,6 +51,8 @@ function readFields(bytes: Bytes): CommandRequest | null {
     shard: undefined,
     database: undefined,
     startWithinMs: undefined,
+    chain: undefined,
+    continuesChain: undefined,
   }
   const source = new ByteSource(bytes)
   while (source.at < bytes.length) {
@@ -60,7 +64,11 @@ function readFields(bytes: Bytes): CommandRequest | null {
     else if (tag === tags.sequence) request.sequence = BigInt(source.number())
     else if (tag === tags.ackedBelow) request.ackedBelow = BigInt(source.number())
     else if (tag === tags.noForward) request.noForward = source.number() !== 0
-    else if ((tag & 7) !== 2) return null
+    else if (tag === tags.continuesChain) request.continuesChain = source.number() !== 0
+    else if (tag === tags.chain) {
+      request.chain = source.number()
+      if (request.chain > 0xffff || source.at - start > 5) return null
+    } else if ((tag & 7) !== 2) return null
     else {
       const to = source.lengthWithin(bytes.length)
       const from = source.at

@@ -17,6 +17,8 @@ const plain = {
   sequence: number,
   ackedBelow: number,
   noForward: fc.boolean(),
+  chain: fc.nat(4096),
+  continuesChain: fc.boolean(),
 }
 const unusual = { key: fc.string({ unit: 'grapheme' }), id: fc.bigInt(0n, 2n ** 64n - 1n), shard: fc.nat() }
 const encoded = (fields: Partial<CommandRequest>) =>

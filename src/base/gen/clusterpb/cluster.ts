@@ -66,7 +66,18 @@ export interface CommandRequest {
     | number
     | undefined;
   /** A script is dropped if it has not started after this time. The deadline of the call has the same effect. */
-  startWithinMs?: number | undefined;
+  startWithinMs?:
+    | number
+    | undefined;
+  /**
+   * For a client of StreamCommand that retries by itself: a number from 0 to 4096 for the request's shard. Once a request of a chain
+   * has failed with an error that may be retried, the others do not start, so none overtakes that retry.
+   */
+  chain?:
+    | number
+    | undefined;
+  /** The request joins the latest chain with its number. Otherwise it starts a new one. */
+  continuesChain?: boolean | undefined;
 }
 
 /** Requests bytes of a snapshot from the callee. Each response holds one chunk in `value` and its CRC-32 in `id`. */
@@ -291,6 +302,8 @@ function createBaseCommandRequest(): CommandRequest {
     shard: undefined,
     database: undefined,
     startWithinMs: undefined,
+    chain: undefined,
+    continuesChain: undefined,
   };
 }
 
@@ -349,6 +362,12 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     }
     if (message.startWithinMs !== undefined) {
       writer.uint32(216).uint32(message.startWithinMs);
+    }
+    if (message.chain !== undefined) {
+      writer.uint32(224).uint32(message.chain);
+    }
+    if (message.continuesChain !== undefined) {
+      writer.uint32(232).bool(message.continuesChain);
     }
     return writer;
   },
@@ -486,6 +505,22 @@ export const CommandRequest: MessageFns<CommandRequest> = {
             message.startWithinMs = reader.uint32();
             continue;
           }
+          case 28: {
+            if (tag !== 224) {
+              break;
+            }
+
+            message.chain = reader.uint32();
+            continue;
+          }
+          case 29: {
+            if (tag !== 232) {
+              break;
+            }
+
+            message.continuesChain = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -522,6 +557,8 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     message.shard = object.shard ?? undefined;
     message.database = object.database ?? undefined;
     message.startWithinMs = object.startWithinMs ?? undefined;
+    message.chain = object.chain ?? undefined;
+    message.continuesChain = object.continuesChain ?? undefined;
     return message;
   },
 };

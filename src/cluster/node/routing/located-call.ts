@@ -23,7 +23,7 @@ export interface LocatedCall extends Part {
   readonly timeoutMs: number
   /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
   deadline: number
-  /** The time until the call must have started (`Call.startWithinMs`), or null if it has no such limit. */
+  /** The time until the call must have started (`Call.startWithinMs`), or null if it has no such limit. It is 0 in a broken chain. */
   readonly startLeftMs: (() => number) | null
   /** The next attempt is a read at the local follower. */
   isAtFollower: boolean
@@ -61,7 +61,7 @@ export function locate(
     call,
     timeoutMs,
     deadline: clock.now() + timeoutMs,
-    startLeftMs: call.startWithinMs === undefined ? null : countdown(clock, call.startWithinMs),
+    startLeftMs: startLimitOf(call, clock),
     isAtFollower: false,
     outcome: null,
     unknown: null,
@@ -73,6 +73,14 @@ export function locate(
     successor: null,
     trace,
   }
+}
+
+/** Longer than any timeout. It is finite, because a forwarded call carries it. */
+const unlimitedMs = 2 ** 30
+
+function startLimitOf({ startWithinMs, chain }: Call, clock: ShardContext['clock']): (() => number) | null {
+  const leftMs = startWithinMs === undefined ? null : countdown(clock, startWithinMs)
+  return chain === undefined ? leftMs : () => (chain.isBroken ? 0 : (leftMs?.() ?? unlimitedMs))
 }
 
 /** Returns a function that tells how much of `ms` is left, in whole milliseconds. */

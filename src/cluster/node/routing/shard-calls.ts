@@ -224,9 +224,12 @@ export class ShardCalls {
         if (isRead(located) && located.outcome === null && located.unknown !== null) await ticket.retry()
         ticket.waiting = null
         if (located.outcome === null && this.isOver(located))
-          return (
+          return endWith(
+            located,
             located.unknown ??
-            notSent(new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }))
+              notSent(
+                new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }),
+              ),
           )
       }
       const replica =
@@ -327,23 +330,28 @@ export class ShardCalls {
       if (located.isAtFollower) {
         located.isAtFollower = false
         await ticket?.retry()
-        if (this.isOver(located)) return outOfTime(located, last)
+        if (this.isOver(located)) return endWith(located, outOfTime(located, last))
         continue
       }
       const { unknown } = located
       const failure = unknown === null ? last : afterUnknown(unknown, last, call.session !== null)
       if (command.access === 'write' && last.status === 'unknown') noteUnknown(located, last)
-      if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located)) return failure
-      if (!call.forward && !this.leadsLocally(shard)) return failure
+      if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located))
+        return endWith(located, failure)
+      if (!call.forward && !this.leadsLocally(shard)) return endWith(located, failure)
       if (this.isPartitioned(shard))
-        return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
+        return endWith(
+          located,
+          isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure,
+        )
       const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
       // A write that timed out in the leader's queue gets no new deadline, because its successors may still be there. A
       // change of leader rejects them too.
       const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
       const reserveMs =
         command.access === 'write' && failure.status !== 'unknown' ? retryReserveMs(located.timeoutMs) : 0
-      if (isExpired || this.isOver(located, pauseMs + reserveMs)) return outOfTime(located, failure)
+      if (isExpired || this.isOver(located, pauseMs + reserveMs))
+        return endWith(located, outOfTime(located, failure))
       this.counters.retried++
       const before = ticket?.retry() ?? null
       const span = hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW') ? null : this.noLeaderSpan(shard)
@@ -355,7 +363,7 @@ export class ShardCalls {
       if (ticket !== null) ticket.waiting = null
       // Such a batch may have been applied, whatever happened to the call's own last attempt.
       if (located.outcome === null && this.isOver(located, reserveMs))
-        return located.unknown ?? outOfTime(located, failure)
+        return endWith(located, located.unknown ?? outOfTime(located, failure))
     }
   }
 
@@ -646,6 +654,12 @@ export class ShardCalls {
 }
 
 const revisionOf = ({ revision }: CallResult) => revision
+
+/** The chain must break before the call yields, because the replica that has rejected it takes the next write at once. */
+function endWith({ call }: LocatedCall, failure: Failure): Failure {
+  call.chain?.noteFailure(failure.error)
+  return failure
+}
 
 function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
   // A replica does not know for how long the call has waited.

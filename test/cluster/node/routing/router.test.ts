@@ -16,6 +16,7 @@ import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Call, type CallResult, type Peers, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { batchCommand, responseBytesMax } from '../../../../src/cluster/node/routing/batch-codec.ts'
 import { callBatchLimits } from '../../../../src/cluster/node/routing/call-batch.ts'
+import { CallChain } from '../../../../src/cluster/node/routing/call-chain.ts'
 import { CallOrder } from '../../../../src/cluster/node/routing/call-order.ts'
 import { LeaderWaits } from '../../../../src/cluster/node/routing/leader-waits.ts'
 import { replyLimits } from '../../../../src/cluster/node/routing/reply-budget.ts'
@@ -1094,6 +1095,26 @@ describe('the calls of one stream', () => {
     bench.here[2]!.caller.settle(responded('2'))
     assert.deepEqual((await Promise.all(calls)).map(text), ['OK', 'OK', '2'])
   })
+
+  for (const error of [
+    notLeader(),
+    fail('OVERLOADED', { what: 'bytes', max: 1 }),
+    invalid('value', 'a number'),
+  ])
+    it(`in a chain ${error.kind === 'invalid' ? 'continue' : 'do not start'} behind ${error.code}`, async () => {
+      const bench = new Bench().lead(0, () => null)
+      const chained = { order: new CallOrder(), chain: new CallChain(), forward: false }
+      const calls = ['1', '2'].map(value => bench.run('SET', [keyOn(0), value], chained))
+      const [first, second] = bench.here.map(({ caller }) => caller as Write) as [Write, Write]
+      // The replica takes the second write without a pause, and as the leader.
+      bench.hold(0, { isLeader: error.code !== 'NOT_LEADER' })
+      first.settle(rejection(error))
+      bench.lead(0, () => responded('OK'))
+      if (!withdraw(second)) second.settle(responded('OK'))
+      const outcomes = (await Promise.allSettled(calls)).map(({ status }) => status)
+      assert.deepEqual(outcomes, ['rejected', error.kind === 'invalid' ? 'fulfilled' : 'rejected'])
+      assert.equal(bench.here.length, 2)
+    })
 
   it('wait in order behind one that is retried', async () => {
     const bench = new Bench()
