@@ -90,8 +90,8 @@ export async function openDataDirectory({
   makeDirectory(path, nodeId)
   // Check before locking, so that no lock is created in a foreign directory. The read under the lock is authoritative.
   readIdentity(path, nodeId)
-  let lock = await lockDirectory(path, random)
-  if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path, random)
+  let lock = await lockDirectory(path)
+  if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path)
   if (lock.kind !== 'locked') throw dataDirError(path, lock.reason)
   try {
     if (nodeId !== null) finishSettingAside(path)

@@ -1,263 +1,101 @@
 /**
- * Limits a directory to one process. The holder listens on the Unix socket `LOCK` in the directory. The kernel closes
- * the socket when the process exits, even on kill -9. It finds the socket by inode, so the lock also works between
- * containers that share a volume, unlike process ids or abstract socket names. It does not work across kernels: over
- * NFS, another machine's lock looks dead.
+ * Limits a directory to one process, with flock(2) on the directory itself. The kernel releases the lock when the process
+ * exits, even on kill -9, and it also works between containers that share a volume. It does not work across kernels: over
+ * NFS, another machine's lock is invisible.
  *
- * No system call atomically detects a dead `LOCK` and replaces it, so a single check is not enough. Contenders use the
- * flag principle (Herlihy, Shavit, The Art of Multiprocessor Programming §2):
+ * Release 0.13.0 ignores that lock. It listens on the Unix socket `LOCK` instead, so on Linux the holder does that too,
+ * by the same steps (the flag principle in Herlihy, Shavit, The Art of Multiprocessor Programming §2):
  *
- * 1. Raise a flag by listening on `LOCK.<random>`.
- * 2. List the directory, and connect to every other flag and then to `LOCK`.
- * 3. If all are dead, rename the flag to `LOCK`. If `LOCK` is live, abort. If another flag is live, the greater name
- *    aborts, and the smaller one waits for it to disappear and checks again.
- *
- * Of two contenders, the later one checks after both flags are up and sees the other, so they cannot both succeed. A
- * rename cannot hide a contender, because `LOCK` is checked after the flags. The smallest flag yields only to a holder,
- * so one contender wins. A flag that is bound but not yet listening looks dead, and a holder may remove it. Its owner
- * then finds that holder or, if the holder has died, finds no flag to rename, and aborts.
+ * 1. Raise a flag by listening on `LOCK.<32 digits>`.
+ * 2. Connect to every other flag and then to `LOCK`, and abort if one is live. Of two contenders, the later one sees the other.
+ * 3. Rename the flag to `LOCK`. That cannot hide a contender, because `LOCK` is checked after the flags.
  */
 import { once } from 'node:events'
-import { lstatSync, mkdtempSync, readdirSync, renameSync, rmSync, type Stats, symlinkSync } from 'node:fs'
-import { createConnection, createServer, type Server, type Socket } from 'node:net'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import type { Random } from '../base/lib/prng.ts'
+import { closeSync, lstatSync, openSync, readdirSync, renameSync, rmSync } from 'node:fs'
+import { createConnection, createServer, type Server } from 'node:net'
+import { join } from 'node:path'
 import { systemReason } from '../base/lib/system-reason.ts'
+import { tryLock } from '../base/system/libc.ts'
 import { isNoSpace } from './no-space.ts'
 
-export const lockName = 'LOCK'
-const flagPattern = /^LOCK\.[0-9a-f]{32}$/
-/** sockaddr_un holds 108 bytes on Linux and 104 elsewhere, including the NUL. Longer paths are silently truncated. */
-const addressBytesMax = process.platform === 'linux' ? 107 : 103
-/** The most contenders that may wait on one flag. */
-const waitersMax = 256
+const lockName = 'LOCK'
+/** Only the holder of the flock uses this flag. A contender of release 0.13.0 yields to it, because its name is the smallest. */
+const ownFlag = `${lockName}.${'0'.repeat(32)}`
+/** sockaddr_un holds 108 bytes, including the NUL. Longer paths are silently truncated. */
+const addressBytesMax = 107
 const heldReason = 'another process holds it'
 
 export type LockResult =
   | { readonly kind: 'locked'; release(): void }
-  /** `reason` is a message for the operator that refers to the directory as "it". */
-  | { readonly kind: 'rejected'; readonly reason: string }
-  /** The lock is free, but the disk has no space for it. */
-  | { readonly kind: 'no_space'; readonly reason: string }
+  /** `reason` is a message for the operator that refers to the directory as "it". With `no_space`, the lock is free. */
+  | { readonly kind: 'rejected' | 'no_space'; readonly reason: string }
 
 /** Whether `name` is a lock or a flag, live or stale. */
-export function isLockName(name: string): boolean {
-  return name === lockName || flagPattern.test(name)
-}
+export const isLockName = (name: string) => /^LOCK(\.[0-9a-f]{32})?$/.test(name)
 
-/**
- * Locks `directory`, which must exist, or returns the reason why it cannot. The lock does not keep the process alive.
- * `waitMsMax` limits the wait for a contender that makes no progress, such as a stopped process.
- */
-export async function lockDirectory(
-  directory: string,
-  random: Random,
-  { waitMsMax = 5_000 }: { readonly waitMsMax?: number } = {},
-): Promise<LockResult> {
-  const flag = `${lockName}.${Buffer.from(random.bytes(16)).toString('hex')}`
-  let sockets: SocketDirectory
-  try {
-    sockets = socketDirectory(directory, flag)
-  } catch (error) {
-    return {
-      kind: 'rejected',
-      reason: `its path is too long for a socket, and a shorter link can't be created: ${systemReason(error)}`,
-    }
-  }
-  try {
-    return await lockThrough(directory, sockets.prefix, flag, waitMsMax)
-  } finally {
-    sockets.remove()
-  }
-}
+class Rejected extends Error {}
 
-/** Sockets are opened under `prefix`, which resolves to `directory`. */
-async function lockThrough(
-  directory: string,
-  prefix: string,
-  flag: string,
-  waitMsMax: number,
-): Promise<LockResult> {
-  const waiters = new Set<Socket>()
-  let isHeld = false
-  const server = createServer(socket => {
-    socket.on('error', () => {})
-    if (isHeld) {
-      socket.destroy()
-      return
-    }
-    waiters.add(socket)
-    socket.once('close', () => waiters.delete(socket))
-  })
-  server.maxConnections = waitersMax
-  const dismissWaiters = () => {
-    for (const socket of waiters) socket.destroy()
-  }
-  const end = () => {
-    server.close()
-    dismissWaiters()
-  }
-
-  try {
-    await listen(server, join(prefix, flag))
-  } catch (error) {
-    const reason = `its lock socket can't be created: ${systemReason(error)}`
-    if (!isNoSpace(error)) return { kind: 'rejected', reason }
-    const holder = await connect(join(prefix, lockName))
-    if (holder.kind === 'alive') holder.socket.destroy()
-    return holder.kind === 'dead' ? { kind: 'no_space', reason } : { kind: 'rejected', reason: heldReason }
-  }
-  const withdraw = () => {
-    rmSync(join(directory, flag), { force: true })
-    end()
-  }
-  try {
-    const outcome = await checkContenders(directory, prefix, flag, waitMsMax)
-    if (outcome.kind === 'rejected') {
-      withdraw()
-      return outcome
-    }
-    renameSync(join(directory, flag), join(directory, lockName))
-    isHeld = true
-    dismissWaiters()
-    for (const name of outcome.dead) rmSync(join(directory, name), { force: true })
-    const own = lstatSync(join(directory, lockName))
-    return {
-      kind: 'locked',
-      release() {
-        // Unlink before closing: once the socket is closed, `LOCK` may belong to another process.
-        if (isSameFile(own, statOf(join(directory, lockName)))) rmSync(join(directory, lockName))
-        end()
-      },
-    }
-  } catch (error) {
-    withdraw()
-    const { code } = error as NodeJS.ErrnoException
-    if (code === 'ENOENT') return { kind: 'rejected', reason: 'another process took its lock meanwhile' }
-    return { kind: 'rejected', reason: `its lock can't be taken: ${systemReason(error)}` }
-  }
-}
-
-/** Probes all other contenders until all of them are dead, or one takes precedence. */
-async function checkContenders(
-  directory: string,
-  prefix: string,
-  own: string,
-  waitMsMax: number,
-): Promise<{ kind: 'alone'; dead: string[] } | { kind: 'rejected'; reason: string }> {
-  const rejection = (reason: string) => ({ kind: 'rejected', reason }) as const
-  const deadline = performance.now() + waitMsMax
-  for (;;) {
-    const dead: string[] = []
-    let waited = false
-    for (const name of [...flagsIn(directory).filter(name => name !== own), lockName]) {
-      const path = join(directory, name)
-      const found = statOf(path)
-      if (found !== null && !found.isSocket()) {
-        return rejection(
-          `${name} in it is not a socket, so Roundhouse did not create it; move it away if it is not needed`,
-        )
-      }
-      const probe = await connect(join(prefix, name))
-      if (probe.kind === 'dead') {
-        if (name !== lockName) dead.push(name)
-        continue
-      }
-      if (probe.kind === 'unknown')
-        return rejection(`the state of ${name} in it can't be determined: ${probe.reason}`)
-      waited = true
-      if (probe.kind === 'leaving') continue
-      if (name === lockName || name < own) {
-        if (probe.kind === 'alive') probe.socket.destroy()
-        return rejection(name === lockName ? heldReason : 'another process is opening it')
-      }
-      const isGone =
-        probe.kind === 'alive' && (await isClosedWithin(probe.socket, deadline - performance.now()))
-      if (!isGone) return rejection('another process is opening it and has stalled')
-    }
-    if (!waited) return { kind: 'alone', dead }
-    if (performance.now() > deadline) return rejection('other processes keep competing for its lock')
-  }
-}
-
-interface SocketDirectory {
-  readonly prefix: string
-  remove(): void
-}
-
-/** Returns the directory, or a short symlink to it if its path is too long for a socket address. */
-function socketDirectory(directory: string, longestName: string): SocketDirectory {
-  const isFit = (prefix: string) => Buffer.byteLength(join(prefix, longestName)) <= addressBytesMax
-  if (isFit(directory)) return { prefix: directory, remove() {} }
-  const draft = (parent: string) => join(parent, 'lock-')
-  const parent = [tmpdir(), '/tmp'].find(each => isFit(join(`${draft(each)}XXXXXX`, 'd'))) ?? '/tmp'
-  // Use a private directory, so that no other user can redirect the link.
-  const baseDir = mkdtempSync(draft(parent))
-  const remove = () => rmSync(baseDir, { recursive: true, force: true })
-  try {
-    const prefix = join(baseDir, 'd')
-    symlinkSync(resolve(directory), prefix)
-    return { prefix, remove }
-  } catch (error) {
-    remove()
-    throw error
-  }
-}
-
-async function listen(server: Server, path: string): Promise<void> {
-  server.listen({ path, exclusive: true, backlog: waitersMax })
-  await once(server, 'listening')
+/** Locks `directory`, which must exist, or returns the reason why it cannot. The lock does not keep the process alive. */
+export async function lockDirectory(directory: string): Promise<LockResult> {
+  const descriptor = openSync(directory, 'r')
   // A failed accept (out of descriptors) is harmless: the socket keeps listening.
-  server.on('error', () => {})
-  server.unref()
+  const server = createServer(socket => socket.destroy()).on('error', () => {})
+  const close = () => {
+    // This also removes a flag that was not renamed, so it must precede the end of the flock.
+    server.close()
+    closeSync(descriptor)
+  }
+  try {
+    if (!tryLock(descriptor)) throw new Rejected(heldReason)
+    if (process.platform !== 'linux') return { kind: 'locked', release: close }
+    const isShort = Buffer.byteLength(join(directory, ownFlag)) <= addressBytesMax
+    await takeSocket(server.unref(), isShort ? directory : `/proc/self/fd/${descriptor}`)
+    const path = join(directory, lockName)
+    const { ino } = lstatSync(path)
+    const release = () => {
+      // Unlink before closing: once the socket is closed, `LOCK` may belong to another process.
+      if (lstatSync(path, { throwIfNoEntry: false })?.ino === ino) rmSync(path)
+      close()
+    }
+    return { kind: 'locked', release }
+  } catch (error) {
+    close()
+    const reason =
+      error instanceof Rejected ? error.message : `its lock can't be taken: ${systemReason(error)}`
+    return { kind: isNoSpace(error) ? 'no_space' : 'rejected', reason }
+  }
 }
 
-type Probe =
-  | { readonly kind: 'alive'; readonly socket: Socket }
-  /** The listen backlog is full, which indicates a stopped process. */
-  | { readonly kind: 'unresponsive' }
-  /** The socket closed during the connect. Check again. */
-  | { readonly kind: 'leaving' }
-  | { readonly kind: 'dead' }
-  | { readonly kind: 'unknown'; readonly reason: string }
-
-/** The kernel completes the connect for the listener, so a stopped or busy process counts as alive. */
-function connect(path: string): Promise<Probe> {
-  return new Promise(settle => {
-    const socket = createConnection({ path })
-    socket.once('connect', () => settle({ kind: 'alive', socket }))
-    socket.on('error', (error: NodeJS.ErrnoException) => {
-      const { code } = error
-      if (code === 'ECONNREFUSED' || code === 'ENOENT') settle({ kind: 'dead' })
-      else if (code === 'ECONNRESET') settle({ kind: 'leaving' })
-      else if (code === 'EAGAIN') settle({ kind: 'unresponsive' })
-      else settle({ kind: 'unknown', reason: systemReason(error) })
-    })
-  })
+async function takeSocket(server: Server, directory: string): Promise<void> {
+  // A full disk fails the next step, and the caller must then know that nobody else uses the directory.
+  await requireDead(directory, lockName)
+  const flag = join(directory, ownFlag)
+  rmSync(flag, { force: true })
+  await once(server.listen({ path: flag, exclusive: true }), 'listening')
+  const others = readdirSync(directory).filter(
+    name => isLockName(name) && name !== lockName && name !== ownFlag,
+  )
+  for (const name of [...others, lockName]) await requireDead(directory, name)
+  renameSync(flag, join(directory, lockName))
+  for (const name of others) rmSync(join(directory, name), { force: true })
 }
 
-function isClosedWithin(socket: Socket, ms: number): Promise<boolean> {
-  return new Promise(settle => {
-    socket.once('close', () => settle(true))
-    socket.setTimeout(Math.max(1, ms), () => {
-      settle(false)
-      socket.destroy()
-    })
-    socket.resume()
-  })
-}
-
-function flagsIn(directory: string): string[] {
-  return readdirSync(directory)
-    .filter(name => flagPattern.test(name))
-    .sort()
-}
-
-function statOf(path: string): Stats | null {
-  return lstatSync(path, { throwIfNoEntry: false }) ?? null
-}
-
-function isSameFile(a: Stats, b: Stats | null): boolean {
-  return b !== null && a.dev === b.dev && a.ino === b.ino
+/** The kernel completes the connect for the listener, or fails it with EAGAIN, so a stopped or busy process counts as live. */
+async function requireDead(directory: string, name: string): Promise<void> {
+  const path = join(directory, name)
+  if (lstatSync(path, { throwIfNoEntry: false })?.isSocket() === false)
+    throw new Rejected(
+      `${name} in it is not a socket, so Roundhouse did not create it; move it away if it is not needed`,
+    )
+  const socket = createConnection({ path })
+  try {
+    await once(socket, 'connect')
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException
+    if (code === 'ECONNREFUSED' || code === 'ENOENT') return
+    if (code !== 'EAGAIN') throw error
+  } finally {
+    socket.destroy()
+  }
+  throw new Rejected(name === lockName ? heldReason : 'another process is opening it')
 }

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import {
   chmodSync,
   existsSync,
@@ -14,7 +15,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
-import { createServer, type Server } from 'node:net'
+import { createConnection, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -372,13 +373,7 @@ describe('the lock of a data directory', () => {
     const child = await start()
     assert.deepEqual(await child.call(`open ${path}`), { opened: 1 })
     child.process.kill('SIGSTOP')
-    // These are more connections than the kernel queues for a process that accepts none.
-    for (let i = 0; i < 300; i++) {
-      assert.deepEqual(await lockDirectory(path, random), {
-        kind: 'rejected',
-        reason: 'another process holds it',
-      })
-    }
+    assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason: 'another process holds it' })
     await child.kill()
     assert.ok(existsSync(join(path, 'LOCK')))
     const directory = await open(path)
@@ -412,7 +407,7 @@ describe('the lock of a data directory', () => {
     const path = newDirectory()
     for (let round = 0; round < 20; round++) {
       await leaveDeadSocket(join(path, 'LOCK'))
-      const results = await Promise.all(Array.from({ length: 20 }, () => lockDirectory(path, random)))
+      const results = await Promise.all(Array.from({ length: 20 }, () => lockDirectory(path)))
       const won = results.filter(result => result.kind === 'locked')
       assert.equal(won.length, 1)
       won[0]!.release()
@@ -420,47 +415,36 @@ describe('the lock of a data directory', () => {
     }
   })
 
-  it('is neither taken from an earlier contender nor awaited forever', async () => {
+  it('is not taken from a holder or a contender of release 0.13.0, which has only its socket', async () => {
     const path = newDirectory()
-    const lower = await listening(join(path, `LOCK.${'0'.repeat(32)}`))
-    assert.deepEqual(await lockDirectory(path, random), {
-      kind: 'rejected',
-      reason: 'another process is opening it',
-    })
-    lower.close()
-    const higher = await listening(join(path, `LOCK.${'f'.repeat(32)}`))
-    assert.deepEqual(await lockDirectory(path, random, { waitMsMax: 50 }), {
-      kind: 'rejected',
-      reason: 'another process is opening it and has stalled',
-    })
-    higher.close()
+    for (const [name, reason] of [
+      ['LOCK', 'another process holds it'],
+      [`LOCK.${'f'.repeat(32)}`, 'another process is opening it'],
+    ] as const) {
+      const other = await listening(join(path, name))
+      assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason })
+      assert.deepEqual(readdirSync(path), [name])
+      other.close()
+    }
   })
 
-  it('goes to the waiting contender when the other one withdraws', async () => {
+  it('has the socket that release 0.13.0 checks, and removes dead flags', async () => {
     const path = newDirectory()
-    const higher = await listening(join(path, `LOCK.${'f'.repeat(32)}`))
-    higher.once('connection', socket => {
-      higher.close()
-      socket.destroy()
-    })
-    const lock = await lockDirectory(path, random)
-    assert.equal(lock.kind, 'locked')
-    if (lock.kind === 'locked') lock.release()
-  })
-
-  it('goes to the waiting contender when the other one dies, and its leftovers are removed', async () => {
-    const path = newDirectory()
-    const higher = await listening(join(path, 'socket'))
-    // A hard link remains when the socket closes, as after a kill.
-    linkSync(join(path, 'socket'), join(path, `LOCK.${'f'.repeat(32)}`))
-    higher.once('connection', socket => {
-      higher.close()
-      socket.destroy()
-    })
-    const lock = await lockDirectory(path, random)
-    assert.equal(lock.kind, 'locked')
+    for (const digit of '0f') await leaveDeadSocket(join(path, `LOCK.${digit.repeat(32)}`))
+    const lock = await lockDirectory(path)
     assert.deepEqual(readdirSync(path), ['LOCK'])
+    const socket = createConnection(join(path, 'LOCK'))
+    await once(socket, 'connect')
+    socket.destroy()
     if (lock.kind === 'locked') lock.release()
+  })
+
+  it('is still held after its socket was deleted', async () => {
+    const path = newPath()
+    const directory = await open(path)
+    rmSync(join(path, 'LOCK'))
+    await rejection(path, /another process holds it/)
+    directory.close()
   })
 
   it('that is not a socket is rejected and left in place', async () => {

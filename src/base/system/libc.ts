@@ -1,8 +1,11 @@
 /**
- * System calls that Node.js does not expose. This is the only file that uses koffi. Every caller has a fallback for
- * platforms without a koffi binary.
+ * System calls that Node.js does not expose. This is the only file that uses koffi. Every caller of `libc` has a fallback for
+ * other systems than Linux, and for platforms without a koffi binary.
  */
+
 import { createRequire } from 'node:module'
+import { constants } from 'node:os'
+import { getSystemErrorName } from 'node:util'
 
 /** A memory address. Addresses below 2^53 are numbers. */
 export type Address = number | bigint
@@ -44,6 +47,9 @@ export interface Libc {
   view(address: Address, length: number): ArrayBuffer
 }
 
+/** With require, this module also loads on platforms without a koffi binary. */
+const loadKoffi = (): typeof import('koffi') => createRequire(import.meta.url)('koffi')
+
 let known: Libc | null | undefined
 
 /** Loads libc on first use. Returns null outside Linux or if koffi is unavailable. */
@@ -56,8 +62,7 @@ function load(): Libc | null {
   if (process.platform !== 'linux') return null
   let koffi: typeof import('koffi')
   try {
-    // Loaded with require so that this module also loads on platforms without a koffi binary.
-    koffi = createRequire(import.meta.url)('koffi')
+    koffi = loadKoffi()
   } catch {
     return null
   }
@@ -105,4 +110,17 @@ function load(): Libc | null {
 /** Returns the allocator's free pages to the system, where that is possible. */
 export function trimAllocator(): void {
   libc()?.mallocTrim?.(0)
+}
+
+/** Takes an exclusive flock, which lasts until the descriptor is closed. Returns false if another descriptor has it. */
+export function tryLock(descriptor: number): boolean {
+  const [koffi, exclusive, nonBlocking] = [loadKoffi(), 2, 4]
+  if (
+    koffi.load(null).func('int flock(int descriptor, int operation)')(descriptor, exclusive | nonBlocking) ===
+    0
+  )
+    return true
+  const errno = koffi.errno()
+  if (errno === constants.errno.EWOULDBLOCK) return false
+  throw new Error(`flock failed with ${getSystemErrorName(-errno)}`)
 }
