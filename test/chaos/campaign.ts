@@ -5,12 +5,12 @@
  * accounts (bank.ts) and pipelines (pipelines.ts) run throughout, and finally lose their node.
  */
 import { spawn } from 'node:child_process'
-import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs'
+import { closeSync, createWriteStream, mkdirSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Prng } from '../../src/base/lib/prng.ts'
 import { Recorder } from '../../src/tools/bench/linearizability/recorder.ts'
 import { type FinalReads, readEverything } from '../../src/tools/bench/verify/final-reads.ts'
-import { HistoryFile } from '../../src/tools/bench/verify/history-file.ts'
+
 import type { Kind, Outcome, Verdicts } from '../../src/tools/bench/verify/ledger.ts'
 import { type Verification, verifyHistory } from '../../src/tools/bench/verify/verdict.ts'
 import { Workload } from '../../src/tools/bench/verify/workload.ts'
@@ -90,7 +90,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const random = new Prng(seed)
   const startMs = performance.now()
   const now = () => performance.now() - startMs
-  const history = new HistoryFile(join(directory, 'history.jsonl'))
+  const historyPath = join(directory, 'history.jsonl')
+  const history = openSync(historyPath, 'w')
   const script = createWriteStream(join(directory, 'script.jsonl'))
   const report = (what: string, facts: object = {}) => {
     script.write(`${JSON.stringify({ atMs: Math.round(now()), what, ...facts })}\n`)
@@ -133,7 +134,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       model: 'kv',
       about: `chaos, seed ${seed}`,
       now,
-      write: line => history.write(line),
+      write: line => writeFileSync(history, line),
     })
     workload = new Workload({
       store: {
@@ -211,8 +212,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       await verify(addresses[0]!.address, members.secured)
       replicasEqual = true
     })
-    history.close()
-    const verification = await verifyHistory(history.path, workload.ledger, finalReads, {
+    const verification = await verifyHistory(historyPath, workload.ledger, finalReads, {
       timeoutMs: checkMsMax,
       onProgress: () => {},
     })
@@ -249,7 +249,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     process.removeListener('exit', writeLogs)
     await members.close()
     script.end()
-    history.close()
+    closeSync(history)
   }
 }
 

@@ -365,7 +365,7 @@ const edn = `{:process 9, :type :invoke, :f :append, :key "0", :value "x 9 0 y"}
 
 const histories: Family = {
   name: 'history',
-  rejects: 'LineError, HistoryError',
+  rejects: 'HistoryError',
   share: 0.25,
   open: async () => {
     const call = { process: 'c1', timeMs: 3, f: 'set', key: 'k', args: ['v'] } as const

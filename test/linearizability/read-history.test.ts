@@ -4,7 +4,7 @@ import { check } from '../../src/tools/bench/linearizability/check.ts'
 import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
 import {
   type History,
-  lineCharactersMax,
+  lineBytesMax,
   type ModelName,
 } from '../../src/tools/bench/linearizability/read-history.ts'
 import { Recorder } from '../../src/tools/bench/linearizability/recorder.ts'
@@ -295,10 +295,10 @@ describe('reading', () => {
   })
 
   it('rejects an endless line', async () => {
-    const chunk = new Uint8Array(lineCharactersMax / 4).fill(0x20)
+    const chunk = new Uint8Array(lineBytesMax / 4).fill(0x20)
     await assert.rejects(
       readAnyHistory([chunk, chunk, chunk, chunk, chunk], { model: 'kv', format: null }),
-      /line 1: longer than/,
+      /line 1 is too large/,
     )
   })
 

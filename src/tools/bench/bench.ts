@@ -125,7 +125,6 @@ async function runCase(run: Run, { name, calls, inFlight, rate }: Case, load: Lo
   let before: Promise<Snapshot> | null = null
   let after: Promise<Snapshot> | null = null
   try {
-    for (const router of load.routers) router.follow()
     // Discard one snapshot, so that the cost of connecting falls outside the window.
     await load.routers[0].snapshot()
     const driven = await drive({

@@ -14,6 +14,7 @@ import { Fifo } from '../../base/lib/fifo.ts'
 import type { Security } from '../../client/core/tls.ts'
 import { type ActiveCall, NodeConnection } from './node-connection.ts'
 import type { CallKind } from './ports.ts'
+import { RawClient } from './raw-client.ts'
 
 /** Receives a failure message, or null on success. */
 export type Callback = (failure: string | null) => void
@@ -60,89 +61,38 @@ const batches: Contract<ProduceRequest, ProduceResponse> = {
   errorOf: () => null,
 }
 
-export function openConnection(
-  address: string,
-  kind: CallKind,
-  security: Security,
-): LoadConnection<CommandRequest> {
-  return connectionOf(kind, commands, new NodeConnection(address, security))
+export const openConnection = opener(commands)
+export const openProduceConnection = opener(batches)
+
+function opener<Request, Response>(contract: Contract<Request, Response>) {
+  return (address: string, kind: CallKind, security: Security): LoadConnection<Request> =>
+    kind === 'unary'
+      ? unaryConnection(contract, new RawClient(address, security))
+      : pipelinedConnection(contract, new NodeConnection(address, security))
 }
 
-export function openProduceConnection(
-  address: string,
-  kind: CallKind,
-  security: Security,
-): LoadConnection<ProduceRequest> {
-  return connectionOf(kind, batches, new NodeConnection(address, security))
+function unaryConnection<Request, Response>(
+  { unary, errorOf }: Contract<Request, Response>,
+  client: RawClient,
+): LoadConnection<Request> {
+  return {
+    send: (request, callback) =>
+      client.send(unary.path, unary.requestSerialize(request), (failure, response) =>
+        callback(failure ?? errorOf(unary.responseDeserialize(response))),
+      ),
+    close: () => client.close(),
+  }
 }
 
-function connectionOf<Request, Response>(
-  kind: CallKind,
+function pipelinedConnection<Request, Response>(
   contract: Contract<Request, Response>,
   connection: NodeConnection,
 ): LoadConnection<Request> {
-  return kind === 'unary'
-    ? new UnaryConnection(contract, connection)
-    : new PipelinedConnection(contract, connection)
-}
-
-class UnaryConnection<Request, Response> implements LoadConnection<Request> {
-  private readonly contract: Contract<Request, Response>
-  private readonly connection: NodeConnection
-  private isClosed = false
-  private readonly pending = new Set<Callback>()
-
-  constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
-    this.contract = contract
-    this.connection = connection
-  }
-
-  send(request: Request, callback: Callback): void {
-    if (this.isClosed) {
-      callback('closed')
-      return
-    }
-    this.pending.add(callback)
-    const { unary, errorOf } = this.contract
-    let rejection: string | null = null
-    const call = this.connection.call(unary.path, {
-      message: bytes => {
-        rejection = errorOf(unary.responseDeserialize(bytes))
-      },
-      end: failure => {
-        if (this.pending.delete(callback)) callback(failure ?? rejection)
-      },
-    })
-    call.send(unary.requestSerialize(request))
-    call.finish()
-  }
-
-  close(): void {
-    this.isClosed = true
-    this.connection.close()
-    for (const callback of this.pending) callback('closed')
-    this.pending.clear()
-  }
-}
-
-class PipelinedConnection<Request, Response> implements LoadConnection<Request> {
-  private readonly connection: NodeConnection
-  private readonly streams: readonly RequestStream<Request, Response>[]
-  private next = 0
-
-  constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
-    this.connection = connection
-    this.streams = Array.from({ length: streamsPerConnection }, () => new RequestStream(contract, connection))
-  }
-
-  send(request: Request, callback: Callback): void {
-    this.next = (this.next + 1) % this.streams.length
-    this.streams[this.next]!.send(request, callback)
-  }
-
-  close(): void {
-    for (const stream of this.streams) stream.close()
-    this.connection.close()
+  const streams = Array.from({ length: streamsPerConnection }, () => new RequestStream(contract, connection))
+  let sent = 0
+  return {
+    send: (request, callback) => streams[sent++ % streams.length]!.send(request, callback),
+    close: () => connection.close(),
   }
 }
 
@@ -152,7 +102,6 @@ class RequestStream<Request, Response> {
   private stream: ActiveCall | null = null
   /** Pending callbacks, in request order. */
   private readonly waiting = new Fifo<Callback>()
-  private isClosed = false
 
   constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
     this.contract = contract
@@ -160,20 +109,10 @@ class RequestStream<Request, Response> {
   }
 
   send(request: Request, callback: Callback): void {
-    if (this.isClosed) {
-      callback('closed')
-      return
-    }
     this.waiting.push(callback)
     this.stream ??= this.open()
     // The limit on requests in flight bounds the write buffer.
     this.stream?.send(this.contract.stream.requestSerialize(request))
-  }
-
-  close(): void {
-    this.isClosed = true
-    this.stream?.cancel()
-    this.fail('closed')
   }
 
   /** Returns null if the call failed immediately, which has also failed the pending requests. */
@@ -194,10 +133,7 @@ class RequestStream<Request, Response> {
 
   private lose(reason: string): void {
     this.stream = null
-    this.fail(reason)
-  }
 
-  private fail(reason: string): void {
     const waiting = [...this.waiting]
     this.waiting.clear()
     for (const callback of waiting) callback(reason)

@@ -5,7 +5,7 @@ import type { StartOperation } from './drive.ts'
 import type { BenchProgress } from './ports.ts'
 import type { Router } from './router.ts'
 
-type Connections = Pick<Router<LogClient>, 'follow' | 'snapshot' | 'close'>
+type Connections = Pick<Router<LogClient>, 'snapshot' | 'close'>
 
 export interface Load {
   /** Operations in progress are identified by their slots. */

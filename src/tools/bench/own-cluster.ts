@@ -14,10 +14,9 @@ import { StreamsClient } from '../../base/gen/roundhouse/v1/streams.ts'
 import type { Stub, UnaryMethod } from '../../client/core/node-connection.ts'
 import { NodeLink } from '../../client/core/node-link.ts'
 import { securityWith } from '../../client/core/tls.ts'
-import { OwnProcess, ownPort, removeDirectory, temporaryDirectory } from './own-process.ts'
+import { OwnProcess, ownPort, removeDirectory, temporaryDirectory, untilReady } from './own-process.ts'
 import type { BenchCluster } from './shared/ports.ts'
 
-const pollMs = 100
 const callMsMax = 3_000
 const streamMsMax = 15_000
 /** The timeout is generous because a shared machine can be slow. */
@@ -128,18 +127,9 @@ export class OwnCluster {
    * Waits until every running node reports that all nodes have joined, every shard has its voters and a leader, and no
    * replica is moving. All nodes are checked because one that just restarted is the last to find out.
    */
-  async ready(msMax = readyMsMax): Promise<void> {
-    const untilMs = performance.now() + msMax
-    for (;;) {
-      const reason = await this.notReadyReason()
-      if (reason === null) return
-      this.options.signal.throwIfAborted()
-      const ended = this.members.find(({ process }) => !process.isRunning)
-      if (ended !== undefined) throw new Error(`${ended.id} has exited:\n${ended.process.lastLines()}`)
-      if (performance.now() > untilMs)
-        throw new Error(`the cluster is not ready after ${msMax / 1_000} s: ${reason}`)
-      await new Promise(resolve => setTimeout(resolve, pollMs))
-    }
+  ready(msMax = readyMsMax): Promise<void> {
+    const { members, options } = this
+    return untilReady('the cluster', () => this.notReadyReason(), { members, msMax, signal: options.signal })
   }
 
   async stop(): Promise<void> {
@@ -151,13 +141,9 @@ export class OwnCluster {
 
   /** Returns why the cluster is not ready, or null if it is. */
   private async notReadyReason(): Promise<string | null> {
-    try {
-      const running = this.running()
-      const all = await Promise.all(running.map(node => this.statusOf(node)))
-      return all.map(status => missingIn(status, running)).find(each => each !== null) ?? null
-    } catch (error) {
-      return (error as Error).message
-    }
+    const running = this.running()
+    const all = await Promise.all(running.map(node => this.statusOf(node)))
+    return all.map(status => missingIn(status, running)).find(each => each !== null) ?? null
   }
 
   // --- Helpers ------------------------------------------------------------------------------------------------------

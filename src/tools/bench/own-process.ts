@@ -8,12 +8,14 @@
 import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
+import { pause } from '../../base/lib/clock.ts'
 import { ManagedProcess, type ProcessOptions } from '../../base/lib/managed-process.ts'
 import { freePort } from '../../base/net/free-port.ts'
 
 /** Amount of trailing output retained to explain an exit. */
 const outputCharsDefault = 8_000
 const linesShown = 12
+const pollMs = 100
 /** The unit of CPU time in /proc on every Linux system. */
 const ticksPerSecond = 100
 const removalMsMax = 10_000
@@ -122,6 +124,27 @@ export class OwnProcess extends ManagedProcess {
   /** Returns the CPU time in seconds, or null if the process has exited or the system is not Linux. */
   cpuS(): number | null {
     return !this.isRunning || this.child.pid === undefined ? null : cpuOf(this.child.pid)
+  }
+}
+
+/** Polls until `reasonOf` returns null instead of why `what` is not ready. Throws if a process exits first, or after `msMax`. */
+export async function untilReady(
+  what: string,
+  reasonOf: () => Promise<string | null>,
+  {
+    members,
+    msMax,
+    signal,
+  }: { members: readonly { readonly process: OwnProcess }[]; msMax: number; signal: AbortSignal },
+): Promise<void> {
+  for (const untilMs = performance.now() + msMax; ; await pause(pollMs, signal)) {
+    const reason = await reasonOf().catch((error: Error) => error.message)
+    if (reason === null) return
+    signal.throwIfAborted()
+    const ended = members.find(({ process }) => !process.isRunning)?.process
+    if (ended !== undefined) throw new Error(`${ended.name} has exited:\n${ended.lastLines()}`)
+    if (performance.now() > untilMs)
+      throw new Error(`${what} is not ready after ${msMax / 1_000} s: ${reason}`)
   }
 }
 

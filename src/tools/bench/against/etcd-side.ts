@@ -5,14 +5,21 @@
 import { join } from 'node:path'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { securityOf } from '../../../client/core/tls.ts'
-import { inPath, OwnProcess, ownPort, removeDirectory, temporaryDirectory } from '../own-process.ts'
+import {
+  inPath,
+  OwnProcess,
+  ownPort,
+  removeDirectory,
+  temporaryDirectory,
+  untilReady,
+} from '../own-process.ts'
+import { RawClient } from '../raw-client.ts'
 import { etcdPaths, putRequest, rangeRequest, rangeValue, statusOf } from './etcd-messages.ts'
 import type { CallName } from './ports.ts'
-import { RawClient } from './raw-client.ts'
 import type { NodeReading, Side } from './side.ts'
 
 const host = '127.0.0.1'
-const pollMs = 100
+
 const callMsMax = 2_000
 const readyMsMax = 60_000
 
@@ -173,21 +180,10 @@ export class EtcdSide implements Side {
   }
 
   /** Waits until all members respond and agree on the leader. */
-  async ready(): Promise<void> {
-    const untilMs = performance.now() + readyMsMax
-    for (;;) {
-      const reason = await this.refreshLeaders().then(
-        () => (this.leader === null ? 'it has no leader' : null),
-        (error: Error) => error.message,
-      )
-      if (reason === null) return
-      this.signal.throwIfAborted()
-      const ended = this.members.find(({ process }) => !process.isRunning)
-      if (ended !== undefined) throw new Error(`${ended.id} has exited:\n${ended.process.lastLines()}`)
-      if (performance.now() > untilMs)
-        throw new Error(`etcd is not ready after ${readyMsMax / 1_000} s: ${reason}`)
-      await new Promise(resolve => setTimeout(resolve, pollMs))
-    }
+  ready(): Promise<void> {
+    const reasonOf = () =>
+      this.refreshLeaders().then(() => (this.leader === null ? 'it has no leader' : null))
+    return untilReady('etcd', reasonOf, { members: this.members, msMax: readyMsMax, signal: this.signal })
   }
 }
 

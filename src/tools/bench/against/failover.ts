@@ -6,9 +6,11 @@
  * A closed-loop writer would measure its own timeout instead, because a write that was just forwarded to the dead
  * leader hangs for seconds in both stores.
  */
+
 import { Prng } from '../../../base/lib/prng.ts'
+import { untilReady } from '../own-process.ts'
+import type { RawClient } from '../raw-client.ts'
 import type { Kill } from './ports.ts'
-import type { RawClient } from './raw-client.ts'
 import type { Side } from './side.ts'
 
 /** Interval between writes to one key. */
@@ -30,21 +32,20 @@ export async function killLeader(side: Side, valueBytes: number, signal: AbortSi
   const probes = side
     .keysLedBy(victim, keysMax)
     .map(key => new Probe(side, survivors, side.message('set', key, value)))
+  const until = (holds: (probe: Probe) => boolean, msMax: number, when: string) => {
+    const reasonOf = async () => (probes.every(holds) ? null : `writes fail ${when} the kill`)
+    return untilReady(side.name, reasonOf, { members: [], msMax, signal })
+  }
   const ticks = setInterval(() => {
     for (const probe of probes) probe.write()
   }, everyMs)
   try {
-    await until(() => probes.every(each => each.isSteady), steadyMsMax, `${side.name}: writes`, signal)
+    await until(each => each.isSteady, steadyMsMax, 'before')
     const killedMs = performance.now()
     const ended = side.kill(victim)
     for (const probe of probes) probe.killedMs = killedMs
     await ended
-    await until(
-      () => probes.every(each => each.gapMs !== null),
-      recoveredMsMax,
-      `${side.name}: writes after the kill`,
-      signal,
-    )
+    await until(each => each.gapMs !== null, recoveredMsMax, 'after')
   } finally {
     clearInterval(ticks)
   }
@@ -86,20 +87,5 @@ class Probe {
       },
       writeMsMax,
     )
-  }
-}
-
-async function until(
-  holds: () => boolean,
-  msMax: number,
-  description: string,
-  signal: AbortSignal,
-): Promise<void> {
-  const untilMs = performance.now() + msMax
-  while (!holds()) {
-    signal.throwIfAborted()
-    if (performance.now() > untilMs)
-      throw new Error(`${description} did not succeed within ${msMax / 1_000} s`)
-    await new Promise(resolve => setTimeout(resolve, 5))
   }
 }

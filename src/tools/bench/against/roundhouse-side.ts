@@ -4,10 +4,11 @@ import { CommandService } from '../../../base/api/command-service.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { CommandRequest, CommandResponse, Read } from '../../../base/gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { OwnCluster, type OwnClusterOptions } from '../own-cluster.ts'
+import { RawClient } from '../raw-client.ts'
 import type { BenchCluster } from '../shared/ports.ts'
 import type { CallName } from './ports.ts'
-import { RawClient } from './raw-client.ts'
 import type { NodeReading, Side, SideNode } from './side.ts'
 
 const keysPerDelete = 100
@@ -134,8 +135,7 @@ export class RoundhouseSide implements Side {
   /** Deletes the benchmark's keys from an existing cluster. */
   async remove(keys: readonly string[]): Promise<void> {
     const node = this.nodes[0]!
-    for (let from = 0; from < keys.length; from += keysPerDelete) {
-      const [first, ...rest] = keys.slice(from, from + keysPerDelete)
+    for (const [first, ...rest] of partsOf(keys, keysPerDelete)) {
       const request = CommandRequest.create()
       request.command = 'DEL'
       request.key = first!

@@ -1,6 +1,7 @@
 /** The interface that both compared stores implement: nodes, a leader per key, writes and linearizable reads. */
+
+import type { RawClient } from '../raw-client.ts'
 import type { CallName, SideName } from './ports.ts'
-import type { RawClient } from './raw-client.ts'
 
 export interface Side {
   readonly name: SideName

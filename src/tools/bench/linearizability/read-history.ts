@@ -3,6 +3,7 @@
  * nonempty line determines the format.
  */
 
+import { LineTooLarge, linesOf, UnreadableText } from '../../../base/lib/saved-text.ts'
 import { tryJson } from '../../../base/lib/try-json.ts'
 import { HistoryBuilder, HistoryError, type HistoryEvent } from './event.ts'
 import { parseEvent, parseHeader } from './json-lines.ts'
@@ -27,7 +28,7 @@ export const models = ['register', 'kv'] as const
 export type ModelName = (typeof models)[number]
 
 /** Longer lines are rejected. */
-export const lineCharactersMax = 16 * 2 ** 20
+export const lineBytesMax = 16 * 2 ** 20
 
 export interface ReadOptions {
   /** Null detects the format from the first line. */
@@ -45,30 +46,26 @@ export interface History {
   readonly operations: Operation[]
 }
 
-/** An invalid line. The message starts with the line number. */
-export class LineError extends HistoryError {
-  readonly line: number
-
-  constructor(line: number, description: string) {
-    super(`line ${line}: ${description}`)
-    this.line = line
-  }
-}
-
-/** Throws LineError, or HistoryError if the history as a whole is invalid. */
+/** Throws HistoryError. If one line is invalid, the message starts with its number. */
 export async function readHistory(
   chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   options: ReadOptions,
 ): Promise<History> {
   const reader = new HistoryReader(options)
-  for await (const lines of linesOf(chunks)) {
-    for (const { text, number, isUnterminated } of lines) {
-      try {
-        reader.line(text, number, isUnterminated)
-      } catch (error) {
-        throw error instanceof HistoryError ? new LineError(number, error.message) : error
-      }
-    }
+  let number = 0
+  // Only a last line without a line break arrives after the end of the input.
+  let isOver = false
+  const source = (async function* () {
+    yield* chunks
+    isOver = true
+  })()
+  try {
+    for await (const lines of linesOf(source, { lineBytesMax }))
+      for (const line of lines) reader.line(line.toString(), ++number, isOver)
+  } catch (error) {
+    if (error instanceof LineTooLarge || error instanceof UnreadableText)
+      throw new HistoryError(error.message)
+    throw error instanceof HistoryError ? new HistoryError(`line ${number}: ${error.message}`) : error
   }
   return reader.end()
 }
@@ -126,38 +123,4 @@ function known(name: string | null): ModelName {
       ? `the history names no model: specify ${models.join(' or ')}`
       : `model ${JSON.stringify(name)}: expected one of ${models.join(', ')}`,
   )
-}
-
-interface HistoryLine {
-  readonly text: string
-  /** The line number, starting at 1. */
-  readonly number: number
-  /** True for a last line that has no line break. */
-  readonly isUnterminated: boolean
-}
-
-/** Yields the lines that each chunk completes. */
-async function* linesOf(
-  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-): AsyncGenerator<HistoryLine[]> {
-  const decoder = new TextDecoder()
-  let rest = ''
-  let number = 0
-  for await (const chunk of chunks) {
-    const parts = (rest + decoder.decode(chunk, { stream: true })).split('\n')
-    rest = parts.pop()!
-    yield parts.map(text => ({
-      text: text.endsWith('\r') ? text.slice(0, -1) : text,
-      number: ++number,
-      isUnterminated: false,
-    }))
-    if (rest.length > lineCharactersMax) {
-      throw new LineError(
-        number + 1,
-        `longer than ${lineCharactersMax} characters: expected one event per line`,
-      )
-    }
-  }
-  rest += decoder.decode()
-  if (rest !== '') yield [{ text: rest, number: number + 1, isUnterminated: true }]
 }

@@ -2,6 +2,7 @@
  * After the load, reads every written key through every node. The reads go into the history and are checked against the
  * ledger.
  */
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { recordedRead, shortOf, textOf } from './responses.ts'
 import type { Workload } from './workload.ts'
 
@@ -77,15 +78,11 @@ export async function readEverything(
         ledger.checkOnce(once, shortOf(textOf(result.response)), startedMs, now(), marginMs, id)
       })
   }
-  let next = 0
   let done = 0
-  const drive = async (worker: number) => {
-    for (let each = work[next++]; each !== undefined; each = work[next++]) {
-      await each(worker)
-      done += 1
-      onProgress(done / work.length, done)
-    }
-  }
-  await Promise.all(Array.from({ length: concurrentReadsMax }, (_, worker) => drive(worker)))
+  await inParallel(work, concurrentReadsMax, async (read, worker) => {
+    await read(worker)
+    done += 1
+    onProgress(done / work.length, done)
+  })
   return { keys: ledger.series.length + ledger.once.length, unreadable }
 }

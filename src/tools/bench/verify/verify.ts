@@ -4,19 +4,22 @@
  *
  *   load → read back through every node → delete the keys → check the history → verdict
  */
+
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { CommandRequest } from '../../../base/gen/clusterpb/cluster.ts'
-import type { MapResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { Prng } from '../../../base/lib/prng.ts'
 import { Recorder } from '../linearizability/recorder.ts'
 import { windowText } from '../linearizability/window-text.ts'
+import { LiveNodes } from '../live-nodes.ts'
 import type { BenchProgress, RunVerify, VerifyCluster, VerifyPlan, VerifyResult } from '../ports.ts'
 import { readEverything } from './final-reads.ts'
-import { HistoryFile } from './history-file.ts'
 import type { Kind, Outcome } from './ledger.ts'
 import { type Verification, verifyHistory } from './verdict.ts'
 import { Workload } from './workload.ts'
@@ -26,8 +29,7 @@ const callsMax = 500_000
 const tryMsMax = 15_000
 const firstCallMs = 7_000
 const checkMsMax = 120_000
-/** Interval between membership refreshes. */
-const mapEveryMs = 1_000
+
 const tickMs = 200
 /** Keys per DEL, and number of concurrent DELs. */
 const clearKeys = 100
@@ -39,11 +41,10 @@ export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) =>
   await tryFirst(cluster, liveNodes, prefix)
   const path = plan.historyPath ?? join(mkdtempSync(join(tmpdir(), 'roundhouse-verify-')), 'history.jsonl')
   const isOurs = plan.historyPath === null
-  const history = new HistoryFile(path)
+  const history = openSync(path, 'w')
   let isWanted = !isOurs
   try {
     const loaded = await load(plan, cluster, liveNodes, prefix, history, onProgress, signal)
-    history.close()
     const verification = await verifyHistory(path, loaded.workload.ledger, loaded.finalReads, {
       timeoutMs: checkMsMax,
       onProgress: done => onProgress({ phase: 'check', label, done, operationsPerSecond: null }),
@@ -54,7 +55,7 @@ export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) =>
     isWanted = true
     throw error
   } finally {
-    history.close()
+    closeSync(history)
     if (!isWanted) rmSync(dirname(path), { recursive: true, force: true })
   }
 }
@@ -75,7 +76,7 @@ async function load(
   cluster: VerifyCluster,
   liveNodes: LiveNodes,
   prefix: string,
-  history: HistoryFile,
+  history: number,
   onProgress: (progress: BenchProgress) => void,
   signal: AbortSignal,
 ): Promise<Loaded> {
@@ -92,7 +93,8 @@ async function load(
     model: 'kv',
     about: `bench --verify, ${plan.clients} clients, keys ${prefix}…`,
     now,
-    write: line => history.write(line),
+    // Each line reaches the operating system before its call is sent, so a killed client leaves a valid history.
+    write: line => writeFileSync(history, line),
   })
   const { clients, keys, rate, durationMs } = plan
   const workload = new Workload({
@@ -108,7 +110,7 @@ async function load(
     rate,
     callsMax,
     tryMsMax,
-    after: ms => new Promise(resolve => setTimeout(resolve, ms)),
+    after: setTimeout,
   })
   const meter = new Meter(onProgress)
   const isCleaning = !plan.keepsKeys
@@ -159,72 +161,15 @@ async function tryFirst({ run }: VerifyCluster, liveNodes: LiveNodes, prefix: st
 /** Deletes all keys and returns the number that may remain. */
 async function clear(workload: Workload, meter: Meter): Promise<number> {
   const keys = [...workload.keys()]
-  let next = 0
   let done = 0
   let left = 0
-  const work = async () => {
-    while (next < keys.length) {
-      const [first, ...rest] = keys.slice(next, next + clearKeys)
-      next += 1 + rest.length
-      const result = await workload.caller().write('DEL', first!, rest, { totalMs: tryMsMax })
-      if (result.kind !== 'reply') left += 1 + rest.length
-      done += 1 + rest.length
-      meter.tick('clean-up', done / keys.length, done)
-    }
-  }
-  await Promise.all(Array.from({ length: clearConcurrency }, work))
+  await inParallel([...partsOf(keys, clearKeys)], clearConcurrency, async part => {
+    const result = await workload.caller().write('DEL', part[0]!, part.slice(1), { totalMs: tryMsMax })
+    if (result.kind !== 'reply') left += part.length
+    done += part.length
+    meter.tick('clean-up', done / keys.length, done)
+  })
   return left
-}
-
-// --- Nodes ----------------------------------------------------------------------------------------------------------
-
-/** The cluster's live nodes, refreshed periodically because membership can change. */
-class LiveNodes {
-  map: MapResponse
-  private readonly cluster: VerifyCluster
-  private readonly timer: NodeJS.Timeout
-  private isRefreshing = false
-
-  constructor(cluster: VerifyCluster, map: MapResponse) {
-    this.cluster = cluster
-    this.map = map
-    this.timer = setInterval(() => {
-      if (!this.isRefreshing) void this.refresh()
-    }, mapEveryMs)
-    this.timer.unref()
-  }
-
-  nodes(): { readonly id: string; readonly address: string }[] {
-    return this.map.nodes
-      .filter(node => node.clientAddress !== '' && node.state === 'alive')
-      .map(node => ({ id: node.nodeId, address: node.clientAddress }))
-  }
-
-  addresses(): string[] {
-    return this.nodes().map(each => each.address)
-  }
-
-  /** `draw` is a random number in [0, 1). */
-  pick(draw: number): string {
-    const all = this.addresses()
-    const among = all.length > 0 ? all : this.map.nodes.map(node => node.clientAddress)
-    return among[Math.floor(draw * among.length)]!
-  }
-
-  /** Keeps the previous map if no node responds. */
-  async refresh(): Promise<void> {
-    this.isRefreshing = true
-    try {
-      this.map = await this.cluster.map()
-    } catch {
-    } finally {
-      this.isRefreshing = false
-    }
-  }
-
-  close(): void {
-    clearInterval(this.timer)
-  }
 }
 
 /** Converts running counts to rates for progress reports. */

@@ -10,9 +10,9 @@ import {
   ProduceResponse,
 } from '../../../../src/base/gen/log/v1/log.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
-import { RawClient } from '../../../../src/tools/bench/against/raw-client.ts'
 import { Batches, BenchStream } from '../../../../src/tools/bench/bench-stream.ts'
 import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
+import { RawClient } from '../../../../src/tools/bench/raw-client.ts'
 import { progressReporter } from './suite.ts'
 
 export const recordBytes = 1_024

@@ -1,13 +1,13 @@
 /**
- * A minimal client that makes unary gRPC calls with pre-encoded messages over one connection to one node. Both sides
- * use it, so only the servers differ. Calls to a killed node fail immediately and are not retried.
+ * A minimal client that makes unary gRPC calls with pre-encoded messages over one connection to one node. Both sides of a
+ * comparison use it, so only the servers differ. Calls to a killed node fail immediately and are not retried.
  */
-import type { Security } from '../../../client/core/tls.ts'
-import { NodeConnection } from '../node-connection.ts'
+import type { Security } from '../../client/core/tls.ts'
+import { NodeConnection } from './node-connection.ts'
 
-export type RawCallback = (failure: string | null, response: Uint8Array) => void
+export type RawCallback = (failure: string | null, response: Buffer) => void
 
-const nothing = new Uint8Array()
+const nothing = Buffer.alloc(0)
 
 export class RawClient {
   private readonly connection: NodeConnection
@@ -17,7 +17,7 @@ export class RawClient {
   }
 
   send(path: string, message: Uint8Array, respond: RawCallback, msMax?: number): void {
-    let response: Uint8Array = nothing
+    let response: Buffer = nothing
     const call = this.connection.call(path, {
       message: bytes => {
         response = bytes
