@@ -2,8 +2,10 @@
  * The hosts that are reached without a proxy, whether they are buckets or nodes. `proxy-from-env`, which `proxy-agent` uses too, ignores
  * three common kinds of item, and would send those calls to the proxy: `10.0.0.0/8`, `::1`, and `example.com` for its subdomains.
  */
-import { BlockList, isIP, isIPv6 } from 'node:net'
+
+import { isIP, isIPv6 } from 'node:net'
 import { splitAddress } from './address.ts'
+import { isIn } from './networks.ts'
 
 const withoutBrackets = (host: string) => host.replace(/^\[|\]$/g, '')
 
@@ -11,17 +13,12 @@ export const exemptionsIn = (env: NodeJS.ProcessEnv) => env.no_proxy || env.NO_P
 
 /** An item of the list is `*`, a domain with its subdomains, an address or a CIDR range. A domain or address may have a port. */
 export function isExempt(list: string, host: string, port: number): boolean {
-  const familyOf = (address: string) => (isIPv6(address) ? 'ipv6' : 'ipv4')
   return list
     .toLowerCase()
     .split(/[\s,]+/)
     .some(item => {
       const [, network = '', bits] = /^(.*)\/(\d+)$/.exec(item) ?? []
-      if (isIP(network) && Number(bits) <= (isIPv6(network) ? 128 : 32)) {
-        const range = new BlockList()
-        range.addSubnet(network, Number(bits), familyOf(network))
-        return range.check(host, familyOf(host))
-      }
+      if (isIP(network) && Number(bits) <= (isIPv6(network) ? 128 : 32)) return isIn([item], host)
       const bare = isIPv6(item) ? item : item.replace(new RegExp(`:${port}$`), '')
       const name = withoutBrackets(bare).replace(/^\*?\./, '')
       return item === '*' || (name !== '' && (host === name || (!isIP(host) && host.endsWith(`.${name}`))))

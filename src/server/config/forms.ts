@@ -166,36 +166,40 @@ export const address: Form<string> = {
   format: value => value,
 }
 
-export const addresses: Form<readonly string[]> = {
-  name: 'list',
-  accepted: 'a comma-separated list of addresses, such as node1:8080,node2:8080',
-  parse: value => {
-    const items = value.split(',').map(item => item.trim())
-    return items.every(item => address.parse(item) !== undefined) ? items : undefined
-  },
-  format: value => value.join(','),
+/** `itemsOf` splits a value, and `isValid` checks each item. */
+function list(
+  accepted: string,
+  itemsOf: (value: string) => string[],
+  isValid: (item: string) => boolean,
+): Form<readonly string[]> {
+  return {
+    name: 'list',
+    accepted: `a comma-separated list of ${accepted}`,
+    parse: value => [itemsOf(value)].find(items => items.every(isValid)),
+    format: value => value.join(','),
+  }
 }
 
-export const networks: Form<readonly string[]> = {
-  name: 'list',
-  accepted: 'a comma-separated list of IP addresses or CIDR blocks, such as 10.244.0.0/16,fd00::/64',
-  parse: value => {
-    const list = value.split(',').flatMap(each => each.trim() || [])
-    return list.every(isNetwork) ? list : undefined
-  },
-  format: value => value.join(','),
-}
+const allItems = (value: string) => value.split(',').map(item => item.trim())
+const filledItems = (value: string) => allItems(value).filter(item => item !== '')
 
-export const trustedNetworks: Form<readonly string[]> = {
-  ...networks,
-  accepted: `a comma-separated list of IP addresses, CIDR blocks or ${localSubnets}, such as 10.0.0.0/24,fd00::/64`,
-  parse: value => {
-    const list = value.split(',').flatMap(each => each.trim() || [])
-    return list.every(each => each === localSubnets || (isNetwork(each) && !hasIPv4Prefix(each)))
-      ? list
-      : undefined
-  },
-}
+export const addresses = list(
+  'addresses, such as node1:8080,node2:8080',
+  allItems,
+  item => address.parse(item) !== undefined,
+)
+
+export const networks = list(
+  'IP addresses or CIDR blocks, such as 10.244.0.0/16,fd00::/64',
+  filledItems,
+  isNetwork,
+)
+
+export const trustedNetworks = list(
+  `IP addresses, CIDR blocks or ${localSubnets}, such as 10.0.0.0/24,fd00::/64`,
+  filledItems,
+  item => item === localSubnets || (isNetwork(item) && !hasIPv4Prefix(item)),
+)
 
 /** The prefix of `::ffff:10.0.0.0/8` counts from the start of the IPv6 address, so that range holds every IPv4 address. */
 function hasIPv4Prefix(network: string): boolean {
@@ -208,27 +212,17 @@ function isNetwork(value: string): boolean {
   return isIP(address) !== 0 && Number(prefix) <= (isIP(address) === 4 ? 32 : 128)
 }
 
-export const masterNames: Form<readonly string[]> = {
-  name: 'list',
-  accepted:
-    'a comma-separated list of names in printable ASCII without spaces, such as mymaster,gitlab-redis',
-  parse: value => {
-    const list = value.split(',').flatMap(each => each.trim() || [])
-    return list.every(name => /^[!-~]+$/.test(name)) ? list : undefined
-  },
-  format: value => value.join(','),
-}
+export const masterNames = list(
+  'names in printable ASCII without spaces, such as mymaster,gitlab-redis',
+  filledItems,
+  name => /^[!-~]+$/.test(name),
+)
 
-export const hostNames: Form<readonly string[]> = {
-  name: 'list',
-  accepted:
-    'a comma-separated list of host names, such as db.example.com,.corp.example (a leading dot matches subdomains)',
-  parse: value => {
-    const items = value.split(',').map(item => item.trim().toLowerCase())
-    return items.every(item => hostPattern.test(item.replace(/^\./, ''))) ? items : undefined
-  },
-  format: value => value.join(','),
-}
+export const hostNames = list(
+  'host names, such as db.example.com,.corp.example (a leading dot matches subdomains)',
+  value => allItems(value.toLowerCase()),
+  item => hostPattern.test(item.replace(/^\./, '')),
+)
 
 /** Splits `host:port`, `host`, `[v6]:port` or `[v6]`. Returns undefined for anything else. */
 export function splitAddress(value: string): { host: string; port: number | undefined } | undefined {

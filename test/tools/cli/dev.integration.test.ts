@@ -12,7 +12,7 @@ import { DevCluster } from '../../../src/tools/cli/dev/cluster.ts'
 import { shortOf } from '../../../src/tools/cli/dev/echo.ts'
 import { socketPath } from '../../../src/tools/cli/dev/socket.ts'
 import { devStartSubcommand } from '../../../src/tools/cli/dev/start.ts'
-import { Lines, LogFile } from '../../../src/tools/cli/server/log-file.ts'
+import { LogFile } from '../../../src/tools/cli/server/log-file.ts'
 import { basePort } from '../../support/base-port.ts'
 import { programArguments } from '../../support/program.ts'
 import { type FakeShell, fakeNode, fakeShell } from './fake-cluster.ts'
@@ -262,14 +262,6 @@ describe('a log file', () => {
     const log = new LogFile(path)
     log.writeLine('lost')
     await log.close()
-  })
-
-  it('reassembles lines from chunks that are split anywhere, even within a character', () => {
-    const lines: string[] = []
-    const cutter = new Lines(line => lines.push(line))
-    for (const byte of Buffer.from('eins\nzwölf\n\nrest')) cutter.push(Uint8Array.of(byte))
-    cutter.end()
-    assert.deepEqual(lines, ['eins', 'zwölf', '', 'rest'])
   })
 })
 

@@ -32,7 +32,7 @@ export const devAddNodeSubcommand: Subcommand = {
     }
     if (response.kind !== 'added')
       throw new Error(response.kind === 'failed' ? response.why : `unexpected response: ${response.kind}`)
-    const { node, address, reach = '' } = response
+    const { node, address, reach } = response
     const text = `${node} joined at ${address}; follow the rebalancing with "${programName(shell.env)} rebalance --watch${reach}"`
     printResult(input, shell, { node_id: node, address }, text)
     return exitCodes.done

@@ -4,6 +4,7 @@
  * process group, so Ctrl-C reaches it only through that pipe.
  */
 
+import { once } from 'node:events'
 import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { createConnection } from 'node:net'
 import { join, relative } from 'node:path'
@@ -13,12 +14,14 @@ import type { StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
 import { ManagedProcess } from '../../../base/lib/managed-process.ts'
+import { linesOf } from '../../../base/lib/saved-text.ts'
+import { shellWords } from '../../../base/lib/shell-words.ts'
 import { freePort } from '../../../base/net/free-port.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { Nodes } from '../core/connection.ts'
 import { programName } from '../core/npx.ts'
 import type { Output } from '../core/shell.ts'
-import { Lines, LogFile } from '../server/log-file.ts'
+import { LogFile } from '../server/log-file.ts'
 import { echoOf } from './echo.ts'
 import { checkCertificates, type DevTls } from './tls.ts'
 
@@ -162,12 +165,9 @@ export class DevCluster {
     await this.findRedisClusterPort(number)
     const child = this.spawn(number, seeds, false)
     onProgress(`starting ${child.id} at ${child.address}`)
-    let hasEnded = false
-    void child.ended.then(() => {
-      hasEnded = true
-    })
+
     let last = ''
-    while (!signal.aborted && !hasEnded) {
+    while (!signal.aborted && child.process.isRunning) {
       const state =
         (await this.status(signal))?.nodes.find(each => each.nodeId === child.id)?.state ?? 'not known yet'
       if (state === 'alive') return { node: child.id, address: child.address }
@@ -176,7 +176,9 @@ export class DevCluster {
       await pause(pollMs, signal)
     }
     throw new Error(
-      hasEnded ? `${child.id} exited before it joined: see ${this.logOf(child.id)}` : 'npm start is stopping',
+      child.process.isRunning
+        ? 'npm start is stopping'
+        : `${child.id} exited before it joined: see ${this.logOf(child.id)}`,
     )
   }
 
@@ -256,14 +258,14 @@ export class DevCluster {
     const child = new ManagedProcess({ command: [...this.options.program, ...args], env, isSupervised: true })
     const log = new LogFile(this.logOf(id))
     const echo = echoOf(id, this.logOf(id), this.options, text => this.print(text))
-    for (const stream of child.outputs) {
-      const lines = new Lines(line => {
-        log.writeLine(line)
-        if (!this.isStopping) echo(line)
-      })
-      stream.on('data', (chunk: Uint8Array) => lines.push(chunk))
-      stream.on('end', () => lines.end())
-    }
+    const outputs = child.outputs.map(async stream => {
+      for await (const lines of linesOf(stream, { lineBytesMax: Number.POSITIVE_INFINITY, isRaw: true }))
+        for (const line of lines.map(String)) {
+          log.writeLine(line)
+          if (!this.isStopping) echo(line)
+        }
+    })
+    const read = Promise.allSettled(outputs)
     const ended = child.ended.then(({ code, signal, error }) => {
       this.children.delete(id)
       if (this.children.size === 0) this.nothingRuns.resolve()
@@ -276,7 +278,7 @@ export class DevCluster {
         const work = this.explain(id, dir, code, signal, restart).finally(() => this.settling.delete(work))
         this.settling.add(work)
       }
-      return log.close()
+      return read.then(() => log.close())
     })
     const started = { id, address: this.addressOf(number), process: child, ended }
     this.children.set(id, started)
@@ -303,7 +305,7 @@ export class DevCluster {
       signal !== null ? `was killed by ${signal}` : code === 0 ? 'was stopped' : `exited with status ${code}`
     const log = signal === null && code !== 0 ? ` (log: ${this.logOf(id)})` : ''
     this.print(
-      `${id} ${how}${log}; the other nodes keep running. To restart it:\n  ${programName(this.options.env)} ${restart.map(inShell).join(' ')}`,
+      `${id} ${how}${log}; the other nodes keep running. To restart it:\n  ${programName(this.options.env)} ${shellWords(restart)}`,
     )
     void this.watchFor(id)
   }
@@ -402,10 +404,6 @@ export class DevCluster {
   }
 }
 
-function inShell(word: string): string {
-  return /^[A-Za-z0-9_./:,@=+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
-}
-
 function numbersOf(dataDir: string, pattern: RegExp): number[] {
   mkdirSync(dataDir, { recursive: true })
   return readdirSync(dataDir, { withFileTypes: true })
@@ -429,14 +427,10 @@ const otherBasePort = (port: number): number => (port < 60_000 ? port + 1_000 : 
 
 /** Probes by connecting, because listening could take the port from a node that is starting. */
 function isOpen(port: number): Promise<boolean> {
-  return new Promise(resolve => {
-    const socket = createConnection({ host, port })
-    const end = (isReady: boolean) => {
-      socket.destroy()
-      resolve(isReady)
-    }
-    socket.once('connect', () => end(true)).once('error', () => end(false))
-  })
+  const socket = createConnection({ host, port })
+  return once(socket, 'connect')
+    .then(Boolean, () => false)
+    .finally(() => socket.destroy())
 }
 
 async function isFree(port: number): Promise<boolean> {

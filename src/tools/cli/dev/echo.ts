@@ -38,7 +38,7 @@ const ownFields = new Set(['level', 'time', 'msg', 'node'])
 export function shortOf(colors: Colors, line: string): string | null {
   const record = tryJsonObject(line)
   if (record === null) return line
-  if (typeof record !== 'object' || record === null) return line
+
   if (record.level !== 'warn' && record.level !== 'error') return null
   const level = record.level === 'warn' ? colors.yellow('warn') : colors.red('error')
   const fields = Object.entries(record)

@@ -8,25 +8,28 @@
  *   → {"kind":"add-node"}  ← {"kind":"progress","text":"…"} …  ← {"kind":"added","node":"node4","address":"…"}
  *                                                        or  ← {"kind":"failed","why":"…"}
  */
+
 import { createHash } from 'node:crypto'
+import { once } from 'node:events'
 import { rmSync } from 'node:fs'
 import { createConnection, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, relative, resolve } from 'node:path'
-import { Lines } from '../server/log-file.ts'
+import { textLinesOf } from '../../../base/lib/saved-text.ts'
 
 export type SupervisorRequest = { readonly kind: 'who' } | { readonly kind: 'add-node' }
 
 export type SupervisorResponse =
   | { readonly kind: 'who'; readonly pid: number }
   | { readonly kind: 'progress'; readonly text: string }
-  /** `reach` holds the options that a subcommand needs to reach the cluster. Older supervisors omit it. */
-  | { readonly kind: 'added'; readonly node: string; readonly address: string; readonly reach?: string }
+  /** `reach` holds the options that a subcommand needs to reach the cluster.  */
+  | { readonly kind: 'added'; readonly node: string; readonly address: string; readonly reach: string }
   | { readonly kind: 'failed'; readonly why: string }
 
 /** The path in sockaddr_un is limited to 108 bytes on Linux and 104 on macOS, including the final NUL. */
 const pathBytesMax = 100
 const identifyMsMax = 2_000
+const lineBytesMax = 64 * 1024
 
 /** `DATA/dev.sock`. If that path is too long for a socket, a name derived from it in the temporary directory. */
 export function socketPath(dataDir: string): string {
@@ -39,36 +42,27 @@ export function socketPath(dataDir: string): string {
 }
 
 /** Sends a request and waits for the final response. Returns null if no supervisor is listening. */
-export function sendRequest(
+export async function sendRequest(
   path: string,
   request: SupervisorRequest,
   onProgress: (text: string) => void,
   signal?: AbortSignal,
 ): Promise<SupervisorResponse | null> {
-  return new Promise((settle, reject) => {
-    const socket = createConnection(path)
-    const stop = () => socket.destroy(new Error('interrupted'))
-    const finish = (response: SupervisorResponse | null) => {
-      signal?.removeEventListener('abort', stop)
-      socket.destroy()
-      settle(response)
-    }
-    signal?.addEventListener('abort', stop, { once: true })
-    if (request.kind === 'who')
-      socket.setTimeout(identifyMsMax, () => socket.destroy(new Error('no response')))
-    const lines = new Lines(line => {
+  const socket = createConnection({ path, ...(signal && { signal }) })
+  if (request.kind === 'who') socket.setTimeout(identifyMsMax, () => socket.destroy(new Error('no response')))
+  socket.write(`${JSON.stringify(request)}\n`)
+  try {
+    for await (const line of textLinesOf(socket, lineBytesMax)) {
       const response: SupervisorResponse = JSON.parse(line)
-      if (response.kind === 'progress') onProgress(response.text)
-      else finish(response)
-    })
-    socket.on('connect', () => socket.write(`${JSON.stringify(request)}\n`))
-    socket.on('data', chunk => lines.push(chunk))
-    socket.on('error', (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ENOENT' || error.code === 'ECONNREFUSED' || error.code === 'ENOTSOCK') finish(null)
-      else reject(error)
-    })
-    socket.on('close', () => reject(new Error('npm start exited before it responded')))
-  })
+      if (response.kind !== 'progress') return response
+      onProgress(response.text)
+    }
+  } catch (error) {
+    if (['ENOENT', 'ECONNREFUSED', 'ENOTSOCK'].includes((error as NodeJS.ErrnoException).code ?? ''))
+      return null
+    throw error
+  }
+  throw new Error('npm start exited before it responded')
 }
 
 export type SupervisorHandler = (
@@ -84,27 +78,16 @@ export async function listen(
   const other = await sendRequest(path, { kind: 'who' }, () => {})
   if (other?.kind === 'who') return { pid: other.pid }
   rmSync(path, { force: true })
-  const server = createServer(socket => converse(socket, handle))
-  await new Promise<void>((done, reject) => {
-    server.once('error', reject)
-    server.listen(path, done)
-  })
+  // A client may disconnect at any time. Its request still completes.
+  const server = createServer(socket => void converse(socket, handle).catch(() => {}))
+  await once(server.listen(path), 'listening')
   return server
 }
 
-function converse(socket: Socket, handle: SupervisorHandler): void {
+async function converse(socket: Socket, handle: SupervisorHandler): Promise<void> {
   const respond = (message: SupervisorResponse) => {
     if (socket.writable) socket.write(`${JSON.stringify(message)}\n`)
   }
-  const lines = new Lines(line => {
-    try {
-      const request: SupervisorRequest = JSON.parse(line)
-      handle(request, respond)
-    } catch {
-      socket.destroy()
-    }
-  })
-  socket.on('data', chunk => lines.push(chunk))
-  // The client may disconnect at any time. Its request still completes.
-  socket.on('error', () => socket.destroy())
+  socket.on('error', () => {})
+  for await (const line of textLinesOf(socket, lineBytesMax)) handle(JSON.parse(line), respond)
 }

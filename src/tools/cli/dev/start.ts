@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -162,7 +163,7 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
       for (const line of hints(options, cluster)) print(`  ${colors.bold(line)}`)
       print('\nCtrl-C stops all nodes; their data is preserved.')
     }
-    await Promise.race([cluster.emptied, aborted(signal)])
+    await Promise.race([cluster.emptied, signal.aborted || once(signal, 'abort')])
     if (!signal.aborted) {
       print('all nodes have exited')
       return exitCodes.failed
@@ -238,11 +239,4 @@ function reachOf({ tls }: DevOptions, cluster: DevCluster): string {
       ? ''
       : ` --tls-ca-path ${files.ca} --tls-cert-path ${files.cert} --tls-key-path ${files.key}`
   return nodeOption(cluster) + certificates
-}
-
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise(resolve => {
-    if (signal.aborted) resolve()
-    signal.addEventListener('abort', () => resolve(), { once: true })
-  })
 }

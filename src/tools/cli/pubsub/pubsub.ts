@@ -1,9 +1,10 @@
 /** The subcommands `publish` and `subscribe`. Blocking pops go through `run`. */
-import { messageJson } from '../../../base/api/json/message.ts'
+
+import { messageJson, type PublishedMessage } from '../../../base/api/json/message.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { maxOf, printEach } from '../core/listen.ts'
 import { countText, isJson, printJson, printResult, quoted } from '../core/print.ts'
 import { type Subcommand, UsageError } from '../core/shell.ts'
-import { integerOf } from '../streams/streams.ts'
 
 export const publishSubcommand: Subcommand = {
   path: ['publish'],
@@ -53,8 +54,7 @@ export const subscribeSubcommand: Subcommand = {
     const { positionals, options } = input
     const { stdout, stderr, signal } = shell
     if (positionals.length === 0) throw new UsageError(['at least one channel is required'])
-    const max =
-      options.max === undefined ? Infinity : integerOf(options.max, '--max', 1, Number.MAX_SAFE_INTEGER)
+    const max = maxOf(input)
     return await withNodes(input, shell, async nodes => {
       const client = await nodes.listening()
       const onReconnect = () =>
@@ -62,22 +62,13 @@ export const subscribeSubcommand: Subcommand = {
       const subscription = client[options.pattern === true ? 'psubscribe' : 'subscribe'](positionals, {
         onReconnect,
       })
-      const close = () => subscription.close()
-      signal.addEventListener('abort', close, { once: true })
-      if (signal.aborted) close()
-      let printed = 0
-      try {
-        await subscription.ready()
-        if (!signal.aborted) stderr.write('subscribed; waiting for messages\n')
-        for await (const each of subscription) {
-          if (isJson(input)) printJson(stdout, messageJson(each))
-          else stdout.write(`${quoted(each.channel)} ${quoted(each.message)}\n`)
-          if (++printed >= max) break
-          await stdout.drained?.()
-        }
-      } finally {
-        signal.removeEventListener('abort', close)
+      const print = (each: PublishedMessage) => {
+        if (isJson(input)) printJson(stdout, messageJson(each))
+        else stdout.write(`${quoted(each.channel)} ${quoted(each.message)}\n`)
       }
+      await printEach(subscription, max, shell, print, () => {
+        if (!signal.aborted) stderr.write('subscribed; waiting for messages\n')
+      })
     })
   },
 }

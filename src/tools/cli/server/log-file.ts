@@ -9,8 +9,6 @@ import { LogWriter } from '../../../base/lib/log-writer.ts'
 
 /** A node's current and rotated log files together take at most twice this size. */
 export const logFileBytesMax = 16 * 2 ** 20
-/** A longer line is passed on in parts. */
-const lineBytesMax = 64 * 1024
 
 export class LogFile {
   private readonly path: string
@@ -52,28 +50,5 @@ export class LogFile {
   private release(): void {
     if (this.descriptor !== null) closeSync(this.descriptor)
     this.descriptor = null
-  }
-}
-
-/** Splits chunks into lines. */
-export class Lines {
-  private rest = ''
-  private readonly decoder = new TextDecoder()
-  private readonly onLine: (line: string) => void
-
-  constructor(onLine: (line: string) => void) {
-    this.onLine = onLine
-  }
-
-  push(chunk: Uint8Array): void {
-    const parts = (this.rest + this.decoder.decode(chunk, { stream: true })).split('\n')
-    this.rest = parts.pop()!
-    for (const line of parts) this.onLine(line)
-    if (this.rest.length > lineBytesMax) this.end()
-  }
-
-  end(): void {
-    if (this.rest !== '') this.onLine(this.rest)
-    this.rest = ''
   }
 }

@@ -3,7 +3,9 @@
  * `main.ts` supplies the node itself.
  */
 
+import { addAbortListener } from 'node:events'
 import { RoundhouseError } from '../../../base/errors.ts'
+import { Pause } from '../../../base/lib/clock.ts'
 import { createLogger, type Logger, type LoggerOptions, type RootLogger } from '../../../base/lib/logger.ts'
 import { configNotes, notesOn } from '../../../server/config/file-values.ts'
 import { readFiles, readSettings, settingFlags } from '../../../server/config/settings.ts'
@@ -83,10 +85,7 @@ async function serve(
   startNode: StartNode,
   signal: AbortSignal,
 ): Promise<number> {
-  const stopped = new Promise<'stop'>(resolve => {
-    if (signal.aborted) resolve('stop')
-    signal.addEventListener('abort', () => resolve('stop'), { once: true })
-  })
+  const stopped = new Promise<'stop'>(resolve => addAbortListener(signal, () => resolve('stop')))
   for (;;) {
     const end = await runNode(settings, logger, startNode, signal, stopped)
     if (typeof end === 'number') return end
@@ -132,12 +131,9 @@ async function runNode(
  */
 async function endWithin(logger: Logger, stop: () => Promise<void>): Promise<number> {
   logger.info('stopping')
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<'late'>(resolve => {
-    timer = setTimeout(() => resolve('late'), stopMsMax)
-  })
-  const end = await Promise.race([stop(), late])
-  clearTimeout(timer)
+  const late = new Pause()
+  const end = await Promise.race([stop(), late.wait(stopMsMax).then(() => 'late')])
+  late.wake()
   if (end === 'late') {
     logger.error('shutdown timed out, exiting anyway', { limit_ms: stopMsMax })
     return exitCodes.failed

@@ -4,6 +4,7 @@ import { recordJson } from '../../../base/api/json/record.ts'
 import { parseStartPosition } from '../../../base/api/streams/start-position.ts'
 import type { ConsumeOptions } from '../../../client/streams/consumer.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { maxOf } from '../core/listen.ts'
 import { printJson, printValue } from '../core/print.ts'
 import { type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf, streamOf } from './streams.ts'
@@ -68,11 +69,11 @@ export const consumeSubcommand: Subcommand = {
     'partitions that have not reached it are awaited with --follow, and otherwise skipped and listed.',
   run: (input, { stdout, stderr, signal, ...shell }) =>
     withNodes(input, { stdout, stderr, signal, ...shell }, async nodes => {
-      const { from, follow = false, partition, group, assign, max, output } = input.options
+      const { from, follow = false, partition, group, assign, output } = input.options
       if (group !== undefined && partition !== undefined)
         throw new UsageError(['--partition cannot be combined with --group, which assigns the partitions'])
       const isTail = follow === true && group === undefined
-      const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
+      const end = maxOf(input)
       // It is unknown how much a closed pipe received, so this ends the consumer without a commit.
       const { closed } = stdout
       const options = {

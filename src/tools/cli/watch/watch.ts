@@ -4,13 +4,13 @@
  */
 
 import { changeJson } from '../../../base/api/json/change.ts'
-import { cursorText, parseCursor } from '../../../base/api/watch-cursor.ts'
-import { CompactedError, type WatchEvent } from '../../../client/watch/watch.ts'
+import type { WatchEvent } from '../../../client/watch/watch.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
+import { cursorOf, maxOf, printWatch } from '../core/listen.ts'
 import { printJson, quoted } from '../core/print.ts'
 import { type Shell, type Subcommand, UsageError } from '../core/shell.ts'
-import { integerOf, timeText } from '../streams/streams.ts'
+import { timeText } from '../streams/streams.ts'
 
 export const watchSubcommand: Subcommand = {
   path: ['watch'],
@@ -49,42 +49,14 @@ export const watchSubcommand: Subcommand = {
   run: (input, shell) =>
     withDatabase(input, shell, async nodes => {
       const [key] = input.positionals
-      const { prefix, from, max, output } = input.options
-      const { stdout, stderr, signal } = shell
+      const { prefix, output } = input.options
       if ((key === undefined) === (prefix === undefined))
         throw new UsageError(['expected either a key or --prefix'])
-      const cursor = from === undefined ? undefined : parseCursor(String(from))
-      if (cursor === null)
-        throw new UsageError([`--from: ${JSON.stringify(from)} is not a cursor, such as 0:12,1:9`])
-      const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
+      const [cursor, max] = [cursorOf(input), maxOf(input)]
       const client = await nodes.listening()
       const target = key === undefined ? { prefix: String(prefix) } : { key }
       const watcher = client.watch({ ...target, from: cursor })
-      const close = () => watcher.close()
-      signal.addEventListener('abort', close, { once: true })
-      if (signal.aborted) close()
-      let printed = 0
-      let isTaken = false
-      try {
-        await watcher.ready()
-        isTaken = true
-        for await (const change of watcher) {
-          print(change, output === 'json', shell)
-          if (++printed >= end) break
-          await stdout.drained?.()
-        }
-      } catch (error) {
-        // A rejected cursor cannot be resumed from.
-        isTaken ||= error instanceof CompactedError
-        throw error
-      } finally {
-        signal.removeEventListener('abort', close)
-        const text = cursorText(
-          Object.entries(watcher.cursor).map(([shard, position]) => [Number(shard), position]),
-        )
-        if (isTaken && text !== '' && output === 'json') printJson(stdout, { cursor: text })
-        else if (isTaken && text !== '') stderr.write(`resume with: --from ${text}\n`)
-      }
+      await printWatch(watcher, max, input, shell, change => print(change, output === 'json', shell))
     }),
 }
 
