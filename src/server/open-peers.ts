@@ -1,5 +1,5 @@
 import { hasCode, RoundhouseError } from '../base/errors.ts'
-import { systemClock } from '../base/lib/clock.ts'
+import { resultOr, systemClock } from '../base/lib/clock.ts'
 import { deferred } from '../base/lib/deferred.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import { systemRandom } from '../base/lib/prng.ts'
@@ -150,9 +150,6 @@ async function keepResolving(name: ClusterName, log: Logger): Promise<() => void
       (error: Error) => log.debug('the cluster name could not be resolved', { error: error.message }),
     )
   const timer = setInterval(() => void refresh(), clusterNameLookupMs).unref()
-  await Promise.race([
-    refresh(),
-    new Promise<void>(resolve => void systemClock.after(firstLookupMsMax, resolve)),
-  ])
+  await resultOr(refresh(), null, systemClock, firstLookupMsMax)
   return () => clearInterval(timer)
 }

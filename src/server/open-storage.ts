@@ -1,8 +1,10 @@
 /** Opens what a node keeps on disk, and creates the background tasks that maintain it. */
+
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { RoundhouseError } from '../base/errors.ts'
 import { systemClock } from '../base/lib/clock.ts'
+import { settled } from '../base/lib/deferred.ts'
 import { fileBytesMax } from '../base/lib/open-files.ts'
 import { systemRandom } from '../base/lib/prng.ts'
 import { FileLoader } from '../base/system/file-loader.ts'
@@ -71,12 +73,7 @@ export async function openStorage({ settings, log, memory: { plan }, directory, 
     load: loader.filesIn(path),
     onNoSpace: error => space.noteNoSpace(`the journal: ${error.message}`),
   })
-  opened.push(
-    () =>
-      new Promise<void>((resolve, reject) =>
-        journal.close(error => (error === null ? resolve() : reject(error))),
-      ),
-  )
+  opened.push(() => settled(done => journal.close(done)))
   usage.journalBytes = () => journal.usedBytes
   if (torn !== null)
     log.warn('journal: discarded a torn last frame', { path: torn.path, position: torn.position })

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../base/errors.ts'
 import { systemClock } from '../base/lib/clock.ts'
+import { settled } from '../base/lib/deferred.ts'
 import { systemRandom } from '../base/lib/prng.ts'
 import type { JournalRecord } from '../cluster/shard/ports.ts'
 import { decodeConfiguration, encodeConfiguration, startOf } from '../cluster/shard/replica/configuration.ts'
@@ -76,12 +77,8 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
     groups: groups.sort((a, b) => (a.group ?? -1) - (b.group ?? -1)),
     force: () => {
       const records = [...forced].map(([replica, written]) => ({ replica, entries: [], ...written }))
-      return new Promise<void>((resolve, reject) => {
-        journal.write(records, error =>
-          error === null
-            ? resolve()
-            : reject(new RoundhouseError('STORAGE_FAILED', { what: 'journal', why: error.message })),
-        )
+      return settled(done => journal.write(records, done)).catch((error: Error) => {
+        throw new RoundhouseError('STORAGE_FAILED', { what: 'journal', why: error.message })
       })
     },
     close: async () => {

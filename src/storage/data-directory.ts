@@ -33,7 +33,7 @@ import { assert } from '../base/lib/assert.ts'
 import { fromUtf8 } from '../base/lib/bytes.ts'
 import { crc32 } from '../base/lib/crc.ts'
 import type { Random } from '../base/lib/prng.ts'
-import { copyOwnership } from '../base/lib/replace-file.ts'
+import { copyOwnership, syncDirectory } from '../base/lib/replace-file.ts'
 import { systemReason } from '../base/lib/system-reason.ts'
 import { isLockName, type LockResult, lockDirectory } from './directory-lock.ts'
 import { reserveName } from './disk-space.ts'
@@ -411,13 +411,4 @@ function writeIdentity(path: string, identity: NodeIdentity): void {
   }
   renameSync(temporary, join(path, fileName))
   syncDirectory(path)
-}
-
-function syncDirectory(path: string): void {
-  const descriptor = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY)
-  try {
-    fsyncSync(descriptor)
-  } finally {
-    closeSync(descriptor)
-  }
 }

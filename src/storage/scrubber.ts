@@ -1,4 +1,4 @@
-import type { Clock } from '../base/lib/clock.ts'
+import { type Clock, Pause } from '../base/lib/clock.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import { type ScrubFinding, type ScrubOptions, scrubState } from './state/upkeep/state-scrub.ts'
 
@@ -62,7 +62,7 @@ export class Scrubber {
   private running: Promise<void> = Promise.resolve()
   private cancelTimer: () => void = () => {}
   private retryMs = retryMsMin
-  private wakeUp: () => void = () => {}
+  private readonly pause = new Pause()
   readonly counters = { rounds: 0, statesRead: 0, entriesBroken: 0, statesBroken: 0 }
   /** Why the last round was aborted, as a clause for the status. Null if it was not. */
   failure: string | null = null
@@ -80,7 +80,7 @@ export class Scrubber {
   async close(): Promise<void> {
     this.cancelTimer()
     this.abort.abort()
-    this.wakeUp()
+    this.pause.wake()
     await this.running
   }
 
@@ -158,10 +158,7 @@ export class Scrubber {
         from = next
         // Yield after every step, however small, since this runs on the main thread.
         const pauseMs = Math.max(1, (bytes * 1000) / bytesPerSecond)
-        await new Promise<void>(resolve => {
-          this.wakeUp = resolve
-          clock.after(pauseMs, resolve)
-        })
+        await this.pause.wait(pauseMs, clock)
       }
     }
     return total

@@ -4,7 +4,7 @@
  * disk, so a restart simply measures again.
  */
 import { isError } from '../base/errors.ts'
-import type { Clock } from '../base/lib/clock.ts'
+import { type Clock, Pause } from '../base/lib/clock.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import type { PunchResult, StateUsage } from './state/upkeep/state-space.ts'
 
@@ -60,7 +60,7 @@ export class SpaceReclaimer {
   /** Why free space is not being returned, as a clause for the status. The state of the disk covers a lack of space. */
   failure: string | null = null
   private isClosed = false
-  private wake: () => void = () => {}
+  private readonly rest = new Pause()
   private running: Promise<void> = Promise.resolve()
 
   constructor(options: SpaceReclaimerOptions) {
@@ -88,7 +88,7 @@ export class SpaceReclaimer {
   /** Waits for the current step only. */
   async close(): Promise<void> {
     this.isClosed = true
-    this.wake()
+    this.rest.wake()
     await this.running
   }
 
@@ -187,9 +187,6 @@ export class SpaceReclaimer {
 
   private pause(ms: number): Promise<void> {
     if (this.isClosed) return Promise.resolve()
-    return new Promise(resolve => {
-      this.wake = resolve
-      this.options.clock.after(ms, resolve)
-    })
+    return this.rest.wait(ms, this.options.clock)
   }
 }

@@ -1,6 +1,7 @@
 /** Assembles the protocols that a node serves, and the listener and limits that they share. */
 
 import { assert } from '../base/lib/assert.ts'
+import { resultOr } from '../base/lib/clock.ts'
 import { RejectionReporter } from '../base/net/rejections.ts'
 import { plainCall } from '../cluster/node/ports.ts'
 import { authenticator } from './auth/authenticator.ts'
@@ -134,13 +135,7 @@ export function createServer(given: ServerOptions): Server {
     if (drained !== null) return drained
     const isEmpty = listener.drain()
     endStreams()
-    drained = new Promise(resolve => {
-      const cancel = clock.after(graceMs, resolve)
-      void isEmpty.then(() => {
-        cancel()
-        resolve()
-      })
-    })
+    drained = resultOr(isEmpty, undefined, clock, graceMs)
     return drained
   }
 

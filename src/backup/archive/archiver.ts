@@ -7,7 +7,7 @@
  * Only a backup from within a run can be rolled forward by it.
  */
 import { hasCode, isTransient, RoundhouseError } from '../../base/errors.ts'
-import type { Clock } from '../../base/lib/clock.ts'
+import { type Clock, Pause } from '../../base/lib/clock.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { decodeExcerpts, type LogPosition, type ReadExcerpt } from '../../cluster/shard/archive/excerpts.ts'
@@ -74,7 +74,7 @@ export class Archiver {
   private isStopped = false
   private drains = false
   private isDrained = false
-  private wake = () => {}
+  private readonly pause = new Pause()
   private cancelWatch = () => {}
   private ended: Promise<void> = Promise.resolve()
 
@@ -95,7 +95,7 @@ export class Archiver {
     this.isStopped = true
     this.drains = drains
     this.cancelWatch()
-    this.wake()
+    this.pause.wake()
     await this.ended
     return this.isDrained
   }
@@ -255,7 +255,7 @@ export class Archiver {
   /** Adds rounds until the run ends. Returns null if this process is no longer wanted. Throws Overtaken. */
   private async extend(tail: Tail): Promise<Gap | null> {
     const { clock, onRun, storage } = this.options
-    const images = new ImageCopies(this.options, tail.run!, () => this.wake())
+    const images = new ImageCopies(this.options, tail.run!, () => this.pause.wake())
     const throughMs = tail.positions.map(() => tail.throughMs)
     const missingSinceMs = new Map<number, number>()
     const { idleMs, silenceMs } = paceOf(storage)
@@ -381,12 +381,6 @@ export class Archiver {
 
   private rest(ms: number): Promise<void> {
     if (this.hasEnded) return Promise.resolve()
-    return new Promise(resolve => {
-      const cancel = this.options.clock.after(this.isStopped ? Math.min(ms, roundMs / 4) : ms, resolve)
-      this.wake = () => {
-        cancel()
-        resolve()
-      }
-    })
+    return this.pause.wait(this.isStopped ? Math.min(ms, roundMs / 4) : ms, this.options.clock)
   }
 }

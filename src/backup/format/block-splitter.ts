@@ -1,6 +1,5 @@
 import { RoundhouseError } from '../../base/errors.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
-import { bufferOf } from '../../storage/state/row-codec.ts'
+import { type Bytes, bufferOf } from '../../base/lib/bytes.ts'
 import { blockBytesMax, blockHeadBytes, headerBytes } from '../../storage/state/snapshots/snapshot-format.ts'
 
 const header = { kind: 'header', bytes: headerBytes } as const

@@ -98,6 +98,17 @@ export function writeUint32(bytes: Bytes, at: number, value: number): void {
   bytes[at + 3] = value
 }
 
+export function readUint32LE(bytes: Bytes, at: number): number {
+  return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
+}
+
+export const readUint16 = (bytes: Bytes, at: number) => (bytes[at]! << 8) | bytes[at + 1]!
+
+export function writeUint16(bytes: Bytes, at: number, value: number): void {
+  bytes[at] = value >> 8
+  bytes[at + 1] = value
+}
+
 /** `text` must contain only characters 0–255. */
 export function fromLatin1(text: string): Bytes {
   return Buffer.from(text, 'latin1')
@@ -177,9 +188,6 @@ export function copyBytes(source: Bytes, from: number, to: number, out: Uint8Arr
 /** Up to this length, copying four bytes at a time is faster than creating a view. */
 export const wordsBytesMax = 192
 
-export const dataViewOf = (bytes: Bytes): DataView =>
-  new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-
 /** Like `copyBytes`, and several times as fast for up to `wordsBytesMax` bytes. */
 export function copyWords(
   source: DataView,
@@ -194,6 +202,9 @@ export function copyWords(
   for (; i < to; i++) out.setUint8(at++, source.getUint8(i))
   return at
 }
+
+export const bufferOf = (bytes: Bytes): Buffer =>
+  Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 
 export const viewOf = ({ buffer, byteOffset, length }: Bytes) => new DataView(buffer, byteOffset, length)
 

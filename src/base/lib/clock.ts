@@ -31,6 +31,19 @@ export function sleep(clock: Clock, ms: number): Promise<void> {
   return new Promise(resolve => void clock.after(ms, resolve))
 }
 
+/** Returns the result of `work`, or `fallback` if it fails or takes longer than `ms`. */
+export function resultOr<Result, Fallback>(
+  work: Promise<Result>,
+  fallback: Fallback,
+  clock: Clock,
+  ms: number,
+): Promise<Result | Fallback> {
+  return new Promise(resolve => {
+    const cancel = clock.after(ms, () => resolve(fallback))
+    void work.then(resolve, () => resolve(fallback)).finally(cancel)
+  })
+}
+
 /** Waits for `ms`, or until the signal aborts. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise(resolve => {
@@ -45,15 +58,18 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
   })
 }
 
-/** A pause for one waiter at a time, which `wake` ends early. Unlike a Clock's timer, it keeps the process alive. */
+/** A pause for one waiter at a time, which `wake` ends early. Without a `clock`, it keeps the process alive. */
 export class Pause {
-  private end: () => void = () => {}
+  private end: (() => void) | null = null
 
-  wait(msMax: number): Promise<void> {
+  wait(msMax: number, clock?: Clock): Promise<void> {
     return new Promise(resolve => {
-      const timer = setTimeout(resolve, msMax)
+      const timer = clock === undefined ? setTimeout(resolve, msMax) : undefined
+      const cancel = clock?.after(msMax, resolve)
       this.end = () => {
+        this.end = null
         clearTimeout(timer)
+        cancel?.()
         resolve()
       }
     })
@@ -61,6 +77,6 @@ export class Pause {
 
   /** It has no effect on later waits. */
   wake(): void {
-    this.end()
+    this.end?.()
   }
 }

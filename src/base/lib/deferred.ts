@@ -14,3 +14,8 @@ export function deferred<T>(): Deferred<T> {
   })
   return { promise, resolve, reject }
 }
+
+/** Starts work that ends with a callback. */
+export function settled(start: (done: (error: Error | null) => void) => void): Promise<void> {
+  return new Promise((resolve, reject) => start(error => (error === null ? resolve() : reject(error))))
+}

@@ -1,6 +1,7 @@
 /** Replaces a file that a process of another user may depend on, as when root edits a node's users file. */
 import {
   closeSync,
+  constants,
   existsSync,
   fchmodSync,
   fchownSync,
@@ -52,5 +53,15 @@ export function replaceFile(given: string, text: string): void {
   } finally {
     closeSync(descriptor)
     rmSync(draft, { force: true })
+  }
+}
+
+/** Makes the creations, renames and removals in a directory durable. */
+export function syncDirectory(path: string): void {
+  const descriptor = openSync(path, constants.O_RDONLY | constants.O_DIRECTORY)
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
   }
 }

@@ -5,7 +5,7 @@
 import { ADDRCONFIG, type LookupAddress } from 'node:dns'
 import { lookup } from 'node:dns/promises'
 import { isIP, type LookupFunction } from 'node:net'
-import { type Clock, systemClock } from '../lib/clock.ts'
+import { type Clock, resultOr, systemClock } from '../lib/clock.ts'
 
 export type Lookup = (name: string) => Promise<readonly LookupAddress[]>
 
@@ -47,11 +47,7 @@ export class Names {
   resolveOrRecall(name: string): Promise<readonly LookupAddress[]> {
     const previous = this.latest.get(name)
     const found = this.resolve(name)
-    if (previous === undefined) return found
-    return new Promise(resolve => {
-      const cancel = this.clock.after(patienceMs, () => resolve(previous))
-      void found.then(resolve, () => resolve(previous)).finally(cancel)
-    })
+    return previous === undefined ? found : resultOr(found, previous, this.clock, patienceMs)
   }
 
   private async lookUp(name: string): Promise<readonly LookupAddress[]> {

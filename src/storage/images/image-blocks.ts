@@ -5,13 +5,13 @@
  */
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../base/errors.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../base/lib/bytes.ts'
 import { crc32Combined, crc32Short } from '../../base/lib/crc.ts'
 import { disposable } from '../../base/lib/disposable.ts'
 import { type Image, imageParts, namespaceAt } from '../../core/keyspace/rows/image.ts'
 import { prefixes, writeNumber } from '../../core/keyspace/rows/rows.ts'
 import type { Disk, File } from '../log/ports.ts'
-import { bufferOf, headBytes } from '../state/row-codec.ts'
+import { headBytes } from '../state/row-codec.ts'
 
 const lengthBytes = 4
 /** Where a key's header has its revision (keyspace/rows/rows.ts). */

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
+import { settled } from '../../base/lib/deferred.ts'
 import { disposable } from '../../base/lib/disposable.ts'
 import type { ImageStore, ImageUpload } from '../../cluster/shard/ports.ts'
 import type { Image } from '../../core/keyspace/rows/image.ts'
@@ -69,10 +70,6 @@ export class ImageFiles implements ImageStore {
   remove(id: string): Promise<void> {
     return named(id, () => settled(done => this.disk.removeAsync(imageDirectory(id), done)))
   }
-}
-
-function settled(start: (done: (error: Error | null) => void) => void): Promise<void> {
-  return new Promise((resolve, reject) => start(error => (error === null ? resolve() : reject(error))))
 }
 
 async function named(id: string, work: () => Promise<void>): Promise<void> {

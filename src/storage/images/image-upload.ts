@@ -1,6 +1,6 @@
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../base/errors.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../base/lib/bytes.ts'
 import { crc32Combined, rowChecksum } from '../../base/lib/crc.ts'
 import type { ImageStore, ImageUpload } from '../../cluster/shard/ports.ts'
 import { databaseMax } from '../../core/keyspace/rows/database-rows.ts'
@@ -18,7 +18,7 @@ import { generationAt, hasRowsAt, isPackedAt, prefixes, readNumber } from '../..
 import { soundHeader } from '../../core/keyspace/rows/sound-header.ts'
 import { decodePartition, partitionIdOf } from '../../core/keyspace/streams/partitions.ts'
 import { parseRecordPartName } from '../records/record-logs.ts'
-import { bufferOf, headBytes, keyBytesMax, packedChecksum, unpackRows } from '../state/row-codec.ts'
+import { headBytes, keyBytesMax, packedChecksum, unpackRows } from '../state/row-codec.ts'
 import { blockHead, headerBytesMin } from './image-blocks.ts'
 import { describePartitions, type PartitionRows } from './image-partitions.ts'
 

@@ -22,7 +22,7 @@
  * stale bytes in a recycled file fail the check.
  */
 import { assert } from '../../base/lib/assert.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Bytes, viewOf } from '../../base/lib/bytes.ts'
 import { crc32, crc32OfView } from '../../base/lib/crc.ts'
 import { indexIn, shortList } from '../../base/lib/short-list.ts'
 import type { Entry, HardState } from '../../core/raft/types.ts'
@@ -371,10 +371,6 @@ class ChunkList {
     if (from < buffer.length) chunks.push(from === 0 ? buffer : buffer.subarray(from))
     return chunks
   }
-}
-
-function viewOf(bytes: Bytes): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 /** Decodes the header at `position` of a segment. Returns null unless it is valid and records that position. */

@@ -8,6 +8,7 @@
  * Nothing is retried after an error. Linux drops the dirty pages of a failed fdatasync, so a successful retry proves
  * nothing (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
  */
+
 import {
   close,
   closeSync,
@@ -17,7 +18,6 @@ import {
   fdatasyncSync,
   fstatSync,
   fsync,
-  fsyncSync,
   ftruncateSync,
   linkSync,
   mkdirSync,
@@ -37,6 +37,7 @@ import {
 import { join } from 'node:path'
 import { assert } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import { syncDirectory } from '../../base/lib/replace-file.ts'
 import { freeBytes } from '../../base/system/free-bytes.ts'
 import { startWriteBack } from '../../base/system/page-cache.ts'
 import type { Disk, File } from './ports.ts'
@@ -120,12 +121,7 @@ export class FileDisk implements Disk {
   }
 
   syncDirectory(directory: string): void {
-    const descriptor = openSync(join(this.root, directory), constants.O_RDONLY | constants.O_DIRECTORY)
-    try {
-      fsyncSync(descriptor)
-    } finally {
-      closeSync(descriptor)
-    }
+    syncDirectory(join(this.root, directory))
   }
 
   syncDirectoryAsync(directory: string, done: (error: Error | null) => void): void {

@@ -15,7 +15,7 @@
 
 import { RoundhouseError } from '../../base/errors.ts'
 import { assert, BrokenInvariant } from '../../base/lib/assert.ts'
-import { type Bytes, dataViewOf, emptyBytes } from '../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes, readUint32LE, viewOf } from '../../base/lib/bytes.ts'
 import { crc32, crc32OfView, crc32Part } from '../../base/lib/crc.ts'
 import { Slices } from '../../base/lib/slices.ts'
 import type { Disk, File } from './ports.ts'
@@ -141,7 +141,7 @@ export class Store {
     const records = new Slices()
     let { offset } = from
     let at = 0
-    const view = dataViewOf(bytes)
+    const view = viewOf(bytes)
     while (from.position + at < to.position) {
       const end = this.validEnd(bytes, at, offset, view)
       if (end === null)
@@ -231,7 +231,7 @@ export class Store {
   /** The length after the header of the record at `at`, or null if its header is incomplete or invalid. */
   private lengthAt(bytes: Bytes, at: number): number | null {
     if (at + recordHeaderBytes > bytes.length) return null
-    const length = readUint32(bytes, at) & ~widthFlag
+    const length = readUint32LE(bytes, at) & ~widthFlag
     return length <= recordBytesMax + widthBytes ? length : null
   }
 
@@ -250,7 +250,7 @@ export class Store {
     const from = at + recordHeaderBytes
     const checksum =
       view === undefined ? crc32Part(bytes, from, end, seed) : crc32OfView(view, from, end, seed)
-    return readUint32(bytes, at + 4) === (checksum || checksumOfNone) ? end : null
+    return readUint32LE(bytes, at + 4) === (checksum || checksumOfNone) ? end : null
   }
 
   /** Different seeds give different checksums for the same data, so a misplaced record or a flipped flag fails the check. */
@@ -267,12 +267,8 @@ export class Store {
 
 const hasWidth = (bytes: Bytes, at: number) => bytes[at + 3]! >= widthFlag >>> 24
 const widthAt = (bytes: Bytes, at: number) =>
-  hasWidth(bytes, at) ? readUint32(bytes, at + recordHeaderBytes) : 1
+  hasWidth(bytes, at) ? readUint32LE(bytes, at + recordHeaderBytes) : 1
 const dataAt = (bytes: Bytes, at: number) => at + recordHeaderBytes + (hasWidth(bytes, at) ? widthBytes : 0)
-
-function readUint32(bytes: Bytes, at: number): number {
-  return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
-}
 
 function encodeHeader(salt: number, baseOffset: number): Bytes {
   const header = new Uint8Array(storeHeaderBytes)

@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../base/errors.ts'
 import { assert } from '../../base/lib/assert.ts'
 import { firstWhere } from '../../base/lib/bisect.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import { settled } from '../../base/lib/deferred.ts'
 import { type Packed, PackedWalk } from '../../base/lib/packed.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { Slices } from '../../base/lib/slices.ts'
@@ -540,10 +541,6 @@ export function removeOlderLogs({ disk }: RecordContext, replica: number, editio
     // The error surfaces when the replica's logs are opened.
     if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
   }
-}
-
-function settled(start: (done: (error: Error | null) => void) => void): Promise<void> {
-  return new Promise((resolve, reject) => start(error => (error === null ? resolve() : reject(error))))
 }
 
 /** Appends `records` to `blocks`, each prefixed with `stamp`. Returns the data size and the memory allocated. */

@@ -1,4 +1,4 @@
-import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../base/lib/bytes.ts'
 import { crc32OfView, rowChecksum } from '../../base/lib/crc.ts'
 
 /**
@@ -20,10 +20,6 @@ export const keyBytesMax = 1_900
 interface LatinBuffer extends Buffer {
   latin1Write(text: string, offset: number): number
   latin1Slice(from: number, to: number): string
-}
-
-export function bufferOf(bytes: Bytes): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 export function packedBytes(key: string, value: Bytes | null): number {

@@ -3,6 +3,7 @@
  * closest Node.js ones: the heap size for total allocations, and calls in flight for goroutines.
  */
 
+import { resultOr, systemClock } from '../../base/lib/clock.ts'
 import type { NodeStatus } from '../../cluster/node/control/ports.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
 import { json } from './exchange.ts'
@@ -57,7 +58,6 @@ export function adminDataRoute(service: NodeService): Route {
 /** Returns no metrics if the node is slow to respond, so that a dead node does not delay the others. */
 async function statsOf(service: NodeService, node: string): Promise<Readonly<Record<string, number>>> {
   if (node === service.nodeId) return service.stats()
-  const late = new Promise<null>(resolve => setTimeout(resolve, responseMsMax, null).unref())
-  const response = service.metrics.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)
-  return (await Promise.race([response, late]))?.stats ?? {}
+  const response = service.metrics.of(node, Number.MAX_SAFE_INTEGER)
+  return (await resultOr(response, null, systemClock, responseMsMax))?.stats ?? {}
 }

@@ -16,7 +16,7 @@ import {
   type Nested_Kind,
   type Transfer as ProtoTransfer,
 } from '../../base/gen/clusterpb/cluster.ts'
-import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, bufferOf, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
 import { varintBytes } from '../../base/lib/varint.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { Call, CallResult, Session, Transfer } from '../../cluster/node/ports.ts'
@@ -39,10 +39,6 @@ export const callLimits = {
 
 const noBuffer = Buffer.alloc(0)
 const lagMsMax = 0xffff_ffff
-
-function asBuffer(bytes: Bytes): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
-}
 
 function throwInvalid(what: string, accepted: string): never {
   throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
@@ -77,7 +73,7 @@ export function splitField(bytes: Bytes, wanted: number): { values: Buffer[]; ot
   while (reader.pos < reader.len) {
     const from = reader.pos
     const [field, type] = reader.tag()
-    if (field === wanted && type === WireType.LengthDelimited) values.push(asBuffer(reader.bytes()))
+    if (field === wanted && type === WireType.LengthDelimited) values.push(bufferOf(reader.bytes()))
     else {
       reader.skip(type, field)
       others.push(bytes.subarray(from, reader.pos))
@@ -143,7 +139,7 @@ export function writeRequest(call: Call): CommandRequest {
     keyBytes: hasKey ? first : noBuffer,
     args: hasKey ? rest : (call.args as Buffer[]),
     id: 0n,
-    session: session === null ? noBuffer : asBuffer(session.id),
+    session: session === null ? noBuffer : bufferOf(session.id),
     sequence: session === null ? 0n : BigInt(session.sequence),
     ackedBelow: session === null ? 0n : BigInt(session.ackedBelow),
     read: call.read === 'stale' ? 1 : 0,
@@ -200,7 +196,7 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
     code: '',
     leader: '',
     affected: reply.kind === 'success' && reply.integer !== undefined ? BigInt(reply.integer) : undefined,
-    cursor: reply.kind === 'list' && reply.cursor !== undefined ? asBuffer(reply.cursor) : undefined,
+    cursor: reply.kind === 'list' && reply.cursor !== undefined ? bufferOf(reply.cursor) : undefined,
     revision: BigInt(result.revision),
     lagMs: Math.min(Math.ceil(result.lagMs), lagMsMax),
     stampMs: result.stampMs === undefined ? undefined : BigInt(result.stampMs),
@@ -263,7 +259,7 @@ function writeReply(reply: Reply): CommandResponse['response'] {
     case 'nil':
       return undefined
     case 'value':
-      return { $case: 'value', value: asBuffer(reply.value) }
+      return { $case: 'value', value: bufferOf(reply.value) }
     case 'success':
       return { $case: 'success', value: reply.success }
     case 'count':
@@ -279,9 +275,9 @@ export function writeNested(value: RedisValue): Nested {
   const kind = nestedKinds.indexOf(value.kind) as Nested_Kind
   const message: Nested = { kind, text: noBuffer, integer: 0n, items: [] }
   if ('items' in value) message.items = value.items.map(writeNested)
-  else if ('text' in value) message.text = asBuffer(fromLatin1(value.text))
+  else if ('text' in value) message.text = bufferOf(fromLatin1(value.text))
   else if (value.kind === 'integer') message.integer = BigInt(value.value)
-  else if ('value' in value) message.text = asBuffer(value.value)
+  else if ('value' in value) message.text = bufferOf(value.value)
   return message
 }
 
@@ -289,8 +285,8 @@ export function writeItem({ key, value }: ListItem): KeyValue {
   const isText = key !== undefined && isUtf8(key)
   return {
     key: isText ? toUtf8(key) : undefined,
-    keyBytes: key === undefined || isText ? noBuffer : asBuffer(key),
-    value: value === undefined ? undefined : asBuffer(value),
+    keyBytes: key === undefined || isText ? noBuffer : bufferOf(key),
+    value: value === undefined ? undefined : bufferOf(value),
   }
 }
 
@@ -302,7 +298,7 @@ export function writeErrorResponse(id: bigint, error: string, code: string, lead
 export function writeChunk(bytes: Bytes, crc: number): CommandResponse {
   return {
     ...writeErrorResponse(BigInt(crc), '', '', ''),
-    response: { $case: 'value', value: asBuffer(bytes) },
+    response: { $case: 'value', value: bufferOf(bytes) },
   }
 }
 

@@ -1,4 +1,5 @@
 /** INFO. Every number is measured; one that is not known is left out. */
+import { resultOr } from '../../base/lib/clock.ts'
 import { plainCall } from '../../cluster/node/ports.ts'
 import type { RespClient } from './client.ts'
 import { shardsCovered } from './cursors.ts'
@@ -39,10 +40,7 @@ async function keyspaceFacts(client: RespClient, timeoutMs: number): Promise<Fac
   const { dispatcher, principal, mode } = client
   const shards = shardsCovered(client, 'DBSIZE', [])
   const inTime = <Result>(running: Promise<Result>) =>
-    new Promise<Result | null>(resolve => {
-      const cancel = dispatcher.options.clock.after(timeoutMs, () => resolve(null))
-      void running.then(resolve, () => resolve(null)).finally(cancel)
-    })
+    resultOr(running, null, dispatcher.options.clock, timeoutMs)
   const [found, others] = await Promise.all([
     inTime(principal.service.execute({ ...plainCall('DBSIZE', [], timeoutMs), shards })),
     // The cluster port serves only database 0.

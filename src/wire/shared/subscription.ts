@@ -5,7 +5,7 @@
 import type { PublishedMessage } from '../../base/api/json/message.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
-import type { Clock } from '../../base/lib/clock.ts'
+import { type Clock, Pause } from '../../base/lib/clock.ts'
 import { turnOfReceiver, visitEach } from '../../base/lib/fan-out.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
@@ -64,7 +64,7 @@ export class Subscription {
   private batches = 0
   private isClosed = false
   private error: Error | null = null
-  private wake: () => void = () => {}
+  private readonly pause = new Pause()
 
   private constructor(options: SubscriptionOptions) {
     this.options = options
@@ -97,7 +97,7 @@ export class Subscription {
   /** The next messages, or none after `waitMs` or an abort. Throws SLOW_SUBSCRIBER, and DENIED if a right was revoked. */
   async next(waitMs: number): Promise<MessageBatch> {
     const { unread } = this
-    if (unread.length === 0 && !this.isClosed) await this.wait(waitMs)
+    if (unread.length === 0 && !this.isClosed) await this.pause.wait(waitMs, this.options.clock)
     // A turn can queue more than one batch, so with one batch per turn even a client that reads at once would reach the limit.
     const { unreadBytesMax, catchUpBatches } = subscriptionLimits
     if (this.unreadBytes <= unreadBytesMax / 8 || ++this.batches % catchUpBatches === 0)
@@ -142,7 +142,7 @@ export class Subscription {
         memory.holdShared(encoded)
       } else this.account(overheadBytes + encoded.length)
     }
-    this.wake()
+    this.pause.wake()
   }
 
   private close(): void {
@@ -152,7 +152,7 @@ export class Subscription {
     const work = visitEach(this.names, ([kind, name]) => channels.unsubscribe(kind, name, this.receive))
     void this.budget.run('unsubscribing from channels', work)
     while (this.unread.length > 0) this.shift()
-    this.wake()
+    this.pause.wake()
   }
 
   private shift(): Buffer {
@@ -167,16 +167,5 @@ export class Subscription {
   private account(bytes: number): void {
     this.unreadBytes += bytes
     this.options.memory.add(bytes)
-  }
-
-  private wait(ms: number): Promise<void> {
-    return new Promise(resolve => {
-      const cancel = this.options.clock.after(ms, () => this.wake())
-      this.wake = () => {
-        this.wake = () => {}
-        cancel()
-        resolve()
-      }
-    })
   }
 }

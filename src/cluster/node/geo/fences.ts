@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Command, ListItem, Reply } from '../../../core/commands/command.ts'
 import { readFenceName, readFenceRequest } from '../../../core/commands/geo/fence-request.ts'
 import { fenceSet } from '../../../core/commands/geo/fence-set.ts'
@@ -124,19 +125,15 @@ export class Fences {
     const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
     if (catalog.version === 0) return
     const { shardCount } = requireJoined(this.options.metadata()).settings
-    const left = Array.from({ length: shardCount }, (_, shard) => shard)
+
     const failed: number[] = []
     let why = ''
-    const work = async () => {
-      for (let shard = left.pop(); shard !== undefined; shard = left.pop())
-        try {
-          await this.sendToShard(shard, catalog)
-        } catch (error) {
-          failed.push(shard)
-          why = (error as Error).message
-        }
-    }
-    await Promise.all(Array.from({ length: shardsAtOnce }, work))
+    await inParallel([...Array(shardCount).keys()], shardsAtOnce, shard =>
+      this.sendToShard(shard, catalog).catch((error: Error) => {
+        failed.push(shard)
+        why = error.message
+      }),
+    )
     if (failed.length === 0) return
     const shards = failed.sort((a, b) => a - b)
     const shown = shards.slice(0, shardsShownMax).join(', ')

@@ -1,6 +1,6 @@
 import { cursorText } from '../../../base/api/watch-cursor.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
+import { type Clock, Pause } from '../../../base/lib/clock.ts'
 import { turnOfReceiver } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
@@ -39,7 +39,7 @@ export class Watch implements OpenWatch, Subscriber {
   private sampledMs = Number.NEGATIVE_INFINITY
   private failure: Error | null = null
   private isClosed = false
-  private wake: () => void = () => {}
+  private readonly pause = new Pause()
 
   constructor(
     watches: WatchOwner,
@@ -61,7 +61,7 @@ export class Watch implements OpenWatch, Subscriber {
 
   onBehind(subscription: Subscription): void {
     this.behind.add(subscription)
-    this.wake()
+    this.pause.wake()
   }
 
   onLeaderless(error: Error): void {
@@ -90,7 +90,7 @@ export class Watch implements OpenWatch, Subscriber {
         if (subscription === undefined) {
           const leftMs = untilMs - this.watches.clock.now()
           if (this.isClosed || leftMs <= 0) return { kind: 'idle' }
-          await this.awaken(leftMs)
+          await this.pause.wait(leftMs, this.watches.clock)
           continue
         }
         await turnOfReceiver(turnBudgetOf(this.watches.clock), 'sending changes to a watch')
@@ -120,12 +120,12 @@ export class Watch implements OpenWatch, Subscriber {
       const found = await this.watches.read(subscription, 1)
       if (found !== null && (found.kind === 'compacted' || found.changes.length > 0 || found.hasGap)) return
     }
-    if (this.failure === null && this.behind.size === 0) await this.awaken(waitMs)
+    if (this.failure === null && this.behind.size === 0) await this.pause.wait(waitMs, this.watches.clock)
   }
 
   fail(error: Error): void {
     this.failure ??= error
-    this.wake()
+    this.pause.wake()
   }
 
   close(): void {
@@ -137,17 +137,7 @@ export class Watch implements OpenWatch, Subscriber {
     }
     this.behind.clear()
     this.watches.closed(this)
-    this.wake()
-  }
-
-  private awaken(ms: number): Promise<void> {
-    return new Promise(resolve => {
-      const cancel = Number.isFinite(ms) ? this.watches.clock.after(ms, () => resolve()) : null
-      this.wake = () => {
-        cancel?.()
-        resolve()
-      }
-    })
+    this.pause.wake()
   }
 
   /** The client rereads all keys after this error, so the other shards skip to their current positions too. */

@@ -1,6 +1,6 @@
 import { BrokenInvariant } from '../../../base/lib/assert.ts'
 import { firstWhere } from '../../../base/lib/bisect.ts'
-import { latin1Of, writeLatin1 } from '../../../base/lib/bytes.ts'
+import { latin1Of, readUint16, writeLatin1, writeUint16 } from '../../../base/lib/bytes.ts'
 import { transientBytes, transientCopy } from '../../../base/lib/transient.ts'
 import type { RowStore } from './row-store.ts'
 import { decodeScore, numberKey, prefixes, readNumber, writeNumber, writeScore } from './rows.ts'
@@ -342,13 +342,6 @@ export class CountedTree {
 }
 
 const nothing = new Uint8Array(0)
-
-const readUint16 = (bytes: Uint8Array, at: number) => (bytes[at]! << 8) | bytes[at + 1]!
-
-function writeUint16(bytes: Uint8Array, at: number, value: number): void {
-  bytes[at] = value >> 8
-  bytes[at + 1] = value
-}
 
 const isLeaf = (node: Node) => node.bytes[0] === 0
 const countOf = (node: Node) => readUint16(node.bytes, 1)

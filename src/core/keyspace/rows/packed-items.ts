@@ -9,7 +9,14 @@
  * ```
  * Numbers are big-endian. The table of ends gives each item in constant time, so sorted items are found by bisection.
  */
-import { type Bytes, compareRanges, copyBytes, copyOf } from '../../../base/lib/bytes.ts'
+import {
+  type Bytes,
+  compareRanges,
+  copyBytes,
+  copyOf,
+  readUint16,
+  writeUint16,
+} from '../../../base/lib/bytes.ts'
 import { transientBytes } from '../../../base/lib/transient.ts'
 import { Cursor, Row } from './cursor.ts'
 
@@ -21,13 +28,6 @@ const countBytes = 2
 const itemOverheadBytes = 2
 
 export const itemBytesOf = (item: Bytes): number => itemOverheadBytes + item.length
-
-const readUint16 = (bytes: Bytes, at: number) => (bytes[at]! << 8) | bytes[at + 1]!
-
-function writeUint16(bytes: Bytes, at: number, value: number): void {
-  bytes[at] = value >> 8
-  bytes[at + 1] = value
-}
 
 /** It is immutable, and its encoding runs from `start` to the end of `bytes`. */
 export class PackedItems {

@@ -13,9 +13,9 @@ import {
   type Bytes,
   copyBytes,
   copyWords,
-  dataViewOf,
   emptyBytes,
   plainBytes,
+  viewOf,
   wordsBytesMax,
 } from '../../../base/lib/bytes.ts'
 import { crc32Part } from '../../../base/lib/crc.ts'
@@ -203,7 +203,7 @@ export class BatchWriter {
 
   constructor(out: Uint8Array, at: number) {
     this.out = out
-    this.outView = dataViewOf(out)
+    this.outView = viewOf(out)
     this.at = at
   }
 
@@ -217,7 +217,7 @@ export class BatchWriter {
   ): void {
     const { out } = this
     const { key, keyEnd, value, valueEnd, headerCount } = positions
-    this.sourceView = source === this.source ? (this.sourceView ?? dataViewOf(source)) : null
+    this.sourceView = source === this.source ? (this.sourceView ?? viewOf(source)) : null
     this.source = source
     let size = 1 + signedBytes(timestampDelta) + signedBytes(offsetDelta) + signedBytes(headerCount)
     size += stringBytes(key < 0 ? 0 : keyEnd - key) + stringBytes(valueEnd - value)

@@ -1,8 +1,7 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
 import type { CheckpointMeta, RowsDigest } from '../../../cluster/shard/ports.ts'
-import { bufferOf } from '../row-codec.ts'
 
 /**
  * A replica's record in the directory database: the valid edition of rows and its metadata. It is written in the

@@ -1,7 +1,6 @@
 import { type Database, open, type RootDatabase } from 'lmdb'
 import { RoundhouseError } from '../../../base/errors.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
-import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, latin1Of, readUint32LE, tailOf, toLatin1, writeLatin1 } from '../../../base/lib/bytes.ts'
 import { crc32, rowChecksum } from '../../../base/lib/crc.ts'
 import { transientCopy } from '../../../base/lib/transient.ts'
 import { libc } from '../../../base/system/libc.ts'
@@ -97,10 +96,6 @@ export function rowSalt(replica: number, edition: number): number {
   return crc32(Buffer.from(rowsName(replica, edition), 'latin1'))
 }
 
-export function storedChecksum(bytes: Bytes, at: number): number {
-  return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
-}
-
 /**
  * Returns a stored row's value. With `isCopied`, it outlives `stored`. Throws CORRUPT unless the checksum matches its key,
  * value, replica and edition.
@@ -116,7 +111,7 @@ export function checkedValue(
     const value = isCopied
       ? transientCopy(stored, checksumBytes, stored.length)
       : tailOf(stored, checksumBytes)
-    if ((rowChecksum(key, value) ^ salt) >>> 0 === storedChecksum(stored, 0)) return value
+    if ((rowChecksum(key, value) ^ salt) >>> 0 === readUint32LE(stored, 0)) return value
   }
   throw corruptRow(replica, key)
 }

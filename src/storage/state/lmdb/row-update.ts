@@ -1,6 +1,6 @@
 /** Writes packed rows and tombstones (row-codec.ts) to LMDB in key order, without creating a string or an object for each. */
 import type { DatabaseOptions } from 'lmdb'
-import { type Bytes, compareRanges, latin1Of } from '../../../base/lib/bytes.ts'
+import { type Bytes, compareRanges, latin1Of, readUint32LE } from '../../../base/lib/bytes.ts'
 import { ReadAhead } from '../pages/read-ahead.ts'
 import {
   checksumBytes,
@@ -10,7 +10,7 @@ import {
   type RowDigest,
   tombstone,
 } from '../row-codec.ts'
-import { type Root, storedChecksum } from './lmdb-env.ts'
+import type { Root } from './lmdb-env.ts'
 
 interface Block {
   readonly bytes: Bytes
@@ -97,7 +97,7 @@ export class RowUpdate {
       const valueLength = view.getUint32(keyAt - 4, true)
       const old = database.getBinaryFast(row)
       // Subtract the stored checksum. Verifying it against the old value is left to readers.
-      if (old !== undefined) digest.remove((storedChecksum(old, 0) ^ salt) >>> 0)
+      if (old !== undefined) digest.remove((readUint32LE(old, 0) ^ salt) >>> 0)
       if (valueLength === tombstone) {
         if (old !== undefined) void database.remove(row)
       } else {

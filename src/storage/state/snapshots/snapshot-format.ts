@@ -1,8 +1,8 @@
 import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../../base/errors.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../../base/lib/bytes.ts'
 import type { RowsDigest } from '../../../cluster/shard/ports.ts'
-import { bufferOf, packedBytes, packRow } from '../row-codec.ts'
+import { packedBytes, packRow } from '../row-codec.ts'
 
 /**
  * The transfer format of a checkpoint's rows: parts named rows.0, rows.1, … (little-endian).

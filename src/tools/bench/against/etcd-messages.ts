@@ -1,18 +1,18 @@
 /** The calls of etcd's v3 API that the comparison uses. */
+
 import {
   PutRequest,
   RangeRequest,
   RangeResponse,
   StatusResponse,
 } from '../../../base/gen/etcdserverpb/etcd.ts'
+import { bufferOf } from '../../../base/lib/bytes.ts'
 
 export const etcdPaths = {
   set: '/etcdserverpb.KV/Put',
   get: '/etcdserverpb.KV/Range',
   status: '/etcdserverpb.Maintenance/Status',
 } as const
-
-const bufferOf = (bytes: Uint8Array) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 
 export function putRequest(key: Uint8Array, value: Uint8Array): Uint8Array {
   return PutRequest.encode({ key: bufferOf(key), value: bufferOf(value) }).finish()
