@@ -52,7 +52,7 @@ export const emptyState: State = { values: new Map(), streams: new Map() }
 export const emptyPartition: Partition = { start: 0, end: 0, records: [] }
 
 export const defaultSettings: Settings = {
-  partitioner: 'xxhash64',
+  partitioner: 'murmur2',
   compression: 'producer',
   retentionMs: null,
   compactAfterMs: null,

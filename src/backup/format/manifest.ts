@@ -83,7 +83,7 @@ export interface StreamEntry {
   readonly retention_ms: number | null
   readonly retention_bytes: number | null
   readonly compact_after_ms: number | null
-  /** Absent if the stream uses the default partitioner. Any other partitioner needs format 4. */
+  /** Absent for `xxhash64`. Any other partitioner needs format 4. */
   readonly partitioner?: Partitioner
   /** Absent for the default. Earlier releases ignore it, which changes no record. */
   readonly compression?: Compression

@@ -3,9 +3,9 @@
 import { type Compression, compressionField, compressions } from '../../base/api/streams/compression.ts'
 import type { HiddenTail } from '../../base/api/streams/hidden-tail.ts'
 import {
+  defaultPartitioner,
   type Partitioner,
   parsePartitioner,
-  partitionerField,
   partitioners,
 } from '../../base/api/streams/partitioner.ts'
 import {
@@ -41,7 +41,7 @@ export interface ChangeOptions extends StreamSettings {
 export interface CreateOptions extends StreamSettings {
   /** The default is 1. */
   readonly partitions?: number | undefined
-  /** The hash that maps keys to partitions. The default is `xxhash64`; Kafka's Java client uses `murmur2`. */
+  /** The hash that maps keys to partitions. The default is `murmur2`, as in Kafka's Java client. */
   readonly partitioner?: Partitioner | undefined
   /** Succeed if a stream with this name already exists. */
   readonly ifMissing?: boolean | undefined
@@ -121,7 +121,7 @@ export class Streams {
       partitions = 1,
       ifMissing = false,
       compactAfterMs,
-      partitioner,
+      partitioner = defaultPartitioner,
       compression,
       ...retained
     } = optionsOf(options, known, create)
@@ -132,7 +132,7 @@ export class Streams {
       kafkaConfigs: {},
       ...protoRetention(retained, undefined),
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
-      ...partitionerField(partitioner),
+      partitioner,
       ...compressionField(compression),
     }
     // Without a session, a retry would find the stream that the first attempt created, and report that it already exists.

@@ -214,7 +214,7 @@ export interface StreamRecord {
   readonly retentionBytes: number | null
   /** The age at which a record is removed if a later one has the same key. Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** Absent if the stream uses the default. */
+  /** Absent: `xxhash64`. */
   readonly partitioner?: Partitioner
   /** Absent if no Kafka client has set any. */
   readonly configs?: TopicConfigs

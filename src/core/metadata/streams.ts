@@ -130,9 +130,10 @@ export function checkCompactAfter(compactAfterMs: number | null | undefined): vo
   checkAtLeast('compaction after', compactAfterMs, streamLimits.compactAfterMsMin, 'ms')
 }
 
-/** Returns the setting to store for a requested partitioner. Throws INVALID_ARGUMENT. */
+/** Returns the option for a requested partitioner. Throws INVALID_ARGUMENT. */
 export function checkedPartitioner(name: string | undefined): { readonly partitioner?: Partitioner } {
-  if (name === undefined || isPartitioner(name)) return partitionerField(name)
+  if (name === undefined) return {}
+  if (isPartitioner(name)) return { partitioner: name }
   throw invalid(`partitioner ${JSON.stringify(name.slice(0, 64))}`, partitioners.join(' or '))
 }
 

@@ -27,6 +27,27 @@ export function checkConfigs(configs: TopicConfigs = {}): void {
     throw new RoundhouseError('TOO_LARGE', { what: 'Kafka configs', bytes, max: configsBytesMax })
 }
 
+export const inSyncConfig = 'min.insync.replicas'
+
+/** The replicas that have every acknowledged record. While a replica moves its shard has one more voter, so the least count decides. */
+export function inSyncReplicasOf(shards: Iterable<{ readonly voters: readonly unknown[] }>): number {
+  const counts = Array.from(shards, ({ voters }) => voters.length)
+  return counts.length === 0 ? 1 : Math.floor(Math.min(...counts) / 2) + 1
+}
+
+/** Throws INVALID_ARGUMENT if a value of `min.insync.replicas` promises more replicas than the cluster provides. */
+export function checkInSyncReplicas(
+  stream: string,
+  value: string | null | undefined,
+  provided: number,
+): void {
+  if (Number(value) > provided)
+    throw invalid(
+      `${inSyncConfig} ${Number(value)} of ${stream}`,
+      `at most ${provided}, because a majority of the replicas acknowledges a write; lower it, or raise the replication factor`,
+    )
+}
+
 /** The field to store. It is absent if there are no configs. */
 export function configsField(configs: TopicConfigs = {}): Configured {
   return Object.keys(configs).length === 0 ? {} : { configs }

@@ -1,6 +1,7 @@
 /** `/streams`: the stream catalog. Responses match `stream … -o json`. */
 
 import { partitionJson, streamJson } from '../../base/api/json/stream.ts'
+import { parsePartitioner } from '../../base/api/streams/partitioner.ts'
 import { hasCode, invalid } from '../../base/errors.ts'
 import { parseDuration, parseSize } from '../../base/lib/units.ts'
 import type { StreamOptions } from '../../cluster/node/streams/ports.ts'
@@ -45,7 +46,7 @@ export function streamRoutes(): readonly Route[] {
       summary: 'Creates a stream if it does not exist',
       query: {
         partitions: 'Number of partitions, 1 by default',
-        partitioner: 'Hash that maps keys to partitions: xxhash64 (the default) or murmur2',
+        partitioner: 'Hash that maps keys to partitions: murmur2 (the default) or xxhash64',
         compression: 'How records are stored: producer (the default), uncompressed, gzip or snappy',
         retention: 'How long records are retained, such as 7d; unlimited by default',
         retention_bytes: 'Size limit per partition, such as 1GiB; unlimited by default',
@@ -133,7 +134,7 @@ const jsonOf = (stream: StreamRecord) => streamJson({ ...stream, compression: co
 function differingParameters(wanted: Omit<StreamOptions, 'ifMissing'>, stream: StreamRecord): string[] {
   const differs = {
     partitions: wanted.partitions !== stream.partitions,
-    partitioner: wanted.partitioner !== stream.partitioner,
+    partitioner: wanted.partitioner !== parsePartitioner(stream.partitioner),
     compression: compressionOf(wanted) !== compressionOf(stream),
     retention: wanted.retentionMs !== stream.retentionMs,
     retention_bytes: wanted.retentionBytes !== stream.retentionBytes,

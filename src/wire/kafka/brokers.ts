@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
+import { inSyncReplicasOf } from '../../core/metadata/topic-configs.ts'
 
 export interface Broker {
   readonly nodeId: number
@@ -87,6 +88,11 @@ export class BrokerView {
   /** The number of voters per shard. */
   get voters(): number {
     return this.status.shards[0]?.voters.length ?? 1
+  }
+
+  /** The number of replicas that have every acknowledged record. */
+  get inSyncReplicas(): number {
+    return inSyncReplicasOf(this.status.shards)
   }
 
   /** The broker to which clients send the shard's requests. */

@@ -32,7 +32,9 @@ test("a key's partition follows the stream's partitioner, and murmur2 drops the 
   )
 })
 
-test('the default partitioner is not stored, and an unknown one is rejected', () => {
+test('a stream that records no partitioner has xxhash64, and an unknown one is rejected', () => {
+  assert.equal(parsePartitioner(), 'xxhash64')
+  assert.deepEqual(checkedPartitioner('xxhash64'), { partitioner: 'xxhash64' })
   assert.deepEqual(partitionerField('xxhash64'), {})
   assert.deepEqual(partitionerField('murmur2'), { partitioner: 'murmur2' })
   assert.throws(() => parsePartitioner('crc32'), /does not know/)

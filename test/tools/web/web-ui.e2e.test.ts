@@ -222,7 +222,7 @@ describe('the web UI in a browser', { skip }, () => {
       for (const [hash, text] of Object.entries(views)) {
         await page.goto(`http://${address}/${hash}`)
         await page.locator('main').getByText(text).and(page.locator(':visible')).first().waitFor()
-        if (hash === '#/streams/orders') await page.getByText('Partitioner: xxhash64.').waitFor()
+        if (hash === '#/streams/orders') await page.getByText('Partitioner: murmur2.').waitFor()
         const width = await page.evaluate<number>('document.documentElement.scrollWidth')
         assert.ok(width <= 390, `${hash} is ${width} pixels wide`)
       }

@@ -1,7 +1,14 @@
 /** Metadata and topic administration on three real nodes. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
+import { credentials, status } from '@grpc/grpc-js'
+import {
+  ChangeStreamRequest,
+  CreateStreamRequest,
+  StreamsClient,
+} from '../../../src/base/gen/roundhouse/v1/streams.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
@@ -187,6 +194,53 @@ describe('Kafka topic administration', () => {
     const defaults = (await configsOf('configured0')) as Record<string, string>
     assert.equal((await create('explicit', configured(defaults))).errorCode, 0)
     assert.deepEqual(await setConfigsOf('explicit'), defaults)
+  })
+
+  it('rejects a min.insync.replicas above the majority, through Kafka and gRPC, but restores one', async () => {
+    const key = 'min.insync.replicas'
+    const provided = String(Math.floor(replicas / 2) + 1)
+    const tooMany = { [key]: String(Number(provided) + 1) }
+    assert.equal((await create('insync', configured({ [key]: provided }))).errorCode, 0)
+    const resources = [
+      { resourceType: resourceTypes.topic, resourceName: 'insync', configs: configured(tooMany).configs! },
+    ]
+    for (const validateOnly of [true, false])
+      for (const { errorCode, errorMessage } of [
+        await create('insync-more', configured(tooMany), validateOnly),
+        (await client.call(alterConfigsSchema, { resources, validateOnly })).responses[0]!,
+        (
+          await client.call(incrementalAlterConfigsSchema, {
+            resources: resources.map(each => ({
+              ...each,
+              configs: each.configs.map(config => ({ ...config, operation: 0 })),
+            })),
+            validateOnly,
+          })
+        ).responses[0]!,
+      ]) {
+        assert.equal(errorCode, errorCodes.INVALID_CONFIG)
+        assert.match(errorMessage!, new RegExp(`${key} .* at most ${provided}`))
+      }
+
+    const grpc = new StreamsClient(cluster.addresses[0]!, credentials.createInsecure())
+    const createWith = (fields: Partial<CreateStreamRequest>) =>
+      promisify<CreateStreamRequest, unknown>(grpc.create).call(
+        grpc,
+        CreateStreamRequest.fromPartial({ name: 'insync-more', kafkaConfigs: tooMany, ...fields }),
+      )
+    const change = ChangeStreamRequest.fromPartial({ name: 'insync', kafkaConfigs: { configs: tooMany } })
+    try {
+      await assert.rejects(createWith({}), { code: status.INVALID_ARGUMENT })
+      await assert.rejects(promisify<ChangeStreamRequest, unknown>(grpc.change).call(grpc, change), {
+        code: status.INVALID_ARGUMENT,
+      })
+      await createWith({ leastId: 1n })
+    } finally {
+      grpc.close()
+    }
+    await edit('insync-more', ['set retention.ms 5000'])
+    assert.deepEqual(await setConfigsOf('insync-more'), { 'retention.ms': '5000' })
+    assert.equal((await configsOf('insync-more'))[key], provided)
   })
 
   it('accepts the extreme values that Kafka accepts, and serves such a topic', async () => {

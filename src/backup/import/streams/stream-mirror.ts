@@ -1,6 +1,6 @@
 /** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
 import { compressionField } from '../../../base/api/streams/compression.ts'
-import { parsePartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import {
   type ChangeStreamRequest,
@@ -46,7 +46,7 @@ export class StreamMirror {
       compactAfterMs,
       ifMissing: true,
       kafkaConfigs: stream.kafkaConfigs,
-      ...partitionerField(stream.partitioner),
+      partitioner: parsePartitioner(stream.partitioner),
       ...compressionField(stream.compression),
     }
     const { stream: copy = stream } = await sides.target.call(

@@ -2,7 +2,7 @@
 
 import { type Compression, compressionField } from '../streams/compression.ts'
 import type { HiddenTail } from '../streams/hidden-tail.ts'
-import { defaultPartitioner, type Partitioner } from '../streams/partitioner.ts'
+import { type Partitioner, parsePartitioner } from '../streams/partitioner.ts'
 
 export interface StreamFacts {
   readonly name: string
@@ -39,7 +39,7 @@ export function streamJson(stream: StreamFacts): Record<string, unknown> {
     name: stream.name,
     id: stream.id,
     partitions: stream.partitions,
-    partitioner: stream.partitioner ?? defaultPartitioner,
+    partitioner: parsePartitioner(stream.partitioner),
     ...compressionField(stream.compression),
     retention_ms: stream.retentionMs,
     retention_bytes: stream.retentionBytes,

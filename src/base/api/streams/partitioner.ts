@@ -3,11 +3,14 @@ import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
 
 export const partitioners = ['xxhash64', 'murmur2'] as const
 export type Partitioner = (typeof partitioners)[number]
-export const defaultPartitioner: Partitioner = 'xxhash64'
+/** The partitioner of a new stream whose creator names none. It is that of Kafka's clients, so that they agree with ours. */
+export const defaultPartitioner: Partitioner = 'murmur2'
+/** The partitioner of an existing stream that records none: in the catalog, in a response and in a backup. */
+const unrecordedPartitioner: Partitioner = 'xxhash64'
 
 export interface Partitioning {
   readonly partitions: number
-  /** Absent: the default. */
+  /** As the stream records it. */
   readonly partitioner?: Partitioner | undefined
 }
 
@@ -15,22 +18,22 @@ export const isPartitioner = (name: unknown): name is Partitioner =>
   partitioners.includes(name as Partitioner)
 
 /** Reads the setting of an existing stream. */
-export function parsePartitioner(name: string = defaultPartitioner): Partitioner {
+export function parsePartitioner(name: string = unrecordedPartitioner): Partitioner {
   if (isPartitioner(name)) return name
   throw new RangeError(`the stream has the partitioner ${name}, which this release does not know: upgrade it`)
 }
 
-/** Returns the setting as it is stored and sent. The default is left out, so that earlier releases see no change. */
+/** Returns the setting as a stream records it. It is not for a request to create one, where absence means `defaultPartitioner`. */
 export function partitionerField(name: string | undefined): { readonly partitioner?: Partitioner } {
   const partitioner = parsePartitioner(name)
-  return partitioner === defaultPartitioner ? {} : { partitioner }
+  return partitioner === unrecordedPartitioner ? {} : { partitioner }
 }
 
 /** `hash64` is xxHash64 with seed 0. The caller supplies it, because it loads asynchronously. */
 export function partitionOfKey(
   hash64: (text: string) => bigint,
   key: Bytes,
-  { partitions, partitioner = defaultPartitioner }: Partitioning,
+  { partitions, partitioner = unrecordedPartitioner }: Partitioning,
 ): number {
   if (partitions === 1) return 0
   switch (partitioner) {

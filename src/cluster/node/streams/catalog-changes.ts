@@ -1,7 +1,7 @@
 /** Creates and changes streams through the meta shard. */
 
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
@@ -24,7 +24,15 @@ import {
   type PlaceStreamRequest,
   revisionOf,
 } from '../../../core/metadata/streams.ts'
-import { checkConfigs, configsField, withCompression } from '../../../core/metadata/topic-configs.ts'
+import {
+  checkConfigs,
+  checkInSyncReplicas,
+  configsField,
+  inSyncConfig,
+  inSyncReplicasOf,
+  type TopicConfigs,
+  withCompression,
+} from '../../../core/metadata/topic-configs.ts'
 import { type Call, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -55,13 +63,15 @@ export class CatalogChanges {
     // This also covers the streams that a node creates by itself.
     if (awaitsRestore(this.options.metadata())) throw restoreHold(this.options.metadata())
     const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
+    // A restore, which sets `leastId`, brings back what was stored, whatever the size of the cluster.
+    if (leastId === undefined) this.checkReplicas(name, options.configs, this.names.known(name))
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
     const slots = options.slots ?? this.slotsFor(name, partitions)
     const more = {
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
-      ...partitionerField(options.partitioner),
+      ...partitionerField(options.partitioner ?? defaultPartitioner),
       ...configsField(options.configs),
     }
     if (slots === null && Object.keys(more).length === 0)
@@ -91,6 +101,7 @@ export class CatalogChanges {
       ifMissing: true,
       nonce: Math.floor(random.next() * 2 ** 48),
       slots: slotsInAllShards(shardCount, random),
+      partitioner: defaultPartitioner,
     } satisfies PlaceStreamRequest)
     const missing = [...Array(shardCount).keys()].filter(
       shard => partitionIn(stream, shard, shardCount) === null,
@@ -139,6 +150,7 @@ export class CatalogChanges {
       const stream = await this.names.lookUp(name)
       if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
       if (partitions !== undefined) this.checkExtension(stream, partitions)
+      this.checkReplicas(name, settings.configs, stream)
       // The revision turns a concurrent change of the other configs into STREAM_CHANGED, instead of overwriting it.
       const compressed =
         compression === undefined
@@ -177,6 +189,17 @@ export class CatalogChanges {
         advice: 'repeat the change',
       })
     }
+  }
+
+  /** A value that the stream already has must not block other changes. */
+  private checkReplicas(
+    name: string,
+    configs: TopicConfigs | undefined,
+    stream: StreamRecord | undefined,
+  ): void {
+    const value = configs?.[inSyncConfig]
+    if (value === undefined || value === stream?.configs?.[inSyncConfig]) return
+    checkInSyncReplicas(name, value, inSyncReplicasOf(requireJoined(this.options.metadata()).shards.values()))
   }
 
   private checkExtension({ name, partitions }: StreamRecord, wanted: number): void {

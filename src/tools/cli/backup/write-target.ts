@@ -1,9 +1,8 @@
 /** The cluster as a target of `import`. */
-import { isDeepStrictEqual } from 'node:util'
 import { outcomesOf, type Staging } from '../../../backup/restore/key-writer.ts'
 import type { TimedRecord, WriteTarget } from '../../../backup/restore/write-back.ts'
 import { headerInputs } from '../../../base/api/json/record.ts'
-import { type Partitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
+import { type Partitioner, parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { ConsumeRequest, LogClient, Record } from '../../../base/gen/log/v1/log.ts'
 import { CreateStreamRequest, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
@@ -81,7 +80,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         ifMissing: true,
         kafkaConfigs,
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
-        ...partitionerField(partitioner),
+        partitioner: parsePartitioner(partitioner),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       // An earlier attempt may have created it, but so may a client.
@@ -89,7 +88,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         stream!.partitions === partitions &&
         stream!.compactAfterMs === request.compactAfterMs &&
         (stream!.retentionMs ?? stream!.retentionBytes) === undefined &&
-        isDeepStrictEqual(partitionerField(stream!.partitioner), partitionerField(partitioner)) &&
+        parsePartitioner(stream!.partitioner) === request.partitioner &&
         Object.entries(kafkaConfigs).every(([config, value]) => stream!.kafkaConfigs[config] === value)
       if (!isSame) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
       return Number(stream!.id)

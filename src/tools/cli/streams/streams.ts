@@ -53,7 +53,7 @@ const create: Subcommand = {
     },
     partitioner: {
       kind: 'text',
-      describe: 'Hash that maps keys to partitions: xxhash64, or murmur2 as in Kafka',
+      describe: 'Hash that maps keys to partitions: murmur2 as in Kafka, or xxhash64',
       fallback: defaultPartitioner,
     },
     ...retentionOptions,

@@ -2,7 +2,7 @@
 
 import { partitionLag } from '../../../base/api/group-lag.ts'
 import type { GroupView, StreamSummary, StreamView } from '../../../base/api/json/stream-view.ts'
-import { defaultPartitioner } from '../../../base/api/streams/partitioner.ts'
+import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { plainCall } from '../../../cluster/node/ports.ts'
@@ -108,7 +108,7 @@ function summaryOf(
     retentionMs,
     retentionBytes,
     createdMs,
-    partitioner: partitioner ?? defaultPartitioner,
+    partitioner: parsePartitioner(partitioner),
     isCompacted: compactAfterMs !== undefined,
     records: isKnown ? parts.reduce((sum, each) => sum + each.records, 0) : null,
     bytes: isKnown ? parts.reduce((sum, each) => sum + each.bytes, 0) : null,

@@ -8,7 +8,7 @@ import { boolean, int8, int16, int32, nullableString, string, struct, structs } 
 import { type Failure, KafkaError } from '../errors.ts'
 import { changeTopics } from './administration.ts'
 import { configTypes, itemsOf } from './config-table.ts'
-import { definitionOf, parseConfigs, setConfigsOf, settingsOf } from './configs.ts'
+import { definitionOf, parseConfigs, requireReplicas, setConfigsOf, settingsOf } from './configs.ts'
 import { resourceTypes } from './describe-configs.ts'
 import { currentTopic, requireAdministration } from './lookup.ts'
 
@@ -86,11 +86,12 @@ export const incrementalAlterConfigs = defineApi(incrementalAlterConfigsSchema, 
   reject,
 })
 
-async function alterAll<Entry extends { readonly name: string }>(
+async function alterAll<Entry extends { readonly name: string; readonly value: string | null }>(
   { resources, validateOnly }: Request<Entry>,
   context: RequestContext,
   apply: (entries: readonly Entry[], current: TopicConfigs) => TopicConfigs,
 ) {
+  const { inSyncReplicas } = context.brokers()
   const results = await changeTopics(
     resources,
     ({ resourceType, resourceName }) => `${resourceType} ${resourceName}`,
@@ -103,6 +104,7 @@ async function alterAll<Entry extends { readonly name: string }>(
         )
       if (new Set(configs.map(({ name }) => name)).size < configs.length)
         throw new KafkaError('INVALID_REQUEST', 'the request repeats a config')
+      requireReplicas(resourceName, configs, inSyncReplicas)
       await alter(resourceName, current => apply(configs, current), validateOnly, context)
       return {}
     },

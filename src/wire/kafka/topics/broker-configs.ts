@@ -10,7 +10,10 @@ import { type Config, configSources, configsOf } from './configs.ts'
 
 type Entry = readonly [name: string, value: string | number | boolean | null, documentation: string]
 
-export function brokerConfigs({ self, voters }: BrokerView, settings: KafkaSettings): Config[] {
+export function brokerConfigs(
+  { self, voters, inSyncReplicas }: BrokerView,
+  settings: KafkaSettings,
+): Config[] {
   const own: readonly Entry[] = [
     ['auto.create.topics.enable', settings.autoCreatesTopics, 'Set by --kafka-auto-create-topics.'],
     ['broker.id', self.nodeId, 'Derived from the node ID.'],
@@ -42,7 +45,7 @@ export function brokerConfigs({ self, voters }: BrokerView, settings: KafkaSetti
     const configType = typeof value === 'boolean' ? boolean : typeof value === 'number' ? int : string
     return { name, value: String(value), source: configSources.staticBroker, configType, documentation }
   })
-  const ofTopics = configsOf({ retentionMs: null, retentionBytes: null }, voters).flatMap(
+  const ofTopics = configsOf({ retentionMs: null, retentionBytes: null }, inSyncReplicas).flatMap(
     ({ synonyms, configType, documentation }) =>
       synonyms.map(each => ({ ...each, configType, documentation })),
   )

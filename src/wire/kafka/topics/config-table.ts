@@ -84,6 +84,8 @@ const applied = {
   'message.timestamp.difference.max.ms': long(longMax, 0),
   'message.timestamp.type': oneOf('CreateTime', 'LogAppendTime'),
   'min.compaction.lag.ms': long(defaultCompactAfterMs, 0),
+  // It cannot exceed the majority that acknowledges every write (configs.ts).
+  'min.insync.replicas': int(1, 1),
   'retention.bytes': long(-1, -longMax - 1n),
   'retention.ms': long(-1, -1),
 }
@@ -116,7 +118,6 @@ const stored = {
     accepts: (value: string) =>
       javaDouble.test(value) && Number.parseFloat(value) >= 0 && Number.parseFloat(value) <= 1,
   },
-  'min.insync.replicas': int(1, 1),
   preallocate: boolean(false),
   'remote.log.copy.disable': boolean(false),
   'remote.log.delete.on.disable': boolean(false),

@@ -1,8 +1,14 @@
 /** Translates between Kafka's topic configs and the settings of a stream. */
 
+import { hasCode } from '../../../base/errors.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
-import { configsBytesMax, type TopicConfigs } from '../../../core/metadata/topic-configs.ts'
+import {
+  checkInSyncReplicas,
+  configsBytesMax,
+  inSyncConfig,
+  type TopicConfigs,
+} from '../../../core/metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
 import {
   brokerNameOf,
@@ -55,6 +61,20 @@ export function parseConfigs(
   return configs
 }
 
+/** Checks the `min.insync.replicas` among the configs that a request sets. Throws INVALID_CONFIG. */
+export function requireReplicas(
+  topic: string,
+  given: readonly { readonly name: string; readonly value: string | null }[],
+  provided: number,
+): void {
+  try {
+    for (const { name, value } of given)
+      if (name === inSyncConfig) checkInSyncReplicas(topic, value, provided)
+  } catch (error) {
+    throw hasCode(error) ? new KafkaError('INVALID_CONFIG', error.message) : error
+  }
+}
+
 export function policiesOf(configs: TopicConfigs): string[] {
   return itemsOf(configs['cleanup.policy'] ?? 'delete')
 }
@@ -104,11 +124,12 @@ export function setConfigsOf(stream: TopicSettings): TopicConfigs {
 }
 
 /** Returns every config of a topic, set or not. */
-export function configsOf(stream: TopicSettings, voters: number): Config[] {
-  const configs = setConfigsOf(stream)
-  const majority = String(Math.floor(voters / 2) + 1)
+export function configsOf(stream: TopicSettings, inSyncReplicas: number): Config[] {
+  const configs = { ...setConfigsOf(stream) }
+  // An earlier release, a restore or a lower replication factor can leave a value that is not in force.
+  if (Number(configs[inSyncConfig]) > inSyncReplicas) delete configs[inSyncConfig]
   return Array.from(configTable, ([name, definition]) => {
-    const fallback = name === 'min.insync.replicas' ? majority : definition.fallback
+    const fallback = name === inSyncConfig ? String(inSyncReplicas) : definition.fallback
     const [value, brokerName] = [configs[name], brokerNameOf(name)]
     return {
       name,

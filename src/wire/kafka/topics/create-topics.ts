@@ -18,7 +18,7 @@ import {
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
 import { changeTopics, noAssignments } from './administration.ts'
-import { configsOf, parseConfigs, settingsOf } from './configs.ts'
+import { configsOf, parseConfigs, requireReplicas, settingsOf } from './configs.ts'
 import {
   checkTopicName,
   createTopic,
@@ -97,11 +97,12 @@ async function create(
   const partitions =
     numPartitions === -1 ? (context.options.kafka ?? kafkaSettings).defaultPartitions : numPartitions
   const settings = { configs: {}, ...settingsOf(parseConfigs(topic.configs)) }
-  const { voters } = brokers
+  const { voters, inSyncReplicas } = brokers
+  requireReplicas(name, topic.configs, inSyncReplicas)
   const result = {
     numPartitions: partitions,
     replicationFactor: voters,
-    configs: configsOf(settings, voters),
+    configs: configsOf(settings, inSyncReplicas),
   }
   if (!isDryRun) {
     const stream = await createTopic({ name, partitions, ...settings, ifMissing: false }, context)

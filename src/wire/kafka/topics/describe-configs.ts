@@ -104,7 +104,7 @@ async function configsOfResource(
   if (type === resourceTypes.topic) {
     const stream = await findTopic(name, context)
     if (stream === null) throw unknownTopic(name)
-    return configsOf(stream, brokers.voters)
+    return configsOf(stream, brokers.inSyncReplicas)
   }
   if (type !== resourceTypes.broker)
     throw new KafkaError('INVALID_REQUEST', `invalid resource type ${type}: expected a topic or a broker`)

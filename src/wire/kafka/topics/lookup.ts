@@ -90,13 +90,12 @@ export function unknownTopicId(topicId: Buffer): KafkaError {
   return new KafkaError('UNKNOWN_TOPIC_ID', `no topic has the ID ${topicId.toString('base64url')}`)
 }
 
-/** Uses the partitioner of Kafka's Java client, so that our own producers send a key to the same partition. */
 export async function createTopic(
   options: StreamOptions,
   { service, connection }: RequestContext,
 ): Promise<StreamRecord> {
   await connection.rejectIfAbandoned()
-  return service.streams.create({ ...options, partitioner: 'murmur2' })
+  return service.streams.create(options)
 }
 
 export function unknownTopic(name: string): KafkaError {

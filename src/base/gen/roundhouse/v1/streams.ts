@@ -131,7 +131,7 @@ export interface CreateStreamRequest {
   leastId?:
     | bigint
     | undefined;
-  /** The hash that maps keys to partitions: `xxhash64` (the default) or `murmur2`, which Kafka's Java client uses. */
+  /** The hash that maps keys to partitions: `murmur2` (the default), which Kafka's Java client uses, or `xxhash64`. */
   partitioner?:
     | string
     | undefined;
@@ -142,7 +142,10 @@ export interface CreateStreamRequest {
   compression?:
     | string
     | undefined;
-  /** The topic configs of a stream that this one copies. Retention and compaction follow only from the fields above. */
+  /**
+   * The topic configs of a stream that this one copies. Retention and compaction follow only from the fields above.
+   * Unless `least_id` is set, `min.insync.replicas` cannot exceed the majority of a shard's replicas.
+   */
   kafkaConfigs: { [key: string]: string };
   /** A restore sets it so that partitions stay in their shards. If absent, they are spread over the shards. */
   placement?: PartitionPlacement | undefined;
