@@ -510,7 +510,7 @@ const definitions = {
   GROUPS_FULL: define<{ max: number }>(
     'exhausted',
     f =>
-      `GROUPS_FULL a shard can have at most ${f.max} consumer groups with members: stop consumers that are no longer needed`,
+      `GROUPS_FULL a shard can have at most ${f.max} consumer groups with members or offsets: delete groups that are no longer needed`,
   ),
   STORAGE_FAILED: define<{ what: string; why: string }>(
     'unavailable',

@@ -173,4 +173,10 @@ export const featureLevels = {
   stepwiseChanges: 14,
   /** STREAM.DROP RANGES names the deleted streams instead of all others. */
   droppedRanges: 14,
+  /** A group records since when it exists, so that a newer partition starts at its first record. */
+  groupAges: 14,
+  /** A full shard evicts only groups without offsets. */
+  keptOffsets: 14,
+  /** A Kafka transaction has the number of the one before it, by which a node recognizes a late TxnOffsetCommit. */
+  priorTransactions: 14,
 } as const

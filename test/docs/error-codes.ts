@@ -28,7 +28,7 @@ const descriptions: Record<ErrorCode, string> = {
   EVICTING: 'A restore or import writes to a database that evicts keys.',
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',
-  GROUPS_FULL: 'A shard has reached its limit of consumer groups with members.',
+  GROUPS_FULL: 'A shard has reached its limit of consumer groups with members or offsets.',
   GROUP_FULL: 'A consumer group limit was reached.',
   GROUP_STRATEGY: 'The consumer group uses a different assignment strategy.',
   HASH_VALUE_NOT_INTEGER: 'The hash field does not hold an integer.',

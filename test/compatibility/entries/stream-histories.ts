@@ -1,6 +1,7 @@
 /** Histories of partitions and consumer groups, named like those in key-histories.ts. */
 import assert from 'node:assert/strict'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { largeGroupLimits } from '../../../src/core/keyspace/limits.ts'
 import { producerIdsPerMs, producerLimits } from '../../../src/core/keyspace/streams/producers.ts'
 import { encodeRecord, encodeRecords } from '../../../src/core/keyspace/streams/record.ts'
 import { consumerSettings } from '../../core/commands/consumer-request.ts'
@@ -134,6 +135,25 @@ export const streamHistories: Record<string, History> = {
   },
   shortEndedTransactions: { levels: [11, 13], write: endTransaction },
   transactionNumbers: { levels: [11, 13], write: endTransaction },
+  priorTransactions: {
+    levels: [13, 13],
+    write(log) {
+      endTransaction(log)
+      log.call(
+        'PRODUCER.ADD',
+        'id',
+        JSON.stringify({ producerId: 1, epoch: 0, partitions: [], groups: ['g'] }),
+      )
+    },
+  },
+  groupAges: { levels: [13, 13], write: joinGroup },
+  keptOffsets: {
+    levels: [13, 13],
+    write(log) {
+      const resets = (from: number) => Array.from({ length: 500 }, (_, i) => `GROUP.RESET g${from + i} 1 0 5`)
+      for (let from = 0; from <= largeGroupLimits.groupsMax; from += 500) log.together(resets(from).join(';'))
+    },
+  },
   revocationsFirst: {
     levels: [12, 13],
     write(log) {

@@ -476,6 +476,22 @@ describe('limits of groups', () => {
     assert.equal(shard.beat('a', 1).assigned, '0 1 2 3')
   })
 
+  it('never lose their offsets to a new group, which replaces one without offsets or is rejected', () => {
+    const shard = new Fixture()
+    const create = (group: string) => shard.call('GROUP.RESET', group, '1', '0', '0')
+    for (let group = 1; group < largeGroupLimits.groupsMax; group++) create(`g${group}`)
+    // This one expires after all others.
+    shard.nowMs += limits.groupEmptyMs - second
+    shard.join('a')
+    shard.call('GROUP.LEAVE', 'billing', 'a')
+    create('next')
+    assert.throws(() => shard.call('GROUP.DESCRIBE', 'billing'), rejection('NO_SUCH_GROUP'))
+    assert.throws(() => create('last'), rejection('GROUPS_FULL'))
+    assert.deepEqual(shard.call('GROUP.OFFSETS', 'g1'), shard.call('GROUP.OFFSETS', 'next'))
+    shard.call('GROUP.DELETE', 'g1')
+    create('last')
+  })
+
   it('grow with their stream, and keep the added partitions if the member that reported them leaves', () => {
     const shard = new Fixture()
     shard.join('a', { reads: [[orders, 1]] })

@@ -4,7 +4,7 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { errorCodes, expectedFailure } from '../../../src/wire/kafka/errors.ts'
 import { listGroups } from '../../../src/wire/kafka/groups/admin.ts'
 import { joinGroup } from '../../../src/wire/kafka/groups/join-group.ts'
-import { offsetFetch } from '../../../src/wire/kafka/groups/offsets.ts'
+import { offsetFetch } from '../../../src/wire/kafka/groups/offset-fetch.ts'
 import { initProducerId } from '../../../src/wire/kafka/records/init-producer-id.ts'
 
 describe('a temporary failure', () => {

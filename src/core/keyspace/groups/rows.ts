@@ -11,9 +11,9 @@ import { type Strategy, strategies } from './assignment.ts'
  * The row encoding of consumer groups. See groups.ts for the protocol.
  *
  * ```
- *  'o' 'g' name                      life(12), strategy(1), flags(1: bit 0 grace, bits 1 to 4 the optional fields), generation,
+ *  'o' 'g' name                      life(12), strategy(1), flags(1: bit 0 grace, bits 1 to 5 the optional fields), generation,
  *                                    filed ms, members, offsets, [empty since ms], [resumes ms], [offsets due ms]  (both since level 12),
- *                                    [postponed rebalance: due ms, bytes, reads]  (since level 13),
+ *                                    [postponed rebalance: due ms, bytes, reads]  (since level 13), [since ms]  (since level 14),
  *                                    streams: count, then each: ID delta, partitions
  *  'o' 'm' name 0 member             generation, joined ms, revoked ms (0 = no revocation),
  *                                    reads:   count, then each stream as above
@@ -82,6 +82,8 @@ export interface GroupRow {
   kafka?: { resumesMs: number; postponed?: PostponedRebalance } | undefined
   /** No offset expires before this time (offset-retention.ts). */
   offsetsDueMs?: number
+  /** When the group was created. One from before `featureLevels.groupAges` has the time of its oldest offset. */
+  sinceMs?: number
 }
 
 /** The size of the subscriptions of all members: the bytes of their names, and the pairs of member and stream. */
@@ -171,6 +173,7 @@ const flagEmpty = 2
 const flagKafka = 4
 const flagOffsetsDue = 8
 const flagPostponed = 16
+const flagSince = 32
 
 export function encodeGroup(row: GroupRow): Bytes {
   const writer = new ByteWriter(64 + row.streams.length * 4)
@@ -182,7 +185,8 @@ export function encodeGroup(row: GroupRow): Bytes {
       (row.emptySinceMs === null ? 0 : flagEmpty) |
       (row.kafka === undefined ? 0 : flagKafka) |
       (row.offsetsDueMs === undefined ? 0 : flagOffsetsDue) |
-      (postponed === undefined ? 0 : flagPostponed),
+      (postponed === undefined ? 0 : flagPostponed) |
+      (row.sinceMs === undefined ? 0 : flagSince),
   )
   for (const number of [row.generation, row.filedMs, row.members, row.offsets]) writer.varint(number)
   if (row.emptySinceMs !== null) writer.varint(row.emptySinceMs)
@@ -190,6 +194,7 @@ export function encodeGroup(row: GroupRow): Bytes {
   if (row.offsetsDueMs !== undefined) writer.varint(row.offsetsDueMs)
   if (postponed !== undefined)
     for (const number of [postponed.dueMs, postponed.bytes, postponed.reads]) writer.varint(number)
+  if (row.sinceMs !== undefined) writer.varint(row.sinceMs)
   writeSubscriptions(writer, row.streams)
   return writer.finish()
 }
@@ -217,6 +222,7 @@ export function decodeGroup(bytes: Bytes): GroupRow {
     assert(row.kafka !== undefined, 'a native group has a postponed rebalance')
     row.kafka.postponed = { dueMs: reader.varint(), bytes: reader.varint(), reads: reader.varint() }
   }
+  if ((flags & flagSince) !== 0) row.sinceMs = reader.varint()
   row.streams = readSubscriptions(reader)
   reader.end()
   return row

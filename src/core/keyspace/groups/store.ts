@@ -88,11 +88,13 @@ export class GroupStore {
     return row
   }
 
-  /** Deletes the empty groups that are closest to their expiry. Groups that have no offsets to lose go first. */
+  /** Deletes the empty groups that are closest to their expiry. A group that lost its offsets would skip or repeat records. */
   private evictAbandoned(): void {
     const { groupsMax, evictedGroups } = largeGroupLimits
+    const keepsOffsets = this.keys.level >= featureLevels.keptOffsets
     const empty = [...this.all()].filter(
-      ([name, row]) => row.emptySinceMs !== null && this.openTransactions(name) === 0,
+      ([name, row]) =>
+        row.emptySinceMs !== null && !(keepsOffsets && row.offsets > 0) && this.openTransactions(name) === 0,
     )
     if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax })
     const expiryMs = ({ emptySinceMs, offsets }: GroupRow) =>
@@ -158,6 +160,8 @@ export class GroupStore {
   }
 
   save(name: string, row: GroupRow): void {
+    if (this.keys.level >= featureLevels.groupAges)
+      row.sinceMs ??= this.offsets(row, null).reduce((ms, each) => Math.min(ms, each.committedMs), this.nowMs)
     this.keys.rows.put(groupKeys.group(name), encodeGroup(row))
   }
 

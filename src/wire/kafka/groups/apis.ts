@@ -5,7 +5,8 @@ import { consumerGroupDescribe, describeGroups } from './describe.ts'
 import { joinGroup } from './join-group.ts'
 import { findCoordinator, heartbeat, leaveGroup, syncGroup } from './membership.ts'
 import { offsetDelete } from './offset-delete.ts'
-import { offsetCommit, offsetFetch } from './offsets.ts'
+import { offsetFetch } from './offset-fetch.ts'
+import { offsetCommit } from './offsets.ts'
 
 /** The APIs that coordinate consumer groups and store their offsets. */
 export const groupApis: readonly Api[] = [

@@ -1,19 +1,17 @@
-/** OffsetCommit and OffsetFetch. */
+/** OffsetCommit. */
 
 import { hasCode } from '../../../base/errors.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
-import type { FetchedOffset, KafkaOffset, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
+import type { KafkaOffset, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
 import { objectOf } from '../../auth/rules/rights.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'
 import type { txnOffsetCommitSchema } from '../producers/schemas.ts'
-import { topicIdOf } from '../topics/lookup.ts'
 import { accepted, GroupCalls, identityOf, memberClass } from './group-calls.ts'
-import { type FindPartition, type Found, resolveTopics } from './offset-topics.ts'
-import { ResponseBudget, respondToEach } from './response-budget.ts'
-import { offsetCommitSchema, offsetFetchSchema } from './schemas.ts'
+import { type FindPartition, resolveTopics } from './offset-topics.ts'
+import { offsetCommitSchema } from './schemas.ts'
 import { replacedBy } from './subscriptions.ts'
 
 /** A partition of a request, and the error code that it has so far. */
@@ -122,152 +120,4 @@ export async function checkOffsets(
     }
   }
   return checked
-}
-
-type FetchRequest = RequestOf<typeof offsetFetchSchema>['groups'][number]
-type Fetched = ResponseOf<typeof offsetFetchSchema>['groups'][number]
-
-/** The first version that takes a list of groups. */
-const batchVersion = 8
-/** Before this version, only partitions have an error code. */
-const groupErrorVersion = 2
-
-export const offsetFetch = defineApi(offsetFetchSchema, {
-  resource: 'group',
-  isWide: true,
-  async handle(request, context) {
-    if (context.version < batchVersion) {
-      const topics = await fetchTopics(request, request.requireStable, context)
-      context.memory.expect(spend(new ResponseBudget(), topics).bytes)
-      return { topics, groups: [] }
-    }
-    const distinct = [...new Map(request.groups.map(each => [each.groupId, each])).values()]
-    const groups = await respondToEach<FetchRequest, Fetched>(distinct, context, {
-      async respond(group, budget) {
-        const topics = await fetchTopics(group, request.requireStable, context)
-        spend(budget, topics)
-        return { groupId: group.groupId, topics }
-      },
-      fail: ({ groupId }, error) => ({ groupId, topics: [], errorCode: context.failureOf(error).errorCode }),
-    })
-    return { groups }
-  },
-  reject: ({ topics, groups }, { errorCode }, { version }) => ({
-    errorCode,
-    topics: version < groupErrorVersion ? (topics ?? []).map(topic => failed(topic, errorCode)) : [],
-    groups: groups.map(({ groupId }) => ({ groupId, topics: [], errorCode })),
-  }),
-})
-
-function spend(budget: ResponseBudget, topics: Fetched['topics']): ResponseBudget {
-  for (const { name, partitions } of topics) {
-    budget.spend(name)
-    for (const { metadata } of partitions) budget.spend(metadata)
-  }
-  return budget
-}
-
-type RequestedTopic = NonNullable<FetchRequest['topics']>[number]
-
-function failed(
-  { partitionIndexes, ...topic }: RequestedTopic,
-  errorCode: number,
-): Fetched['topics'][number] {
-  return { ...topic, partitions: partitionIndexes.map(partitionIndex => ({ partitionIndex, errorCode })) }
-}
-
-async function fetchTopics(
-  { groupId, topics }: Pick<FetchRequest, 'groupId' | 'topics'>,
-  showsPending: boolean,
-  context: RequestContext,
-): Promise<Fetched['topics']> {
-  const calls = new GroupCalls(context, groupId)
-  const read: Read = streams => calls.call('GROUP.KAFKA.OFFSETS', { streams, showsPending })
-  if (topics === null) {
-    const offsets = await readAllOffsets(read, context)
-    return [...offsets.keys()]
-      .flatMap(id => context.service.streams.known(id) ?? [])
-      .filter(({ id }) => offsets.get(id)!.size > 0)
-      .sort((a, b) => (a.name < b.name ? -1 : 1))
-      .map(stream => ({
-        name: stream.name,
-        topicId: topicIdOf(stream),
-        partitions: [...offsets.get(stream.id)!.values()],
-      }))
-  }
-  const found: Found[] = []
-  for (const find of await resolveTopics(topics, context)) found.push(await find(0))
-  const offsets = await readOffsets(read, [...new Set(found.flatMap(each => ('id' in each ? each.id : [])))])
-  // An offset has up to 4 KiB of metadata, so repeating a partition must not multiply it.
-  const returned = new Set<string>()
-  return topics.map((topic, i) => {
-    const stream = found[i]!
-    // As in Kafka, a missing topic simply has no offsets.
-    if ('errorCode' in stream)
-      return failed(
-        topic,
-        stream.errorCode === errorCodes.UNKNOWN_TOPIC_OR_PARTITION ? errorCodes.NONE : stream.errorCode,
-      )
-    const ofStream = offsets.get(stream.id)
-    if (ofStream === undefined) return failed(topic, errorCodes.TOPIC_AUTHORIZATION_FAILED)
-    const partitions = topic.partitionIndexes.flatMap(partitionIndex => {
-      const key = `${stream.id}/${partitionIndex}`
-      if (returned.has(key)) return []
-      returned.add(key)
-      return ofStream.get(partitionIndex) ?? { partitionIndex }
-    })
-    return { ...topic, partitions }
-  })
-}
-
-type FetchedPartition = Fetched['topics'][number]['partitions'][number]
-
-type Read = (streams: readonly number[] | null) => Promise<FetchedOffset[]>
-type ByStream = Map<number, Map<number, FetchedPartition>>
-
-/** Returns the offsets by stream and partition. A stream that the caller may not consume is absent. */
-async function readOffsets(read: Read, streams: readonly number[]): Promise<ByStream> {
-  if (streams.length === 0) return new Map()
-  try {
-    return byStream(await read(streams), streams)
-  } catch (error) {
-    if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
-    if (streams.length === 1 && error.code === 'DENIED') return new Map()
-    if (streams.length === 1) throw error
-    const half = streams.length >> 1
-    return new Map([
-      ...(await readOffsets(read, streams.slice(0, half))),
-      ...(await readOffsets(read, streams.slice(half))),
-    ])
-  }
-}
-
-async function readAllOffsets(read: Read, context: RequestContext): Promise<ByStream> {
-  const { principal, service } = context
-  if (principal.allows('consume', 'stream:*'))
-    try {
-      return byStream(await read(null), [])
-    } catch (error) {
-      if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
-    }
-  return readOffsets(
-    read,
-    service.streams.list().map(({ id }) => id),
-  )
-}
-
-/** The result has an entry for each of `streams`, even if it has no offsets. */
-function byStream(offsets: readonly FetchedOffset[], streams: readonly number[]): ByStream {
-  const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
-  for (const { stream, partition, offset, metadata, leaderEpoch, isPending } of offsets) {
-    if (!found.has(stream)) found.set(stream, new Map())
-    found.get(stream)!.set(partition, {
-      partitionIndex: partition,
-      committedOffset: offset,
-      committedLeaderEpoch: leaderEpoch,
-      metadata,
-      errorCode: isPending ? errorCodes.UNSTABLE_OFFSET_COMMIT : errorCodes.NONE,
-    })
-  }
-  return found
 }

@@ -56,6 +56,8 @@ describe('the group APIs of the Kafka protocol', () => {
   const hasMembers = (group: string, count: number) =>
     until(`${count} members`, async () => (await described(group)).members.length === count, waitMs)
   const partitionsOf = ({ assignment }: { assignment: Buffer }) => decodeAssignment(assignment)[0]?.partitions
+  /** Two shards stamp their entries with clocks that differ slightly. */
+  const passed = (ms: number) => until('the clocks have advanced', async () => Date.now() > ms + 500, waitMs)
   async function stable(member: RawMember): Promise<RawMember> {
     assert.equal(errorName(await member.join()), 'NONE')
     assert.deepEqual(partitionsOf(await member.sync({ [member.memberId]: [0, 1] })), [0, 1])
@@ -70,6 +72,37 @@ describe('the group APIs of the Kafka protocol', () => {
     }
     const { coordinators } = await admin.call(findCoordinatorSchema, { keyType: 1, coordinatorKeys: ['t'] })
     assert.ok(cluster.addresses.includes(`${coordinators[0]!.host}:${coordinators[0]!.port}`))
+  })
+
+  it('start a partition that is newer than the group at its first record', async () => {
+    const { createdMs } = await client.streams.create('growing')
+    await passed(createdMs)
+    const early = new RawMember(await open(), 'early', ['growing'])
+    assert.equal(await early.commit(0, 0), 'NONE')
+    await passed(Date.now())
+    await client.streams.change('growing', { partitions: 3 })
+    await client.produce('growing', ['a', 'b', 'c'], { partition: 2 })
+    await client.streams.truncate('growing', { partition: 2, before: 1 })
+    assert.equal(await early.commit(0, 0), 'NONE')
+    for (const version of [1, 7, 9]) {
+      early.version = version
+      assert.equal(await early.offsets([0, 1, 2, 3]), 'growing/0=0 growing/1=0 growing/2=1 growing/3=-1')
+    }
+    assert.equal(await early.offsets(), 'growing/0=0')
+
+    await passed(Date.now())
+    const late = new RawMember(await open(), 'late', ['growing'])
+    assert.equal(await late.commit(0, 0), 'NONE')
+    assert.equal(await late.offsets([1, 2]), 'growing/1=-1 growing/2=-1')
+
+    await client.streams.create('sprouting')
+    const subscriber = await memberOf('early', ['sprouting', 'orders'])
+    assert.equal(await subscriber.offsets([0]), 'sprouting/0=-1 orders/0=-1')
+    assert.equal(errorName(await subscriber.join()), 'NONE')
+    assert.equal(await subscriber.offsets([0]), 'sprouting/0=0 orders/0=-1')
+    await subscriber.leave()
+    await admin.call(deleteGroupsSchema, { groupsNames: ['early', 'late'] })
+    for (const name of ['growing', 'sprouting']) await client.streams.delete(name)
   })
 
   it('run pipelined commits together and in order, so that a heartbeat behind them is not late', async () => {

@@ -196,8 +196,10 @@ const offsets = define({
   access: 'read',
   shape: offsetsShape,
   rights: ({ streams }) => (streams === null ? allGroupStreams : consumes(streams)),
-  run: (groups, group, { streams, showsPending }) =>
-    showsPending === true ? groups.reads.stableOffsets(group, streams) : groups.reads.offsets(group, streams),
+  run({ reads }, group, { streams, showsPending, showsAge }) {
+    const found = showsPending === true ? reads.stableOffsets(group, streams) : reads.offsets(group, streams)
+    return showsAge === true ? { offsets: found, ...reads.age(group, streams) } : found
+  },
 })
 
 const describe = read({

@@ -118,6 +118,7 @@ export const deleteOffsetsShape: Shape<DeleteOffsetsRequest> = {
 export const offsetsShape: Shape<OffsetsRequest> = {
   streams: value => value === null || list(id, largeGroupLimits.kafkaStreamsMax)(value),
   showsPending: later,
+  showsAge: later,
 }
 
 const nullable =

@@ -149,6 +149,19 @@ export interface OffsetsRequest {
   /** Null means all. */
   readonly streams: readonly number[] | null
   readonly showsPending?: boolean
+  /** Makes the reply `AgedOffsets` instead of a list. The previous release ignores it. */
+  readonly showsAge?: boolean
+}
+
+export interface GroupAge {
+  /** When the group was created. Null if that is unknown, or if there is no such group. */
+  readonly sinceMs: number | null
+  /** The requested streams that its members read. */
+  readonly reads: readonly number[]
+}
+
+export interface AgedOffsets extends GroupAge {
+  readonly offsets: readonly FetchedOffset[]
 }
 
 export interface KafkaDescription {

@@ -7,6 +7,7 @@ import { kafkaExpiryMs } from './group.ts'
 import { findMember, joinedOf } from './join.ts'
 import {
   type FetchedOffset,
+  type GroupAge,
   type Identity,
   type InGeneration,
   type JoinResult,
@@ -114,6 +115,13 @@ export class KafkaGroupReads {
           isPending: true,
         })
     return [...found.values()]
+  }
+
+  age(group: Bytes, streams: readonly number[] | null): GroupAge {
+    const shared = this.store.load(toLatin1(group))
+    const wanted = streams && new Set(streams)
+    const reads = (shared?.streams ?? []).map(({ stream }) => stream)
+    return { sinceMs: shared?.sinceMs ?? null, reads: reads.filter(stream => wanted?.has(stream) !== false) }
   }
 
   /** Like Kafka, it shows the protocol, metadata and assignments only of a stable group. */
