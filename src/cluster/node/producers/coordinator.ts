@@ -112,13 +112,13 @@ export class ProducerCoordinator implements ProducerService {
     producer: Producer,
     group: string,
     request: CommitRequest,
-    confirm?: () => Promise<void>,
+    confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<Outcome> {
     const { transaction, revision } = await this.openOf(producer)
     if (!transaction.groups.includes(group))
       throw invalidState(producer, 'the group was not added to the transaction')
     await this.abortIfRestoredOver(producer, transaction, request.offsets)
-    await confirm?.()
+    await confirm?.(transaction)
     return this.calls.run(stageOffsets, fromUtf8(group), {
       ...request,
       id: producer.id,

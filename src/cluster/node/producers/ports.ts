@@ -1,7 +1,12 @@
 /** What the Kafka protocol needs for transactional producers. */
 import type { CommitRequest, Outcome } from '../../../core/keyspace/groups/kafka/messages.ts'
 import type { ProducerRequest, TransactionListing, User } from '../../../core/keyspace/producers/requests.ts'
-import type { ProducerEpoch, TransactionalId, TransactionRef } from '../../../core/keyspace/producers/rows.ts'
+import type {
+  ProducerEpoch,
+  Transaction,
+  TransactionalId,
+  TransactionRef,
+} from '../../../core/keyspace/producers/rows.ts'
 import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { EncodedBatch } from '../streams/ports.ts'
@@ -45,12 +50,12 @@ export interface ProducerService {
   add(producer: Producer, participants: Participants): Promise<number | null>
   /** Reads the open transaction, for the batches of one request. */
   admit(producer: Producer): Promise<Admission>
-  /** `confirm` is as for `init`. */
+  /** `confirm` is as for `init`, and gets the open transaction. */
   stageOffsets(
     producer: Producer,
     group: string,
     request: CommitRequest,
-    confirm?: () => Promise<void>,
+    confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<Outcome>
   /** Resolves once every partition and group shows the outcome. `confirm` is as for `init`, and gets the transaction's number. */
   end(

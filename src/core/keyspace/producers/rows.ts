@@ -61,6 +61,8 @@ export interface TransactionRef {
 export type AddedPartition = readonly [stream: number, partition: number, slot: number]
 
 export interface Transaction extends TransactionRef {
+  /** The number of the ID's transaction before this one. Absent if there was none, or below `featureLevels.priorTransactions`. */
+  readonly priorNumber?: number
   readonly startedMs: number
   readonly partitions: readonly AddedPartition[]
   readonly groups: readonly string[]

@@ -140,11 +140,13 @@ export class TransactionalIds {
   }
 
   private nextTransaction({ producerId, transaction, timeoutMs }: TransactionalId): Transaction {
-    const { logNowMs } = this.keys
+    const { logNowMs, level } = this.keys
     return {
       producer: producerId,
       // With the time, a shard that has lost entries does not repeat a number that its participants have seen.
       number: Math.max((transaction?.number ?? 0) + 1, logNowMs),
+      ...(transaction !== null &&
+        level >= featureLevels.priorTransactions && { priorNumber: transaction.number }),
       startedMs: logNowMs,
       deadlineMs: logNowMs + timeoutMs,
       partitions: [],

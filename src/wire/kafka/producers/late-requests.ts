@@ -1,22 +1,39 @@
 /**
- * Keeps a delayed request from ending a later transaction or fencing a later producer. EndTxn does not name its transaction
- * (KAFKA-17754), and a client whose request has stalled repeats it on a new connection and moves on.
+ * Keeps a delayed request from acting on a later transaction or fencing a later producer. EndTxn and TxnOffsetCommit do not name their
+ * transaction (KAFKA-17754), and a client whose request has stalled repeats it on a new connection and moves on.
+ *
+ * A client sends these requests one after the other. So a request cannot belong to an earlier transaction if its connection has had a
+ * response during the open one. Any other connection gets a retriable error, which is such a response: a client that still uses the
+ * connection repeats the request, and one that has moved on does not.
  */
+import type { Transaction } from '../../../core/keyspace/producers/rows.ts'
 import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 
+/** A connection that has forgotten an ID only has to repeat a request. */
 const rememberedIdsMax = 100
 
-/** By transactional ID, the number of the transaction that the connection has taken part in and not ended. */
-const unfinished = new WeakMap<ClientConnection, Map<string, number>>()
+/** The numbers of the last transactions in which a connection had a response, and in which it sent offsets. */
+interface Part {
+  responded: number | null
+  staged: number | null
+}
 
-/** Null means that the transaction has ended. */
+const parts = new WeakMap<ClientConnection, Map<string, Part>>()
+
+function partOf(connection: ClientConnection, id: string): Part {
+  const byId = parts.get(connection) ?? new Map<string, Part>()
+  parts.set(connection, byId)
+  const part = byId.get(id) ?? { responded: null, staged: null }
+  byId.delete(id)
+  byId.set(id, part)
+  if (byId.size > rememberedIdsMax) byId.delete(byId.keys().next().value!)
+  return part
+}
+
+/** Null means that the number is unknown. */
 export function noteTransaction(connection: ClientConnection, id: string, number: number | null): void {
-  const numbers = unfinished.get(connection) ?? new Map<string, number>()
-  unfinished.set(connection, numbers)
-  numbers.delete(id)
-  if (number !== null) numbers.set(id, number)
-  if (numbers.size > rememberedIdsMax) numbers.delete(numbers.keys().next().value!)
+  partOf(connection, id).responded = number
 }
 
 /** Call it in every attempt, after reading the ID and before acting on it. Rejects with KafkaError if the client has gone. */
@@ -31,13 +48,31 @@ export async function rejectIfClosed(connection: ClientConnection): Promise<void
   if (connection.interruptSignal.aborted) throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
 }
 
-/**
- * Like `confirmClient`, before transaction `number` ends. If the connection has left off in an earlier one, the producer has
- * probably replaced it. A client that does still use it repeats the request, which is then newer than the transaction.
- */
+/** Like `confirmClient`, before transaction `number` ends. */
 export async function confirmEnd(connection: ClientConnection, id: string, number: number): Promise<void> {
   await confirmClient(connection)
-  if ((unfinished.get(connection)?.get(id) ?? number) === number) return
-  noteTransaction(connection, id, number)
+  requirePart(partOf(connection, id), number)
+}
+
+/**
+ * Like `confirmClient`, before offsets join the transaction. They go to the coordinator of their group, whose connection usually has
+ * no other part in it, and repeating each request would add the client's backoff to every transaction. So it is enough that the
+ * connection has sent the offsets of the transaction before. Only a further request of that one can then pass by mistake.
+ */
+export async function confirmOffsets(
+  connection: ClientConnection,
+  id: string,
+  { number, priorNumber }: Transaction,
+): Promise<void> {
+  await confirmClient(connection)
+  const part = partOf(connection, id)
+  if (part.staged === null || part.staged !== (priorNumber ?? part.staged)) requirePart(part, number)
+  part.responded = number
+  part.staged = number
+}
+
+function requirePart(part: Part, number: number): void {
+  if (part.responded === number) return
+  part.responded = number
   throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', 'the request may belong to an earlier transaction')
 }

@@ -1,5 +1,6 @@
 /** AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit and EndTxn. */
 import { hasCode } from '../../../base/errors.ts'
+import type { Transaction } from '../../../core/keyspace/producers/rows.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { objectOf } from '../../auth/rules/rights.ts'
 import { defineApi } from '../api.ts'
@@ -8,7 +9,7 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import { confirmClient, confirmEnd, noteTransaction, rejectIfClosed } from './late-requests.ts'
+import { confirmEnd, confirmOffsets, noteTransaction, rejectIfClosed } from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -91,7 +92,7 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
       topics.push({ name, partitions: await checkOffsets(partitions, finders[i]!) })
     const valid = topics.flatMap(({ partitions }) => partitions).filter(({ offset }) => offset !== undefined)
     const offsets = valid.map(({ offset }) => offset!)
-    const confirm = () => confirmClient(context.connection)
+    const confirm = (transaction: Transaction) => confirmOffsets(context.connection, producer.id, transaction)
     try {
       if (offsets.length > 0)
         accepted(
@@ -118,7 +119,6 @@ export const endTxn = defineApi(endTxnSchema, {
     const producer = producerOf(request)
     const confirm = (number: number) => confirmEnd(connection, producer.id, number)
     await service.producers.end(producer, request.committed ? 'commit' : 'abort', confirm)
-    noteTransaction(connection, producer.id, null)
     return {}
   },
   reject: (_, failure, context) => ({ errorCode: codeOf(failure, context) }),

@@ -7,6 +7,7 @@ import {
   describeProducersSchema,
   endTxnSchema,
   listTransactionsSchema,
+  txnOffsetCommitSchema,
   writeTxnMarkersSchema,
 } from '../../../../src/wire/kafka/producers/schemas.ts'
 import { initProducerIdSchema } from '../../../../src/wire/kafka/records/init-producer-id.ts'
@@ -216,6 +217,51 @@ describe('a Kafka transaction', () => {
     assert.deepEqual([errorName(late), await producer.state()], ['COORDINATOR_LOAD_IN_PROGRESS', 'Ongoing'])
     producer.client = client
     assert.deepEqual([await producer.end('abort'), await committedIn(client, 'replaced')], ['NONE', ['1']])
+  })
+
+  it('is ended through a connection that has had no part in it only if the client repeats the request', async () => {
+    const producer = await start('stranger')
+    assert.deepEqual(
+      [await producer.fill(1), await producer.end('commit'), await producer.fill(2)],
+      Array(3).fill('NONE'),
+    )
+    for (const [i, committed] of [true, false].entries()) {
+      const late = await clients[i + 1]!.call(endTxnSchema, { ...producer.fields, committed })
+      assert.deepEqual([errorName(late), await producer.state()], ['COORDINATOR_LOAD_IN_PROGRESS', 'Ongoing'])
+    }
+    producer.client = clients[3]!
+    assert.deepEqual([await producer.end('abort'), await committedIn(client, 'stranger')], ['NONE', ['1']])
+  })
+
+  it('takes offsets at once only from a connection that has had a part in it, or has sent those of the one before', async () => {
+    const producer = await start('staging')
+    const stage = async (committedOffset: number) => {
+      const topics = [{ name: 'staging', partitions: [{ partitionIndex: 0, committedOffset }] }]
+      const response = await clients[1]!.call(txnOffsetCommitSchema, {
+        ...producer.fields,
+        groupId: 'staging',
+        topics,
+      })
+      return errorName(response.topics[0]!.partitions[0]!)
+    }
+    const repeat = 'COORDINATOR_LOAD_IN_PROGRESS'
+    assert.deepEqual(
+      [await producer.addGroup(), await stage(1), await stage(1), await producer.end('commit')],
+      ['NONE', repeat, 'NONE', 'NONE'],
+    )
+    assert.deepEqual(
+      [await producer.addGroup(), await stage(2), await producer.end('commit')],
+      Array(3).fill('NONE'),
+    )
+    // The request with offset 9 stalls, and arrives after its transaction has aborted.
+    assert.deepEqual(
+      [await producer.fill(9), await producer.end('abort'), await producer.fill(3)],
+      Array(3).fill('NONE'),
+    )
+    assert.deepEqual(
+      [await stage(9), await producer.end('commit'), await offsetOf(client, 'staging')],
+      [repeat, 'NONE', 3],
+    )
   })
 
   it('is always among the producers of its partition, even if a large request omits the others', async () => {
