@@ -112,7 +112,7 @@ describe('streams in the client', () => {
   })
 
   it('put records with the same key in the same partition as other producers do, and spread the rest', async () => {
-    await client.streams.create('keyed', { partitions: 4 })
+    await client.streams.create('keyed', { partitions: 4, partitioner: 'xxhash64' })
     const keyed = await client.produce(
       'keyed',
       numbers(40).map((value, i) => ({ value, key: `u${i % 10}` })),

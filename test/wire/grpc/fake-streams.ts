@@ -1,5 +1,6 @@
 /** In-memory streams behind the port that the protocols use. The single replica is always up to date. */
 
+import { partitionerField } from '../../../src/base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { type Bytes, fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Slices } from '../../../src/base/lib/slices.ts'
@@ -51,13 +52,23 @@ export class FakeStreams implements StreamService {
     partitions,
     retentionMs,
     retentionBytes,
+    partitioner,
     ifMissing,
   }: StreamOptions): Promise<StreamRecord> {
     const known = this.streams.get(name)
     if (known !== undefined && ifMissing) return known.record
     if (known !== undefined) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
     const id = this.nextId++
-    const record = { name, id, partitions, retentionMs, retentionBytes, createdMs: this.nowMs, nonce: id }
+    const record = {
+      name,
+      id,
+      partitions,
+      retentionMs,
+      retentionBytes,
+      createdMs: this.nowMs,
+      nonce: id,
+      ...partitionerField(partitioner),
+    }
     const empty = Array.from({ length: partitions }, () => ({ start: 0, stored: [] }))
     this.streams.set(name, { record, partitions: empty })
     return record

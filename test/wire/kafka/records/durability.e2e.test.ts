@@ -63,7 +63,8 @@ describe('Kafka records', () => {
 
   it('keep their timestamps, nulls and partitioner in a backup, an export and a mirror', async () => {
     const source = cluster.nodes[0]!.address
-    await cli(source, 'stream create kept --partitions 2 --partitioner murmur2')
+    await cli(source, 'stream create kept --partitions 2')
+    await cli(source, 'stream create older --partitions 2 --partitioner xxhash64')
     assert.equal((await through(source, client => produce(client, 'kept', batchOf(records)))).errorCode, 0)
     other = await startCluster({ nodes: 1, shardCount: 2 })
     const target = other.addresses[0]!
@@ -76,9 +77,15 @@ describe('Kafka records', () => {
         )
         assert.equal((await offsetAt(client, 'kept', 901)).offset, 2, how)
       })
-      const url = `http://${target}/streams/kept`
-      assert.equal(((await (await fetch(url)).json()) as { partitioner: string }).partitioner, 'murmur2', how)
-      assert.ok((await fetch(url, { method: 'DELETE' })).ok)
+      for (const [name, partitioner] of Object.entries({ kept: 'murmur2', older: 'xxhash64' })) {
+        const url = `http://${target}/streams/${name}`
+        assert.equal(
+          ((await (await fetch(url)).json()) as { partitioner: string }).partitioner,
+          partitioner,
+          how,
+        )
+        assert.ok((await fetch(url, { method: 'DELETE' })).ok)
+      }
     }
     for (const [name, format] of Object.entries({ jsonl: 4, physical: 7 })) {
       const path = join(directory, name)

@@ -290,11 +290,10 @@ describe('the other protocols', () => {
     )
   })
 
-  it("place keys by the stream's partitioner", async () => {
-    assert.equal(
-      (await own.streams.create('hashed', { partitions: 7, partitioner: 'murmur2' })).partitioner,
-      'murmur2',
-    )
+  it("place keys by Kafka's partitioner in a new stream", async () => {
+    const created = await fetch(`http://${cluster.addresses[0]}/streams/put?partitions=2`, { method: 'PUT' })
+    assert.equal(((await created.json()) as { partitioner: string }).partitioner, 'murmur2')
+    assert.equal((await own.streams.create('hashed', { partitions: 7 })).partitioner, 'murmur2')
     for (const key of ['a', 'b', 'user-17', 'ключ']) {
       const expected = (murmur2(Buffer.from(key)) & 0x7fff_ffff) % 7
       assert.equal((await own.produce('hashed', 'v', { key })).partition, expected)
