@@ -28,6 +28,7 @@ import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
 import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
+import { noRetention, restoredRetention } from './streams/retention.ts'
 import type { WriteTarget } from './write-back.ts'
 
 export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
@@ -71,12 +72,14 @@ export interface RestoreOptions extends Pick<Run, 'endsAtStable' | 'onKeys'>, Ch
   readonly skipsDamaged?: boolean
   /** Gives each item the time to live that it had left at the moment of its shard. */
   readonly extendsTtl?: boolean
+  /** Otherwise the streams keep all records, for a caller that sets their retention later. A rewind always restores it. */
+  readonly hasRetention?: boolean
   readonly signal: AbortSignal
   /** Called with each further share of the shards' `sizeOf` that is done. */
   readonly onProgress: (bytes: number) => void
 }
 
-export interface Restored extends Report, Pick<Run, 'keptKeys' | 'recordsByStream' | 'keepsRetention'> {
+export interface Restored extends Report, Pick<Run, 'keptKeys' | 'recordsByStream' | 'retentionOf'> {
   readonly skippedDatabases: readonly number[]
 }
 
@@ -190,6 +193,7 @@ export async function restore(
       what: `database ${database}`,
       why: `it was skipped because it evicts keys; to restore it, run "roundhouse database change ${database} --max-size none", then restore with --database ${database}`,
     })
+  const startedMs = Date.now()
   const streamRule = hasRemains ? 'overwrite' : rule
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const given = {
@@ -208,9 +212,16 @@ export async function restore(
     restoreId: note.nonce,
     // A node of an earlier release rejects GROUP.LIST while clients are held.
     omitsNewerGroups: filter.isAll && level < featureLevels.rewinds,
-    keepsRetention: (stream: StreamEntry) =>
-      (rewind !== undefined || (filter.isAll && hasRetentionConfig(stream))) &&
-      outlastsRetention(stream, manifest),
+    // A stream under another name is there for its old records.
+    retentionOf: (stream: StreamEntry) =>
+      options.hasRetention === true || rewind !== undefined
+        ? restoredRetention(
+            stream,
+            manifest,
+            extendsTtl === true || filter.stream(stream.name) !== stream.name,
+            startedMs,
+          )
+        : noRetention,
   }
   const run: Run = { ...given, streams: await chooseStreams({ ...given, rule: streamRule }, target) }
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
@@ -229,8 +240,8 @@ export async function restore(
     throw error
   })
   if (!isDryRun && hold === undefined) await endRestore(target, note.nonce)
-  const { keptKeys, recordsByStream, keepsRetention } = run
-  return { ...report, keptKeys, recordsByStream, keepsRetention, skippedDatabases }
+  const { keptKeys, recordsByStream, retentionOf } = run
+  return { ...report, keptKeys, recordsByStream, retentionOf, skippedDatabases }
 }
 
 export const endRestore = (target: RestoreTarget, restoreId: string) =>
@@ -301,15 +312,6 @@ async function restoreImages(
   addToReport(report, {
     skipped: await restoreFences(fences, target, overwrite ? 'replace' : 'keep'),
   })
-}
-
-/** The restore of a whole cluster turns such a retention back on, because a topic's configs must read back as they were set. */
-const hasRetentionConfig = ({ kafka_configs: configs = {} }: StreamEntry) =>
-  'retention.ms' in configs || 'retention.bytes' in configs
-
-/** A retention deletes only what the original cluster would have deleted by now, but that must not be every record of the backup. */
-function outlastsRetention({ retention_ms, retention_bytes }: StreamEntry, { started }: Manifest): boolean {
-  return retention_ms === null ? retention_bytes !== null : Date.now() < Date.parse(started) + retention_ms
 }
 
 /**

@@ -170,7 +170,7 @@ describe('a backup of databases', () => {
   })
 
   /** Makes the database a cache until the test ends. */
-  async function evictIn(t: TestContext, cluster: Cluster, database: number) {
+  async function evictIn(t: TestContext, cluster: Cluster, database: number, maxSize = '1.2gb') {
     const client = await connect({ addresses: cluster.addresses, database })
     const limit = async (size: string) => {
       await run(
@@ -181,7 +181,7 @@ describe('a backup of databases', () => {
       await until('the limit has changed', async () => (await evicts()) === (size !== 'none'), 30_000)
     }
     t.after(() => limit('none').finally(() => client.close()))
-    await limit('1.2gb')
+    await limit(maxSize)
   }
   const sizes = (cluster: Cluster) => send(cluster, 'DBSIZE; SELECT 1; DBSIZE; SELECT 3; DBSIZE').then(String)
 
@@ -212,6 +212,31 @@ describe('a backup of databases', () => {
         /^ {2}roundhouse database change 5 --max-size \d+B --eviction allkeys-lru$/m,
       )
     }
+  })
+
+  it('restores the limit of a database, unless that has other keys or gets only some', async t => {
+    await evictIn(t, to, 5)
+    await send(to, 'FLUSHALL; SELECT 5; SET cached 1')
+    await run(to, 'backup', path('cache'), '--full-speed')
+    const limitAfter = async (commands: string, ...flags: string[]) => {
+      await evictIn(t, to, 5, 'none')
+      await send(to, commands)
+      const out = await run(to, 'restore', path('cache'), ...flags)
+      assert.equal(String(await send(to, 'SELECT 5; GET cached')), '1')
+      const isSet = /^database 5: limited to .* with allkeys-lru$/m.test(out)
+      assert.equal(/roundhouse database change 5/.test(out), !isSet)
+      if (isSet)
+        await until(
+          'the limit is set',
+          async () => /^5 .*allkeys-lru/m.test(await run(to, 'database', 'list')),
+          30_000,
+        )
+      return isSet
+    }
+    assert.equal(await limitAfter('FLUSHALL'), true)
+    assert.equal(await limitAfter('FLUSHALL; SET a 1', '--database', '5'), true)
+    assert.equal(await limitAfter('FLUSHALL; SELECT 5; SET precious 1', '--keep-existing'), false)
+    assert.equal(await limitAfter('FLUSHALL', '--prefix', 'cache'), false)
   })
 
   it('gets a skipped database if it no longer evicts when the restore resumes', async t => {

@@ -160,7 +160,8 @@ describe('a restore', () => {
   it('reproduces every key, expiry, record, position and offset in a cluster with a different shard count', async () => {
     const out = await run(to, 'restore', directory)
     assert.match(out, /^restored: 58 keys, 1 geo object, 55 records\n/)
-    assert.match(out, /stream change orders --retention 168h\n/)
+    assert.doesNotMatch(out, /retention/)
+    assert.equal((await target.streams.describe('orders')).retentionMs, 7 * 86_400_000)
     const copied = join(baseDir, 'copied')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))

@@ -136,7 +136,7 @@ describe('a restore of streams', () => {
         streams: manifest.streams.map(entry => ({ entry, name: entry.name, isReplacing: false })),
         restoreId: `r${restores}`,
         leastId: 1_000,
-        keepsRetention: () => true,
+        retentionOf: entry => ({ retentionMs: entry.retention_ms, retentionBytes: entry.retention_bytes }),
         isDryRun: false,
         signal,
         onProgress: () => {},

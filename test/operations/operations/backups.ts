@@ -60,12 +60,18 @@ async function copyWith(world: World, line: string, options: Parameters<World['r
   return world.model.copy()
 }
 
-const withoutRetention = ({ values, streams }: Selected): Selected => ({
+const withRetention = ({ values, streams }: Selected, changed: (ms: number) => number | null): Selected => ({
   values,
   streams: new Map(
     [...streams].map(([name, each]) => [
       name,
-      { ...each, settings: { ...each.settings, retentionMs: null } },
+      {
+        ...each,
+        settings: {
+          ...each.settings,
+          retentionMs: each.settings.retentionMs && changed(each.settings.retentionMs),
+        },
+      },
     ]),
   ),
 })
@@ -80,9 +86,9 @@ async function restore(
   const { model, dice } = world
   const selected = select(copy, selection)
   const rule = { overwrites: flag === '--overwrite', replacesEmptyStreams: selection === everything }
-  // Retention stays off until the operator has run the commands that a finished restore prints.
+  // A retention may be a day longer until the operator has run the commands that a finished restore prints.
   const expectPart = (model: Model) => {
-    for (const each of [selected, withoutRetention(selected)])
+    for (const each of [selected, withRetention(selected, ms => ms + 86_400_000)])
       expectRestored(model, each, { ...rule, isPartial: true })
   }
   const line = `restore ${path} ${selection.flags} ${flag}`
@@ -272,7 +278,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       await world.withoutClients(() => world.clients.write(dice, 3))
       await world.check()
       // An export has no retention, and it has groups only if it has everything.
-      const { values, streams } = withoutRetention(select(copy, selection))
+      const { values, streams } = withRetention(select(copy, selection), () => null)
       const exported = [...values].filter(
         ([name]) => selection === everything || itemOf(name).kind !== 'offset',
       )

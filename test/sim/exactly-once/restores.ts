@@ -73,7 +73,7 @@ export async function restore(
     streams: streams.map(stream => ({ entry: streamEntryOf(stream), name: stream.name, isReplacing: true })),
     restoreId,
     leastId: restoredIdMin,
-    keepsRetention: () => false,
+    retentionOf: () => ({ retentionMs: null, retentionBytes: null }),
     isDryRun: false,
     signal: new AbortController().signal,
     onProgress: () => {},

@@ -5,6 +5,7 @@ import type { StagedStream, StreamToPublish, StreamToStage } from '../../../core
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
 import type { Storage } from '../../objects/storage.ts'
 import type { InstallTarget } from '../image-upload.ts'
+import type { Retention } from './retention.ts'
 
 /** A physical backup. Its manifest may lack shards; their partitions are then restored empty. */
 export interface StreamsSource {
@@ -18,8 +19,7 @@ export interface StreamsOptions {
   readonly restoreId: string
   /** Above any ID that readers of the old streams can still hold. */
   readonly leastId: number
-  /** Otherwise the stream is restored without retention. */
-  readonly keepsRetention: (entry: StreamEntry) => boolean
+  readonly retentionOf: (entry: StreamEntry) => Retention
   /** Each partition ends before its first open Kafka transaction, for a caller that copies the rest later. */
   readonly endsAtStable?: boolean | undefined
   /** Only the groups of the backup must rejoin, because the cluster cannot list the others now. */

@@ -100,13 +100,9 @@ export async function restoreStreams(
   const unpublished = options.streams.filter(({ entry }) => isPending(entry.id))
   for (const some of batchesOf(unpublished, stagedPerCallMax)) {
     signal.throwIfAborted()
-    const retentionOf = (entry: StreamEntry) =>
-      options.keepsRetention(entry)
-        ? { retentionMs: entry.retention_ms, retentionBytes: entry.retention_bytes }
-        : { retentionMs: null, retentionBytes: null }
     await target.publish(
       restoreId,
-      some.map(({ entry, name }) => ({ name, ...retentionOf(entry) })),
+      some.map(({ entry, name }) => ({ name, ...options.retentionOf(entry) })),
     )
   }
   // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
@@ -143,7 +139,7 @@ export async function isOwnStream(
 async function stage(
   manifest: Manifest,
   target: StreamsTarget,
-  { streams, restoreId, leastId, isDryRun, signal }: Omit<StreamsOptions, 'keepsRetention' | 'onProgress'>,
+  { streams, restoreId, leastId, isDryRun, signal }: Omit<StreamsOptions, 'retentionOf' | 'onProgress'>,
 ): Promise<Streams> {
   const { shardCount } = await target.describe()
   const staged = new Map<number, ChosenStream & StagedStream>()

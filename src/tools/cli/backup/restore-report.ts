@@ -13,6 +13,8 @@ interface Outcome {
   readonly isDryRun: boolean
   /** The limits that the cluster's databases have now. */
   readonly currentLimits: readonly RecordedLimit[]
+  /** Those of them that the restore has set. */
+  readonly addedLimits: readonly RecordedLimit[]
 }
 
 const namesPerLineMax = 10
@@ -28,7 +30,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
     skippedDatabases,
     deleted: _,
     recordsByStream: __,
-    keepsRetention: ___,
+    retentionOf: ___,
     ...counts
   } = report
   return {
@@ -97,19 +99,17 @@ function keptLines({ report: { keptKeys, kept }, isDryRun }: Outcome): string[] 
 
 function retentionLines({ report, manifest, filter }: Outcome): string[] {
   const commands = manifest.streams.flatMap(stream => {
-    const { retention_ms: ms, retention_bytes: bytes } = stream
     const name = filter.stream(stream.name)
-    const isOff = (ms !== null || bytes !== null) && !report.keepsRetention(stream)
-    if (name === null || !isOff || report.keptStreams.includes(name)) return []
-    const age = ms === null ? '' : ` --retention ${formatDuration(ms)}`
-    return [`  roundhouse stream change ${name}${age}${bytes === null ? '' : ` --retention-bytes ${bytes}`}`]
+    const { retentionMs } = report.retentionOf(stream)
+    if (name === null || retentionMs === stream.retention_ms || report.keptStreams.includes(name)) return []
+    return [`  roundhouse stream change ${name} --retention ${formatDuration(stream.retention_ms!)}`]
   })
-  return commands.length === 0
-    ? []
-    : ['These streams keep all records until you restore their retention settings:', ...commands]
+  const text =
+    'The retention of these streams is longer by the age of the backup, to keep their records. To undo that:'
+  return commands.length === 0 ? [] : [text, ...commands]
 }
 
-function limitLines({ manifest, filter, report, currentLimits }: Outcome): string[] {
+function limitLines({ manifest, filter, report, currentLimits, addedLimits }: Outcome): string[] {
   const commands = (manifest.database_limits ?? []).flatMap(({ database, max_bytes, eviction }) => {
     if (!filter.hasKeysIn(database) || report.skippedDatabases.includes(database)) return []
     const target = filter.databaseFor(database)
@@ -119,7 +119,10 @@ function limitLines({ manifest, filter, report, currentLimits }: Outcome): strin
       `  roundhouse database change ${target} --max-size ${formatSize(max_bytes)} --eviction ${eviction}`,
     ]
   })
-  return commands.length === 0
-    ? []
-    : ['A restore sets no size limits. To set those of the backup:', ...commands]
+  const added = addedLimits.map(
+    ({ database, maxBytes, eviction }) =>
+      `database ${database}: limited to ${formatSize(Number(maxBytes))} with ${eviction}`,
+  )
+  const text = 'These databases have other size limits than in the backup. To set those:'
+  return commands.length === 0 ? added : [...added, text, ...commands]
 }

@@ -7,7 +7,7 @@ import { Filter } from '../../../backup/restore/filter.ts'
 import { checkMixes } from '../../../backup/restore/mixes.ts'
 import { type Restored, type RestoreOptions, restore } from '../../../backup/restore/restore.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
@@ -22,6 +22,7 @@ import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { ByteBar } from './byte-bar.ts'
 import { reportMatches, streamsHint } from './matches.ts'
+import { limitsToRestore, setLimits } from './restore-limits.ts'
 import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
 import { giveUp, rejectDuringRewind, rewindTo } from './rewind.ts'
@@ -73,7 +74,8 @@ export const restoreSubcommand: Subcommand = {
     },
     'extend-ttl': {
       kind: 'boolean',
-      describe: 'Give keys, hash fields and geo objects the time to live that they had left in the backup',
+      describe:
+        'Give keys, hash fields and geo objects the time to live that they had left in the backup, and lengthen the retention of streams likewise',
     },
     'dry-run': { kind: 'boolean', describe: 'Report what would be restored, and change nothing' },
     'skip-damaged': {
@@ -193,17 +195,20 @@ async function restoreFrom(
       isDryRun,
       skipsDamaged: input.options['skip-damaged'] === true,
       extendsTtl: input.options['extend-ttl'] === true,
+      hasRetention: true,
       signal: shell.signal,
       onProgress(bytes) {
         advance ??= progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0))
         advance(bytes)
       },
     }
+    let limits: RecordedLimit[] = []
     const print = async (report: Restored, json: object = {}, lines: readonly string[] = []) => {
       progress.stop()
       for (const [shard, why] of damaged) report.skipped.push({ what: `shard ${shard} of the backup`, why })
-      const currentLimits = manifest.database_limits === undefined ? [] : await limitsIn(nodes)
-      const outcome = { report, manifest, filter, isDryRun, currentLimits }
+      const { current, added } =
+        manifest.database_limits === undefined ? { current: [], added: [] } : await setLimits(nodes, limits)
+      const outcome = { report, manifest, filter, isDryRun, currentLimits: current, addedLimits: added }
       const at = input.options.at === undefined ? {} : { at: manifest.started }
       printResult(
         input,
@@ -223,6 +228,8 @@ async function restoreFrom(
     const target = restoreTargetOf(nodes, client)
     const mixes = await checkMixes(source, target, options)
     for (const notice of mixes.notices) shell.stderr.write(`warning: ${notice}\n`)
+    if (!isDryRun)
+      limits = await limitsToRestore(manifest, filter, target, filter.hasAllKeys && options.rule === 'reject')
     options.onProgress(0)
     const report = await restore(storage, whole, target, options)
     await print(report)
@@ -234,15 +241,5 @@ async function restoreFrom(
   } finally {
     checking.stop()
     progress.stop()
-  }
-}
-
-/** The restore has succeeded by now, so a failure only makes its report name every limit of the backup. */
-async function limitsIn(nodes: Nodes): Promise<readonly RecordedLimit[]> {
-  try {
-    return (await nodes.admin('listDatabases', { limitsOnly: true })).databases
-  } catch (error) {
-    if (!hasCode(error) && !nodes.signal.aborted) throw error
-    return []
   }
 }
