@@ -48,11 +48,25 @@ export function lockRequest(
   return { target, ttlMs: ttl, payload: Buffer.alloc(0) }
 }
 
-/** Waits for the lock, through failovers, until the signal aborts, the client closes or it has lost every node. */
+/** The waiters of each client by key, oldest first. */
+const queues = new WeakMap<Engine, Map<string, Set<LeaseMonitor>>>()
+
+/**
+ * Waits for the lock, through failovers, until the signal aborts, the client closes or it has lost every node. Only the oldest waiter
+ * of a client competes, so a release does not cause requests from all of them. An error that concerns all reaches each in turn.
+ */
 export async function acquire(request: LockRequest): Promise<Lock> {
+  const { engine, key, signal } = request.target
   const monitor = new LeaseMonitor(request.target, 'removal')
+  const name = key.toString('latin1')
+  const byKey = queues.get(engine) ?? new Map<string, Set<LeaseMonitor>>()
+  const queue = byKey.get(name) ?? new Set<LeaseMonitor>()
+  queues.set(engine, byKey.set(name, queue.add(monitor)))
+  const first = () => queue.values().next().value
+  let isFree = queue.size === 1
   try {
-    for (let isFree = true; ; ) {
+    if (!isFree && signal?.aborted !== true) await monitor.woken()
+    for (;;) {
       try {
         const lock = isFree ? await tryAcquire(request) : null
         if (lock !== null) return lock
@@ -66,6 +80,10 @@ export async function acquire(request: LockRequest): Promise<Lock> {
     }
   } finally {
     monitor.close()
+    const wasFirst = first() === monitor
+    queue.delete(monitor)
+    if (queue.size === 0) byKey.delete(name)
+    else if (wasFirst) first()!.wake()
   }
 }
 

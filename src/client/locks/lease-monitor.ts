@@ -27,6 +27,7 @@ export class LeaseMonitor {
   /** A wake-up arrived while the caller was not waiting. */
   private isWoken = false
   private readonly pause = new Pause()
+  private onWake: () => void = () => {}
 
   constructor(target: LeaseKey, wakesOn: 'removal' | 'change') {
     this.target = target
@@ -49,19 +50,33 @@ export class LeaseMonitor {
     this.isWoken = false
   }
 
+  /** Resolves at the next `wake` or when the signal aborts, without watching the key. Throws if the client has lost every node. */
+  async woken(): Promise<void> {
+    await new Promise<void>(resolve => {
+      this.onWake = resolve
+    })
+    this.isWoken = false
+    this.checkReachable()
+  }
+
   /** Pauses after an error that a failover or a retry can fix, and throws any other error. */
   async recover(error: unknown): Promise<void> {
     const isQueueFull = error instanceof CallError && error.code === 'QUEUE_FULL'
     if (!isQueueFull && !isTransient(error)) throw error
+    this.checkReachable(error)
+    await this.wait(retryMs)
+  }
+
+  private checkReachable(cause?: unknown): void {
     const { engine, name } = this.target
     const { loss } = engine.nodes
-    if (loss !== null) throw rejectionOf(name, loss.code, loss.text, error)
-    await this.wait(retryMs)
+    if (loss !== null) throw rejectionOf(name, loss.code, loss.text, cause)
   }
 
   wake(): void {
     this.isWoken = true
     this.pause.wake()
+    this.onWake()
   }
 
   close(): void {

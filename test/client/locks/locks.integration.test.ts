@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
+import { Engine } from '../../../src/client/core/engine.ts'
 import type { Client } from '../../../src/client/entry.ts'
 import type { Cluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
@@ -36,6 +37,31 @@ describe('client.lock', { concurrency: true }, () => {
     await Promise.all(Array.from({ length: 5 }, work))
     assert.equal(await client.get('counter'), '15')
     assert.ok(tokens.every((token, i) => token > (tokens[i - 1] ?? 0)))
+  })
+
+  it('serves the waiters of a client in order, with a few calls each', async t => {
+    const own = await open()
+    t.after(() => own.destroy())
+    const execute = t.mock.method(Engine.prototype, 'execute')
+    const leaving = new AbortController()
+    const served: number[] = []
+    const waiters = Array.from({ length: 40 }, async (_, i) => {
+      const lock = await own.lock('queued', { ttl: '1h', signal: i % 10 === 5 ? leaving.signal : undefined })
+      served.push(i)
+      leaving.abort()
+      await lock.release()
+    })
+    const results = await Promise.allSettled(waiters)
+    assert.deepEqual(
+      results.flatMap(each => (each.status === 'rejected' ? [each.reason.code] : [])),
+      Array(4).fill('ABORTED'),
+    )
+    assert.deepEqual(
+      served,
+      [...waiters.keys()].filter(i => i % 10 !== 5),
+    )
+    const calls = execute.mock.calls.filter(({ arguments: [{ keys }] }) => String(keys[0]) === 'lock:queued')
+    assert.ok(calls.length < 10 * waiters.length, `${calls.length} calls`)
   })
 
   it('renews the lease, and reports a deleted key as a loss', async () => {
