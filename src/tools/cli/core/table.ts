@@ -1,26 +1,32 @@
-import Table from 'cli-table3'
+import stringWidth from 'string-width'
 import type { Colors } from './colors.ts'
 
-/** A table without borders, so that tools such as awk can split it. */
+const gap = 2
+
+/** A table without borders, so that tools such as awk can split it. A cell with line breaks continues in its column. */
 export function table(
   colors: Colors,
   head: readonly string[],
   rows: readonly (readonly (string | number)[])[],
 ): string {
-  const grid = new Table({
-    head: head.map(each => colors.bold(each)),
-    style: { head: [], border: [], 'padding-left': 0, 'padding-right': 2 },
-    chars: Object.fromEntries(frame.map(part => [part, ''])),
-  })
-  for (const row of rows) grid.push(row.map(String))
-  return grid
-    .toString()
-    .split('\n')
-    .map(line => line.trimEnd())
+  const lines = [head.map(each => colors.bold(each)), ...rows]
+    .flatMap(linesOf)
+    .map(cells => cells.map(text => ({ text, width: stringWidth(text) })))
+  const widths: number[] = []
+  for (const cells of lines)
+    for (const [i, { width }] of cells.entries()) widths[i] = Math.max(widths[i] ?? 0, width)
+  return lines
+    .map(cells =>
+      cells
+        .map(({ text, width }, i) => text + ' '.repeat(widths[i]! - width + gap))
+        .join('')
+        .trimEnd(),
+    )
     .join('\n')
 }
 
-const frame = [
-  ...['top', 'top-mid', 'top-left', 'top-right', 'bottom', 'bottom-mid', 'bottom-left', 'bottom-right'],
-  ...['left', 'left-mid', 'mid', 'mid-mid', 'right', 'right-mid', 'middle'],
-]
+function linesOf(row: readonly (string | number)[]): string[][] {
+  const cells = row.map(cell => String(cell).split('\n'))
+  const height = Math.max(...cells.map(({ length }) => length))
+  return Array.from({ length: height }, (_, line) => cells.map(cell => cell[line] ?? ''))
+}
