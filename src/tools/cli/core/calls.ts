@@ -3,7 +3,7 @@
 import { isTransient, RemoteError } from '../../../base/errors.ts'
 import type { StatsResponse, StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
-import { commands } from '../../../core/commands/table.ts'
+import { commandFacts } from '../../../client/commands/generated/facts.ts'
 import type { Nodes } from './connection.ts'
 import { suggest } from './usage.ts'
 
@@ -34,7 +34,7 @@ export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
 /** Rewrites an unknown-command error to point to the help. */
 export function withSuggestion(error: unknown, command: string): unknown {
   if (!(error instanceof RemoteError) || error.code !== 'UNKNOWN_COMMAND') return error
-  const suggestion = suggest(command, [...commands.keys()])
+  const suggestion = suggest(command, Object.keys(commandFacts))
   return new RemoteError(
     error.code,
     `ERR unknown command '${command}'${suggestion}${suggestion === '' ? ':' : ''} "roundhouse help commands" lists all commands`,

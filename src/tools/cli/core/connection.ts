@@ -24,6 +24,7 @@ import { factsOf } from '../../../client/commands/method.ts'
 import { decodeBytes } from '../../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../../client/core/addresses.ts'
 import { agentOf } from '../../../client/core/agent.ts'
+import type { CallSpec } from '../../../client/core/call.ts'
 import { ClusterIdentity } from '../../../client/core/cluster-identity.ts'
 import { unreachableMsDefault } from '../../../client/core/discovery.ts'
 import { Engine } from '../../../client/core/engine.ts'
@@ -121,6 +122,11 @@ export type Access = 'read' | 'write' | 'once'
 
 /** Strings are sent as UTF-8. */
 export type Argument = string | Uint8Array
+
+export interface CommandLine {
+  readonly name: string
+  readonly args: readonly Argument[]
+}
 
 export class Nodes {
   readonly timeoutMs: number
@@ -271,20 +277,35 @@ export class Nodes {
 
   /** Runs one command. A write is applied at most once, however often it is retried. */
   run(command: string, args: readonly Argument[]): Promise<CommandResponse> {
-    const { engine, timeoutMs, signal } = this
+    return this.withShellErrors(async () => {
+      const { response, address } = await executeCommand(this.engine, this.callOf(command, args))
+      this.address = address
+      return response
+    })
+  }
+
+  /** Like `run`, for commands that take effect in this order and share round trips. Each succeeds or fails by itself. */
+  runInOrder(commands: readonly CommandLine[]): Promise<CommandResponse>[] {
+    const started = this.withShellErrors(async () => {
+      const { PipelineOrder } = await import('../../../client/commands/pipeline-order.ts')
+      const order = new PipelineOrder(this.engine)
+      return commands.map(({ name, args }) =>
+        order.execute(this.callOf(name, args)).then(
+          ({ response }) => response,
+          (error: unknown) => Promise.reject(shellError(error, this.signal)),
+        ),
+      )
+    })
+    return commands.map((_, i) => started.then(responses => responses[i]!))
+  }
+
+  private callOf(command: string, args: readonly Argument[]): CallSpec {
+    const { timeoutMs, signal } = this
     const name = command.toUpperCase()
     const { access, keys } = factsOf(name)
     const bytes = args.map(each => Buffer.from(each as string))
     const call = { command: name, args: bytes, access, keys: keysAmong(bytes, keys), timeoutMs, signal }
-    return this.withShellErrors(async () => {
-      const { response, address } = await executeCommand(engine, {
-        ...call,
-        isStale: false,
-        isOrdered: false,
-      })
-      this.address = address
-      return response
-    })
+    return { ...call, isStale: false, isOrdered: false }
   }
 
   /** A client for one or two calls. */

@@ -1,6 +1,6 @@
 /**
  * The interactive prompt. It runs commands (`SET k v`) and subcommands (`status`) sequentially over one connection. A
- * terminal gets history and completion. Piped input is read line by line, without either.
+ * terminal gets history and completion. Piped input has neither, and the commands that arrive together run as a pipeline.
  */
 import { isUtf8 } from 'node:buffer'
 import { createInterface, type Interface } from 'node:readline'
@@ -13,7 +13,14 @@ import { withSuggestion } from './calls.ts'
 import { describeError, runCli } from './cli.ts'
 import { type Colors, colorsFor } from './colors.ts'
 import { type CompletionTable, offerOf, tableOf } from './completion.ts'
-import { connectionOptions, databaseOf, databaseOption, Nodes, parseDatabase } from './connection.ts'
+import {
+  type CommandLine,
+  connectionOptions,
+  databaseOf,
+  databaseOption,
+  Nodes,
+  parseDatabase,
+} from './connection.ts'
 import { HistoryFile, historyLinesMax, historyPath } from './history-file.ts'
 import { printReply } from './print.ts'
 import {
@@ -98,7 +105,7 @@ class Prompt {
     }
   }
 
-  /** Runs piped input. Each line is read only after the previous one has finished. */
+  /** Runs piped input. A line that is not a command on data runs alone. More input is read once the earlier lines have finished. */
   private async runAll(source: Readable): Promise<number> {
     const { signal } = this.shell
     const stop = () => {
@@ -110,14 +117,19 @@ class Prompt {
     let number = 0
     try {
       for await (const lines of linesOf(source, { lineBytesMax, isInterrupted: () => signal.aborted })) {
-        for (const line of lines) {
-          number += 1
+        for (let at = 0; at < lines.length; ) {
+          const line = lines[at]!
           // Decoding invalid UTF-8 would silently change the value.
-          if (!isUtf8(line)) throw new UsageError([`line ${number} is not UTF-8: save it as UTF-8`])
+          if (!isUtf8(line)) throw new UsageError([`line ${number + 1} is not UTF-8: save it as UTF-8`])
+          const commands = this.commandsFrom(lines, at)
           this.running = new AbortController()
-          const code = await this.execute(line.toString(), this.running)
+          const code = await (commands.length > 0
+            ? this.runCommands(commands, this.running)
+            : this.execute(line.toString(), this.running))
           if (code !== exitCodes.done) this.code = code
           if (this.isEnding || signal.aborted) return this.code
+          at += Math.max(1, commands.length)
+          number += Math.max(1, commands.length)
         }
       }
     } catch (error) {
@@ -127,6 +139,17 @@ class Prompt {
     }
     if (signal.aborted) throw interrupted(signal)
     return this.code
+  }
+
+  /** Returns the consecutive commands on data that start at this line. */
+  private commandsFrom(lines: readonly Buffer[], at: number): CommandLine[] {
+    const found: CommandLine[] = []
+    for (; at < lines.length && isUtf8(lines[at]!); at++) {
+      const command = this.commandOf(wordsOrNone(lines[at]!.toString()))
+      if (command === null) break
+      found.push(command)
+    }
+    return found
   }
 
   /** Runs the interactive loop in a terminal. */
@@ -218,7 +241,13 @@ class Prompt {
         this.isEnding = true
         return exitCodes.done
       }
-      if (this.isCommand(words)) return await this.runCommand(first.toUpperCase(), words.slice(1), controller)
+      const command = this.commandOf(words)
+      if (command !== null) return await this.runCommands([command], controller)
+      if (first.toUpperCase() === 'SELECT') {
+        this.database = parseDatabase(words.slice(1).join(' '), 'SELECT')
+        this.shell.stdout.write('OK\n')
+        return exitCodes.done
+      }
       if (!this.subcommands.some(subcommand => subcommand.path[0] === first)) {
         const known = [
           ...this.subcommands.map(subcommand => subcommand.path[0]!),
@@ -231,32 +260,32 @@ class Prompt {
       }
       return await runCli(words, this.shellOf(controller), this.subcommands)
     } catch (error) {
-      const { stderr, env } = this.shell
-      const colors = colorsFor(stderr, env)
-      if (error instanceof UnfinishedLine || error instanceof UnknownLine) {
-        stderr.write(`${colors.red('error')}: ${error.message}\n`)
-        return exitCodes.usage
-      }
-      // A write that was interrupted may have been applied, which must be reported.
-      const isUnknown = reportOf(error, true).outcome === 'unknown'
-      const isJustStopped = controller.signal.aborted && !isUnknown
-      stderr.write(isJustStopped ? 'interrupted\n' : describeError(colors, error))
-      return exitCodeOf(error)
+      return this.report(error, controller)
     }
   }
 
-  /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
-  private isCommand([first = '', ...rest]: readonly string[]): boolean {
-    if (!commands.has(first.toUpperCase())) return first.toUpperCase() === 'SELECT'
-    const isSubcommand = this.subcommands.some(subcommand => subcommand.path[0] === first)
-    return !(isSubcommand && rest.some(word => word.startsWith('--') || word === '-h'))
+  /** Prints the error of a line, and returns its exit status. */
+  private report(error: unknown, controller: AbortController): number {
+    const { stderr, env } = this.shell
+    const colors = colorsFor(stderr, env)
+    if (error instanceof UnfinishedLine || error instanceof UnknownLine) {
+      stderr.write(`${colors.red('error')}: ${error.message}\n`)
+      return exitCodes.usage
+    }
+    stderr.write(isJustStopped(error, controller) ? 'interrupted\n' : describeError(colors, error))
+    return exitCodeOf(error)
   }
 
-  private async runCommand(
-    name: string,
-    args: readonly string[],
-    controller: AbortController,
-  ): Promise<number> {
+  /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
+  private commandOf([first = '', ...args]: readonly string[]): CommandLine | null {
+    const name = first.toUpperCase()
+    if (!commands.has(name)) return null
+    const hasOption = args.some(word => word.startsWith('--') || word === '-h')
+    return hasOption && this.subcommands.some(({ path }) => path[0] === first) ? null : { name, args }
+  }
+
+  /** Prints the reply or the error of each command in turn, and returns the exit status of the last failure. */
+  private async runCommands(lines: readonly CommandLine[], controller: AbortController): Promise<number> {
     this.nodes ??= this.connect()
     const { nodes } = this
     const stop = () => {
@@ -266,15 +295,24 @@ class Prompt {
     }
     controller.signal.addEventListener('abort', stop, { once: true })
     try {
-      const isSelect = name.toUpperCase() === 'SELECT'
-      const database = isSelect ? parseDatabase(args.join(' '), 'SELECT') : this.database
-      const selected = await nodes.inDatabase(database)
-      this.database = database
-      if (isSelect) this.shell.stdout.write('OK\n')
-      else printReply(this.shell.stdout, await selected.run(name, args))
-      return exitCodes.done
-    } catch (error) {
-      throw withSuggestion(error, name)
+      const selected = await nodes.inDatabase(this.database)
+      const outcomes = selected.runInOrder(lines).map(each =>
+        each.then(
+          response => ({ response }),
+          (error: unknown) => ({ error }),
+        ),
+      )
+      let code: number = exitCodes.done
+      let hasReportedStop = false
+      for (const [i, pending] of outcomes.entries()) {
+        const outcome = await pending
+        if ('response' in outcome) printReply(this.shell.stdout, outcome.response)
+        else if (!(hasReportedStop && isJustStopped(outcome.error, controller))) {
+          code = this.report(withSuggestion(outcome.error, lines[i]!.name), controller)
+          hasReportedStop = controller.signal.aborted
+        }
+      }
+      return code
     } finally {
       controller.signal.removeEventListener('abort', stop)
     }
@@ -324,6 +362,21 @@ class Prompt {
 
 /** A line that is neither a command nor a subcommand. */
 class UnknownLine extends Error {}
+
+/** A write that was interrupted may have been applied, which must be reported. */
+function isJustStopped(error: unknown, { signal }: AbortController): boolean {
+  return signal.aborted && reportOf(error, true).outcome !== 'unknown'
+}
+
+/** An unfinished line reports its error when it runs. */
+function wordsOrNone(line: string): readonly string[] {
+  try {
+    return splitWords(line)
+  } catch (error) {
+    if (error instanceof UnfinishedLine) return []
+    throw error
+  }
+}
 
 // --- Completion -----------------------------------------------------------------------------------------------------
 
