@@ -3,11 +3,13 @@
  * asynchronous and their errors are ignored, because a hung or full disk is among the things to report. The file is not
  * synced, so a power failure can lose its last changes.
  */
-import { readFileSync } from 'node:fs'
+
 import { rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pause } from '../base/lib/clock.ts'
+import { tryReadText } from '../base/lib/read-text.ts'
 import { fits } from '../base/lib/shape.ts'
+import { tryJson } from '../base/lib/try-json.ts'
 import { backlogMax } from '../cluster/node/event-log/event-log.ts'
 import type { BacklogStore, EventBacklog } from '../cluster/node/event-log/ports.ts'
 import { isEventReport } from '../core/metadata/event-log/append.ts'
@@ -33,7 +35,8 @@ export class BacklogFile implements BacklogStore {
 
   constructor(directory: string) {
     this.path = join(directory, fileName)
-    this.previous = read(this.path)
+    const saved = tryJson(tryReadText(this.path) ?? '')
+    this.previous = isBacklog(saved) ? (saved as EventBacklog) : null
   }
 
   save(current: () => EventBacklog): void {
@@ -62,14 +65,5 @@ export class BacklogFile implements BacklogStore {
       }
     }
     this.writing = null
-  }
-}
-
-function read(path: string): EventBacklog | null {
-  try {
-    const value: unknown = JSON.parse(readFileSync(path, 'utf8'))
-    return isBacklog(value) ? (value as EventBacklog) : null
-  } catch {
-    return null
   }
 }

@@ -1,7 +1,8 @@
 /** Reads the limits of this process's control group. Node.js reports only the group's own memory limit, or a v1 reservation. */
-import { readFileSync } from 'node:fs'
+import { tryReadText } from '../base/lib/read-text.ts'
 
 const mountPoint = '/sys/fs/cgroup'
+const readOrEmpty = (path: string) => tryReadText(path) ?? ''
 
 /**
  * Returns the lowest limit that the kernel enforces on the group and its ancestors, or undefined if there is none.
@@ -48,12 +49,4 @@ function lineage(root: string, group: string): string[] {
   const directories = [root]
   for (const name of group.split('/')) if (name !== '') directories.push(`${directories.at(-1)}/${name}`)
   return directories
-}
-
-function readOrEmpty(path: string): string {
-  try {
-    return readFileSync(path, 'utf8')
-  } catch {
-    return ''
-  }
 }

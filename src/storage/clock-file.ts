@@ -7,9 +7,12 @@
  * The monotonic clock stops during suspend, so `sleptMs` records the total suspended time at the moment of writing. The
  * file is only a hint. It is not synced, since a power loss invalidates it anyway, and I/O errors are ignored.
  */
-import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+
+import { renameSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
+import { tryReadText } from '../base/lib/read-text.ts'
+import { tryJson } from '../base/lib/try-json.ts'
 import type { ClockMemory } from '../cluster/node/control/ports.ts'
 
 const fileName = 'clock'
@@ -33,7 +36,7 @@ export interface MachineClock {
 }
 
 export const machineClock = (): MachineClock => ({
-  boot: readText(bootIdPath),
+  boot: tryReadText(bootIdPath)?.trim() ?? null,
   awakeMs: () => Number(process.hrtime.bigint()) / 1e6,
   upMs: () => uptime() * 1_000,
 })
@@ -48,7 +51,7 @@ export class ClockFile implements ClockMemory {
   constructor(directory: string, machine: MachineClock = machineClock()) {
     this.path = join(directory, fileName)
     this.machine = machine
-    const found = parse(readText(this.path))
+    const found = parse(tryReadText(this.path))
     this.saved = found !== null && found.boot === machine.boot ? found : null
     this.written = this.saved
   }
@@ -87,20 +90,8 @@ export class ClockFile implements ClockMemory {
   }
 }
 
-function readText(path: string): string | null {
-  try {
-    return readFileSync(path, 'utf8').trim()
-  } catch {
-    return null
-  }
-}
-
 function parse(text: string | null): Saved | null {
-  try {
-    const { boot, originMs, sleptMs } = JSON.parse(text ?? '') as Partial<Saved>
-    const isWhole = typeof boot === 'string' && Number.isFinite(originMs) && Number.isFinite(sleptMs)
-    return isWhole ? { boot, originMs: originMs!, sleptMs: sleptMs! } : null
-  } catch {
-    return null
-  }
+  const { boot, originMs, sleptMs } = (tryJson(text ?? '') ?? {}) as Partial<Saved>
+  const isWhole = typeof boot === 'string' && Number.isFinite(originMs) && Number.isFinite(sleptMs)
+  return isWhole ? { boot, originMs: originMs!, sleptMs: sleptMs! } : null
 }

@@ -1,4 +1,7 @@
-/** Sends requests to S3 with a time limit. The SDK retries them. This adds waiting for an outage, and repeating a damaged transfer. */
+/**
+ * Sends requests to S3 with a time limit. The SDK retries them, for at most 13 s of pauses. This adds what it lacks: waiting through
+ * an outage of up to 300 s once the store has responded, renewing credentials, and repeating a damaged transfer.
+ */
 
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'

@@ -2,7 +2,9 @@
  * Returns this process's limit on open files and sockets, or null if it is unknown or unlimited. Node.js raises the
  * soft limit to the hard limit at startup, so `ulimit -n` in a shell may show less.
  */
+
 import { readFileSync } from 'node:fs'
+import { tryReadText } from './read-text.ts'
 
 export function openFilesMax(): number | null {
   try {
@@ -23,10 +25,6 @@ export function parseLimits(text: string): number | null {
 
 /** This process's limit on the size of a file (`ulimit -f`), or null if it is unknown or unlimited. It can change at any time. */
 export function fileBytesMax(): number | null {
-  try {
-    const soft = /^Max file size\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]
-    return soft === undefined ? null : Number(soft)
-  } catch {
-    return null
-  }
+  const soft = /^Max file size\s+(\d+)/m.exec(tryReadText('/proc/self/limits') ?? '')?.[1]
+  return soft === undefined ? null : Number(soft)
 }

@@ -94,3 +94,8 @@ export function secondsText(seconds: number): string {
     return `${Math.floor(seconds / 60)}m${String(Math.floor(seconds % 60)).padStart(2, '0')}s`
   return `${Math.floor(seconds / 3_600)}h${String(Math.floor((seconds % 3_600) / 60)).padStart(2, '0')}m`
 }
+
+/** Parses decimal digits. Returns undefined for anything else, and outside the range. */
+export function parseInteger(text: string, min = 0, max = Number.MAX_SAFE_INTEGER): number | undefined {
+  return /^\d+$/.test(text) && Number(text) >= min && Number(text) <= max ? Number(text) : undefined
+}

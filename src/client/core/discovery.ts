@@ -116,12 +116,16 @@ export class Discovery {
     const { signal } = this.closed
     this.address = link.address
     const requestedAt = nodes.map.mark()
-    const found = await link.callInBackground(
+    const isBackground = true
+    const found = await link.call(
       ShardsClient,
       each => each.nextMap,
       { knownAddresses },
       callMsMax,
       signal,
+      undefined,
+      undefined,
+      isBackground,
     )
     if (signal.aborted) return null
     if (!found.ok) return found.failure

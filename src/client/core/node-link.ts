@@ -253,7 +253,7 @@ export class NodeLink {
     return failure === null ? attempt : { ok: false, failure }
   }
 
-  /** Resolves when the call ends, or immediately when it is aborted. */
+  /** Resolves when the call ends, or immediately when it is aborted. With `isBackground`, it does not keep the process alive. */
   call<Service, Request, Response>(
     service: Stub<Service>,
     method: (service: Service) => UnaryMethod<Request, Response>,
@@ -262,6 +262,7 @@ export class NodeLink {
     signal: AbortSignal | null = null,
     connection = this.connection,
     metadata = new Metadata(),
+    isBackground = false,
   ): Promise<Attempt<Response>> {
     const { address } = this
     const stub = connection.stub(service)
@@ -271,41 +272,17 @@ export class NodeLink {
         // Cancel outside the connection's callbacks; see `CommandStream.cancel`.
         setImmediate(() => call.cancel())
       }
-      const options = { deadline: Date.now() + timeoutMs }
-      connection.started()
+      // The timer of a gRPC deadline would keep the process alive.
+      const timer = isBackground ? setTimeout(onAbort, timeoutMs).unref() : undefined
+      const options = isBackground ? {} : { deadline: Date.now() + timeoutMs }
+      connection.started(isBackground)
       const call = method(stub).call(stub, request, metadata, options, (error, response) => {
-        connection.ended()
+        connection.ended(isBackground)
+        clearTimeout(timer)
         signal?.removeEventListener('abort', onAbort)
         resolve(attemptOf(error, response, address))
       })
       signal?.addEventListener('abort', onAbort, { once: true })
-    })
-  }
-
-  /** Like `call`, but it does not keep the process alive. It has no gRPC deadline, because the timer of that would. */
-  callInBackground<Service, Request, Response>(
-    service: Stub<Service>,
-    method: (service: Service) => UnaryMethod<Request, Response>,
-    request: Request,
-    timeoutMs: number,
-    signal: AbortSignal,
-  ): Promise<Attempt<Response>> {
-    const { address, connection } = this
-    const stub = connection.stub(service)
-    return new Promise(resolve => {
-      const cancel = () => {
-        resolve({ ok: false, failure: brokenOff(address, 'it was aborted') })
-        setImmediate(() => call.cancel())
-      }
-      const timer = setTimeout(cancel, timeoutMs).unref()
-      connection.started(true)
-      const call = method(stub).call(stub, request, new Metadata(), {}, (error, response) => {
-        connection.ended(true)
-        clearTimeout(timer)
-        signal.removeEventListener('abort', cancel)
-        resolve(attemptOf(error, response, address))
-      })
-      signal.addEventListener('abort', cancel, { once: true })
     })
   }
 

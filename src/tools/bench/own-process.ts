@@ -5,11 +5,12 @@
  * available).
  */
 
-import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { pause } from '../../base/lib/clock.ts'
 import { ManagedProcess, type ProcessOptions } from '../../base/lib/managed-process.ts'
+import { tryReadText } from '../../base/lib/read-text.ts'
 import { freePort } from '../../base/net/free-port.ts'
 
 /** Amount of trailing output retained to explain an exit. */
@@ -149,11 +150,8 @@ export async function untilReady(
 }
 
 export function cpuOf(pid: number): number | null {
-  try {
-    return cpuIn(readFileSync(`/proc/${pid}/stat`, 'utf8'))
-  } catch {
-    return null
-  }
+  const stat = tryReadText(`/proc/${pid}/stat`)
+  return stat === null ? null : cpuIn(stat)
 }
 
 /** Extracts CPU seconds from /proc/PID/stat. The process name in parentheses can contain any character. */

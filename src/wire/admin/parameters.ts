@@ -1,6 +1,6 @@
 /** How the text of a query or path parameter becomes a field of a request message. */
 import { parseEventTime } from '../../base/api/event-log/filters.ts'
-import { parseDuration } from '../../base/lib/units.ts'
+import { parseDuration, parseInteger } from '../../base/lib/units.ts'
 
 export interface Parameter<Value> {
   readonly name: string
@@ -29,13 +29,15 @@ export const required = <Value>(parameter: Parameter<Value>): Parameter<Value> =
 export const text = kind('a text', given => given)
 export const nodeId = kind('a node ID', given => given || undefined)
 export const flag = kind('true or false', given => [true, false].find(each => String(each) === given))
-export const shard = kind('its number, as in /shards', given => integerIn(given, 0, Number.POSITIVE_INFINITY))
+export const shard = kind('its number, as in /shards', given =>
+  parseInteger(given, 0, Number.POSITIVE_INFINITY),
+)
 
 export const integer = (min: number, max: number) =>
-  kind(`an integer from ${min} to ${max}`, given => integerIn(given, min, max))
+  kind(`an integer from ${min} to ${max}`, given => parseInteger(given, min, max))
 
 export const uint64 = kind(`an integer from 0 to ${Number.MAX_SAFE_INTEGER}`, given =>
-  bigintOf(integerIn(given, 0, Number.MAX_SAFE_INTEGER)),
+  bigintOf(parseInteger(given, 0, Number.MAX_SAFE_INTEGER)),
 )
 
 export const timeForms = 'a time with a zone, such as 2026-11-20T02:00Z, or an age, such as 12h'
@@ -58,10 +60,6 @@ export function list<Item>(
 ): Parameter<Item[]> {
   const read = (texts: readonly string[]) => texts.flatMap(each => each.split(',')).map(each => item(each))
   return { name, description, accepted: 'a list', read }
-}
-
-function integerIn(given: string, min: number, max: number): number | undefined {
-  return /^\d+$/.test(given) && Number(given) >= min && Number(given) <= max ? Number(given) : undefined
 }
 
 const bigintOf = (value: number | null | undefined, factor = 1) =>

@@ -6,6 +6,7 @@
  * To add a protocol, implement `Protocol`, list it in server.ts, and add it to the conformance suite in test/wire/conformance.
  */
 
+import { once } from 'node:events'
 import { type AddressInfo, createServer as createTcpServer, isIP, type Server, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
@@ -186,18 +187,13 @@ export class Listener {
     this.servers.clear()
   }
 
-  private bind(address: string, port: number, protocols: readonly Protocol[]): Promise<number> {
+  private async bind(address: string, port: number, protocols: readonly Protocol[]): Promise<number> {
     const server = this.createServer(protocols)
-    return new Promise((resolve, reject) => {
-      server.once('error', reject)
-      server.listen(port, address, () => {
-        server.removeListener('error', reject)
-        // An accept can fail, for example for lack of descriptors. Open connections are not affected.
-        server.on('error', () => {})
-        this.servers.add(server)
-        resolve((server.address() as { readonly port: number }).port)
-      })
-    })
+    await once(server.listen(port, address), 'listening')
+    // An accept can fail, for example for lack of descriptors. Open connections are not affected.
+    server.on('error', () => {})
+    this.servers.add(server)
+    return (server.address() as { readonly port: number }).port
   }
 
   private createServer(protocols: readonly Protocol[]): Server {

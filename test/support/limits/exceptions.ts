@@ -90,7 +90,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     'append-queue:appendLimits.waitingMax',
     'catalog-sync:syncLimits.requestsMax',
     'names:lookupsMax',
-    '(waiting-pops|directory-lock):waitersMax',
+    'waiting-pops:waitersMax',
     'waiting-pops:keysMax',
     'channels:defaultWaitingBytesMax',
     'backup/(jobs:jobsMax|shard-copies:copiesMax)',

@@ -1,4 +1,8 @@
-/** Parses users' JSON. Unlike `JSON.parse`, it keeps the digits that a double would change, and reports the line of an error. */
+/**
+ * Parses users' JSON. Unlike `JSON.parse`, it keeps the digits that a double would change, and reports the line of an error.
+ * `lossless-json` keeps digits too, but has none of the listeners below: errors in settings and geo files would lose their
+ * lines, and a JSON value that is stored as text would lose its spelling.
+ */
 import { type JSONVisitor, printParseErrorCode, visit } from 'jsonc-parser'
 
 /** A number that a double would change. */
