@@ -179,4 +179,6 @@ export const featureLevels = {
   keptOffsets: 14,
   /** A Kafka transaction has the number of the one before it, by which a node recognizes a late TxnOffsetCommit. */
   priorTransactions: 14,
+  /** GROUP.MOVE, with which a transaction across shards locks a group, and UNCHECKED of GROUP.RESET. */
+  groupMoves: 14,
 } as const

@@ -31,6 +31,7 @@ import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
 import { ClusterIdentity } from './core/cluster-identity.ts'
+import { traced } from './core/diagnostics.ts'
 import { unreachableMsDefault } from './core/discovery.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
@@ -56,7 +57,8 @@ import { Election } from './locks/election.ts'
 import type { Lock } from './locks/lock.ts'
 import { executeCommand } from './pubsub/execute.ts'
 import { PubSubMethods } from './pubsub/methods.ts'
-import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
+import type { ConsumeOptions } from './streams/consume-options.ts'
+import { Consumer } from './streams/consumer.ts'
 import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
 import { type NewRecord, type ProduceOptions, produceOptions, protoRecord } from './streams/record.ts'
@@ -448,22 +450,24 @@ class Base<Data> extends PubSubMethods<Data> {
     const records = one.map((record, i) =>
       protoRecord(record, common, many === null ? 'PRODUCE' : `PRODUCE: record ${i + 1}`),
     )
-    const results = await this.log.producer.produce({ stream, records, partition, timeoutMs, signal })
+    const results = await traced({ command: 'PRODUCE', stream }, () =>
+      this.log.producer.produce({ stream, records, partition, timeoutMs, signal }),
+    )
     return many === null ? results[0]! : results
   }
 
   /**
-   * Yields the records of a stream, and with `follow` also new ones: `for await (const record of
+   * Yields the records of one or more streams, and with `follow` also new ones: `for await (const record of
    * client.consume('orders'))`. It survives node failures, and reads only as fast as the caller iterates.
    */
-  consume(stream: string, options: ConsumeOptions = {}): Consumer<Data> {
+  consume(names: string | readonly string[], options: ConsumeOptions = {}): Consumer<Data> {
     const { timeoutMs, decode } = this.settings
     return new Consumer({
       engine: this.engine,
       partitions: this.log.partitions,
       streams: this.streams,
-      stream,
-      options: options,
+      names,
+      options,
       timeoutMs,
       decode,
       signal: options.signal ?? this.settings.signal,

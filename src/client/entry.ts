@@ -52,6 +52,7 @@ export type {
 } from './commands/table.ts'
 export type { Transaction, TransactionOptions } from './commands/transaction.ts'
 export { CallError, type CallErrorCode, type Outcome } from './core/call-error.ts'
+export type { CallEvent, ConnectionEvent, RebalanceEvent, RetryEvent } from './core/diagnostics.ts'
 export type { TlsOptions } from './core/tls.ts'
 export type { GeoFormat } from './geo/export.ts'
 export type {
@@ -97,10 +98,20 @@ export type {
   StreamKeyGroup,
   StreamKeyInfo,
 } from './redis-streams/replies.ts'
-export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
+export type {
+  BatchOptions,
+  ConsumeOptions,
+  PartitionSelector,
+  PartitionsCallback,
+  Position,
+  Positions,
+  SeekTarget,
+  Skip,
+} from './streams/consume-options.ts'
+export type { Consumer } from './streams/consumer.ts'
+export type { Header, HeadersInput, RecordHeaders } from './streams/headers.ts'
 export type { Produced } from './streams/producer.ts'
 export type {
-  HeadersInput,
   NewRecord,
   ProduceOptions,
   RecordOptions,

@@ -1,11 +1,22 @@
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
+import { connect } from '../../src/client/entry.ts'
+import { startCluster } from '../../src/testing.ts'
 import { isFull } from '../support/scale.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
@@ -81,6 +92,34 @@ print(reply.success, reply.revision)
       const { command, args } = h.service.calls.at(-1)!
       assert.deepEqual([command, args.map(toUtf8)], ['SET', ['greeting', 'hello']])
       assert.deepEqual(args[1], fromUtf8('hello'))
+    })
+
+    it("join a group with the guide's example, and resume at a record that failed", {
+      skip: missing('Python'),
+    }, async t => {
+      const cluster = await startCluster({ nodes: 1, shardCount: 2 })
+      const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+      t.after(() => client.destroy().then(() => cluster.stop()))
+      await client.streams.create('orders')
+      await client.produce(
+        'orders',
+        Array.from({ length: 101 }, (_, i) => i),
+      )
+      const target = generate('group', to => [
+        `--python_out=${to}`,
+        `--grpc_out=${to}`,
+        plugin('grpc_python_plugin'),
+      ])
+      const [, example] = /^```python\n([\s\S]*?)^```$/m.exec(readFileSync('docs/guides/grpc.md', 'utf8'))!
+      const handle =
+        "def handle(value):\n    print(value.decode())\n    if value == b'100': raise SystemExit\n"
+      writeFileSync(
+        join(target, 'member.py'),
+        handle + example!.replace('127.0.0.1:8081', cluster.addresses[0]!),
+      )
+      const run = async () => (await promisify(execFile)(python!, [join(target, 'member.py')])).stdout
+      assert.equal((await run()).trim().split('\n').length, 101)
+      assert.equal(await run(), '100\n')
     })
   })
 

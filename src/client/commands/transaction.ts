@@ -18,6 +18,8 @@ import { type Duration, type Input, toBytes } from '../core/input.ts'
 import { duration, integer, optionsOf } from '../core/options.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { backoffMs } from '../core/retry.ts'
+import type { RecordPosition } from '../groups/commit.ts'
+import { type Consumer, offsetsCommand } from '../streams/consumer.ts'
 import type { Partitions } from '../streams/partitions.ts'
 import {
   type NewRecord,
@@ -300,6 +302,18 @@ class Base<Data> {
     const all: readonly (Input | NewRecord)[] = Array.isArray(given) ? given : [given]
     const records = all.map((record, i) => newRecord(protoRecord(record, common, `PRODUCE: record ${i + 1}`)))
     if (records.length > 0) this.attempt.append({ stream, partition, records })
+  }
+
+  /**
+   * Commits a group's offsets through these records if and only if the transaction commits. The default is the record or batch
+   * that the consumer's loop is processing. The transaction fails if their partitions have moved to another member, or with
+   * CONDITION_NOT_MET if the group has already committed one of them.
+   */
+  commitOffsets(consumer: Consumer<unknown>, records?: RecordPosition | readonly RecordPosition[]): void {
+    if (typeof consumer?.[offsetsCommand] !== 'function')
+      throw new TypeError('commitOffsets: expected a consumer as the first argument')
+    const [command, ...args] = consumer[offsetsCommand](records) ?? []
+    if (command !== undefined) void this.attempt.call(command, factsOf(command), args)
   }
 
   /** Implements the typed methods. */

@@ -12,6 +12,7 @@ export type CallErrorCode =
   | 'TRANSACTION_CONFLICT'
   | 'LOCK_LOST'
   | 'LOCK_RELEASED'
+  | 'PROCESSING_TIMEOUT'
   | 'QUEUE_FULL'
   | 'REPLY_LOST'
   | 'UNEXPECTED_REPLY'

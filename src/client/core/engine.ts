@@ -34,6 +34,7 @@ import type { CallError } from './call-error.ts'
 import { CallQueue } from './call-queue.ts'
 import { ClusterNodes } from './cluster-nodes.ts'
 import type { Listener } from './command-stream.ts'
+import { publishRetry, traced } from './diagnostics.ts'
 import {
   type ActiveCall,
   type ActiveCallFacts,
@@ -104,6 +105,10 @@ export class Engine {
 
   /** Rejects with CallError. */
   execute(spec: CallSpec): Promise<EngineReply> {
+    return traced({ command: spec.command }, () => this.start(spec))
+  }
+
+  private start(spec: CallSpec): Promise<EngineReply> {
     return new Promise((resolve, reject) => {
       const bytes = spec.args.reduce((sum, arg) => sum + arg.byteLength, 0)
       const rejection = this.rejectionOf(spec, bytes) ?? emptyKeyError(spec)
@@ -496,6 +501,7 @@ export class Engine {
       this.abandon(call)
       return
     }
+    publishRetry(call.command, address, failure)
     call.notBeforeMs = performance.now() + pauseMs
     const { queue } = call
     if (queue === null) {

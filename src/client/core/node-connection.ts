@@ -15,6 +15,7 @@ import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { headerInterceptor } from '../../base/net/grpc/call-header.ts'
 import { HandshakeLimit } from '../../base/net/grpc/handshake-limit.ts'
 import { proxyOptionFor } from '../../base/net/no-proxy.ts'
+import { publishConnection } from './diagnostics.ts'
 import { SocketRefs } from './socket-refs.ts'
 import type { Security } from './tls.ts'
 
@@ -65,6 +66,10 @@ export class NodeConnection {
     if (clusterId !== undefined) this.interceptors.push(headerInterceptor(clusterHeader, clusterId))
     this.address = address
     this.credentials = new SocketRefs(new HandshakeLimit(credentials))
+    this.credentials.onConnect = socket => {
+      publishConnection({ address, state: 'connected' })
+      socket.once('close', () => publishConnection({ address, state: 'disconnected' }))
+    }
     this.channel = new Channel(address, this.credentials, {
       ...proxyOptionFor(address),
       'grpc.primary_user_agent': userAgent,
@@ -109,6 +114,7 @@ export class NodeConnection {
     if (this.isReady) return Promise.resolve(true)
     this.connecting ??= this.connect(timeoutMs).finally(() => {
       this.connecting = null
+      if (!this.isLeft && !this.isReady) publishConnection({ address: this.address, state: 'failed' })
     })
     return this.connecting
   }

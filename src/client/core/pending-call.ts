@@ -9,6 +9,7 @@ import { type SequenceNumber, sessionHeader, sessionText } from '../../base/api/
 import { Aborts } from './aborts.ts'
 import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
+import { publishRetry, traced } from './diagnostics.ts'
 import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, isUnsupported, unreachable } from './failure.ts'
 import type { Stub, UnaryMethod } from './node-connection.ts'
@@ -110,6 +111,7 @@ export async function deliver<Response>(
     }
     const pauseMs = retryPauseMs(engine.retry, tries, failure, deadlineMs)
     if (pauseMs === null || !mayRetry(tried, isRepeatable)) return { ok: false, tried }
+    publishRetry(name, link?.address ?? null, failure)
     if (pauseMs > 0) await new Promise(resolve => setTimeout(resolve, pauseMs))
   }
 }
@@ -136,7 +138,15 @@ export interface RequestOptions
 const aborts = new Aborts()
 
 /** Sends one request within the client's limits. Rejects with CallError. */
-export async function sendRequest<Response>(
+export function sendRequest<Response>(
+  engine: Engine,
+  options: RequestOptions,
+  send: Send<Response>,
+): Promise<Response> {
+  return traced({ command: options.name }, () => runRequest(engine, options, send))
+}
+
+async function runRequest<Response>(
   engine: Engine,
   {
     name,

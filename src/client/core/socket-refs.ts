@@ -11,6 +11,8 @@ export class SocketRefs extends ConnectorCredentials {
   /** The sockets that grpc-js wants to keep the process alive. */
   private readonly referenced = new Set<Socket>()
   private isSuspended = false
+  /** Called with each socket that the channel has connected. */
+  onConnect: (socket: Socket) => void = () => {}
 
   /** While the references are suspended, no socket of the channel keeps the process alive. */
   suspend(isSuspended: boolean): void {
@@ -24,6 +26,7 @@ export class SocketRefs extends ConnectorCredentials {
       const connected = await connect(socket)
       this.connects++
       this.intercept(connected.socket)
+      this.onConnect(connected.socket)
       return connected
     }
   }

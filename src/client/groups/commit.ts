@@ -1,37 +1,67 @@
-/** The argument of `consumer.commit`. */
-import type { Offsets } from './member.ts'
+/** The argument of `consumer.commit` and of a transaction's `commitOffsets`. */
+import { isIndex, isPlainObject, type Positions, parsePositionKey } from '../streams/consume-options.ts'
+import type { Source } from '../streams/source.ts'
+import type { GroupOffset } from './member.ts'
 
-interface RecordPosition {
+export interface RecordPosition {
+  /** A consumer of one stream does not need it. */
+  readonly stream?: string | undefined
   readonly partition: number
   readonly offset: number
 }
 
-/** Processed records, or the next offset to read by partition. Committing a record also commits all records before it. */
-export type Committable = RecordPosition | readonly RecordPosition[] | Readonly<Record<number, number>>
+/** Processed records, or the next offsets to read. Committing a record also commits all records before it. */
+export type Committable = RecordPosition | readonly RecordPosition[] | Positions
 
-const isIndex = (value: unknown): value is number => Number.isSafeInteger(value) && (value as number) >= 0
-
-/** `deliveredTo` returns the position that the consumer has reached in a partition. Throws TypeError and RangeError. */
-export function offsetsToCommit(through: Committable, deliveredTo: (partition: number) => number): Offsets {
-  const offsets = new Map<number, number>()
-  for (const [partition, next] of positionsIn(through)) {
-    if (!isIndex(partition) || !isIndex(next))
-      throw new TypeError('commit: expected a record, an array of records, or offsets by partition')
-    // The group would skip the records in between without a trace.
-    if (next > deliveredTo(partition))
-      throw new RangeError(
-        `commit: this consumer has not delivered offset ${next - 1} of partition ${partition}`,
-      )
-    offsets.set(partition, Math.max(next, offsets.get(partition) ?? 0))
-  }
-  return offsets
+export interface CommittedRange extends GroupOffset {
+  /** The lowest offset among the given records. */
+  readonly first: number
 }
 
-function positionsIn(through: unknown): (readonly [partition: unknown, next: unknown])[] {
-  const after = (record: Partial<RecordPosition> | null) =>
-    [record?.partition, isIndex(record?.offset) ? record.offset + 1 : null] as const
-  if (Array.isArray(through)) return through.map(after)
-  if (typeof through !== 'object' || through === null || through instanceof Map) return [[null, null]]
-  if ('offset' in through) return [after(through as RecordPosition)]
-  return Object.entries(through).map(([partition, next]) => [Number(partition), next])
+type Given = readonly [stream: unknown, partition: unknown, next: unknown]
+
+/** `isList` says whether the keys of positions name their streams. Throws TypeError and RangeError. */
+export function offsetsToCommit(
+  through: unknown,
+  sources: ReadonlyMap<string, Source>,
+  isList: boolean,
+): CommittedRange[] {
+  const ranges = new Map<string, CommittedRange>()
+  const [only] = sources.size === 1 ? sources.keys() : []
+  for (const [stream = only, partition, next] of positionsIn(through, isList)) {
+    if (typeof stream !== 'string' || !isIndex(partition) || !isIndex(next))
+      throw new TypeError("commit: expected a record, an array of records, or a consumer's positions")
+    const source = sources.get(stream)
+    // The group would skip the records in between without a trace.
+    if (source === undefined || next > source.deliveredTo(partition))
+      throw new RangeError(
+        `commit: this consumer has not delivered offset ${next - 1} of partition ${partition} of ${stream}`,
+      )
+    const key = `${source.id} ${partition}`
+    const { first = next - 1, offset = next } = ranges.get(key) ?? {}
+    ranges.set(key, {
+      streamId: source.id,
+      partition,
+      first: Math.min(first, next - 1),
+      offset: Math.max(offset, next),
+    })
+  }
+  return [...ranges.values()]
+}
+
+export const isRecords = (given: unknown): boolean =>
+  Array.isArray(given) || (isPlainObject(given) && typeof given.offset === 'number')
+
+function positionsIn(through: unknown, isList: boolean): Given[] {
+  const after = (record: Partial<RecordPosition> | null): Given => [
+    record?.stream,
+    record?.partition,
+    isIndex(record?.offset) ? record.offset + 1 : null,
+  ]
+  if (isRecords(through)) return ([through].flat() as RecordPosition[]).map(after)
+  if (!isPlainObject(through)) return [after(null)]
+  return Object.entries(through).map(([key, next]) => {
+    const [stream, partition] = parsePositionKey(key, isList) ?? []
+    return [stream, partition, next]
+  })
 }

@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
+import { type Membership, parseMembership } from '../../base/api/groups/membership.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
@@ -17,13 +18,21 @@ const removalMsMax = 2 * silentMsMax
 export interface MemberOptions extends Deadline {
   readonly group: string
   readonly assign: 'sticky' | 'range'
-  readonly streamId: number
-  /** The number of partitions in the stream. */
-  readonly partitions: number
+  /** The streams that the member reads, with their current numbers of partitions. */
+  readonly streams: readonly { readonly id: number; readonly count: number }[]
 }
 
-/** The next offset to read, by partition. */
-export type Offsets = ReadonlyMap<number, number>
+/** The next offset to read in a partition. */
+export interface GroupOffset {
+  readonly streamId: number
+  readonly partition: number
+  readonly offset: number
+}
+
+/** It replaces the committed offset, unless that is higher than `limit`. */
+export interface OffsetMove extends GroupOffset {
+  readonly limit: number | 'ANY'
+}
 
 interface Held {
   readonly stream: number
@@ -46,13 +55,14 @@ interface DescribedMember {
   readonly awaited: readonly Held[]
 }
 
+type IsRead = (streamId: number, partition: number) => boolean
+
 export class GroupMember {
   private readonly engine: Engine
   private readonly options: MemberOptions
-  private readonly id = `${hostname()}-${process.pid}-${randomBytes(4).toString('hex')}`
+  readonly id = `${hostname()}-${process.pid}-${randomBytes(4).toString('hex')}`
   /** The last accepted generation, which commits are made under. */
   generation = 0
-  private partitions: number
   private joinedAtMs = 0
   /** GROUP.DESCRIBE needs the right to consume every stream. */
   private mayDescribe = true
@@ -60,15 +70,13 @@ export class GroupMember {
   constructor(engine: Engine, options: MemberOptions) {
     this.engine = engine
     this.options = options
-    this.partitions = options.partitions
   }
 
   /** An existing member starts over. */
   async join(): Promise<Membership> {
-    const { assign, streamId } = this.options
-    const joined = membershipIn(
-      await this.send('JOIN', this.id, silentMsMax, assign, streamId, this.partitions),
-    )
+    const { assign, streams } = this.options
+    const reads = streams.flatMap(({ id, count }) => [id, count])
+    const joined = membershipIn(await this.send('JOIN', this.id, silentMsMax, assign, ...reads))
     this.generation = joined.generation
     this.joinedAtMs = performance.now()
     return joined
@@ -80,28 +88,41 @@ export class GroupMember {
   }
 
   /** Reports that the stream has gained partitions. A later heartbeat returns this member's share of them. */
-  async extend(partitions: number): Promise<void> {
-    this.partitions = partitions
-    await this.send('EXTEND', this.options.streamId, partitions)
+  async extend(streamId: number, partitions: number): Promise<void> {
+    await this.send('EXTEND', streamId, partitions)
   }
 
   accept({ generation }: Membership): void {
     this.generation = generation
   }
 
-  async commit(offsets: Offsets): Promise<void> {
-    if (offsets.size === 0 || this.generation === 0) return
-    await this.send('COMMIT', this.id, this.generation, ...this.triples(offsets))
+  async commit(offsets: readonly GroupOffset[]): Promise<void> {
+    if (offsets.length === 0 || this.generation === 0) return
+    await this.send('COMMIT', this.id, this.generation, ...triples(offsets))
+  }
+
+  async move(moves: readonly OffsetMove[]): Promise<void> {
+    if (moves.length > 0) await this.send('MOVE', ...this.moveCommand(moves).slice(2))
+  }
+
+  /** The same command, for a transaction. */
+  moveCommand(moves: readonly OffsetMove[]): [command: string, group: string, ...args: (string | number)[]] {
+    const args = moves.flatMap(({ streamId, partition, limit, offset }) => [
+      streamId,
+      partition,
+      limit,
+      offset,
+    ])
+    return ['GROUP.MOVE', this.options.group, this.id, this.generation, ...args]
   }
 
   /** Records a start for the partitions that have no offset. */
-  async start(offsets: Offsets): Promise<void> {
-    await this.send('START', ...this.triples(offsets))
+  async start(offsets: readonly GroupOffset[]): Promise<void> {
+    await this.send('START', ...triples(offsets))
   }
 
   /** Returns the time of the group's oldest membership or offset in the stream, or null if it is unknown. */
-  async activeSinceMs(): Promise<number | null> {
-    const { streamId } = this.options
+  async activeSinceMs(streamId: number): Promise<number | null> {
     const group = await this.describe().catch(error => {
       if (hasCode(error, 'NO_SUCH_GROUP')) return null
       throw error
@@ -113,8 +134,8 @@ export class GroupMember {
     return times.length === 0 ? null : Math.min(...times)
   }
 
-  async committed(): Promise<Offsets> {
-    const { streamId } = this.options
+  /** Returns the group's offsets in a stream, by partition. */
+  async committed(streamId: number): Promise<ReadonlyMap<number, number>> {
     const pairs = pairsOf(await this.send('OFFSETS', streamId))
     return new Map(pairs.map(([key, offset]) => [Number(key.split(' ')[1]), Number(offset)]))
   }
@@ -127,21 +148,26 @@ export class GroupMember {
    * Whether live members read all the partitions that this one does not (`isRead` selects its own). A crashed member keeps its
    * partitions until it is removed, so each other owner must have sent a heartbeat since this member joined.
    */
-  async isRestRead(isRead: (partition: number) => boolean): Promise<boolean> {
+  async isRestRead(isRead: IsRead): Promise<boolean> {
     const group = await this.describe()
     if (!this.mayDescribe) return this.isRestReadByTime(isRead)
     const members = group?.members ?? []
     const self = members.find(({ member }) => member === this.id)
-    const isComing = self?.assigned.some(({ partitions }) => !partitions.every(isRead))
+    const isComing = self?.assigned.some(
+      ({ stream, partitions }) => !partitions.every(each => isRead(stream, each)),
+    )
     if (self === undefined || self.awaited.length > 0 || isComing) return false
     const holds = ({ assigned, revoked }: DescribedMember) =>
-      [...assigned, ...revoked].some(({ stream }) => stream === this.options.streamId)
+      [...assigned, ...revoked].some(({ stream }) => this.options.streams.some(({ id }) => id === stream))
     return members.every(each => each === self || !holds(each) || each.lastHeartbeatMs > self.joinedMs)
   }
 
   /** A member that cannot see the others' heartbeats waits until it would have received the partitions of a crashed one. */
-  private isRestReadByTime(isRead: (partition: number) => boolean): boolean {
-    if (Array.from({ length: this.partitions }, (_, partition) => partition).every(isRead)) return true
+  private isRestReadByTime(isRead: IsRead): boolean {
+    const readsAll = this.options.streams.every(({ id, count }) =>
+      Array.from({ length: count }).every((_, partition) => isRead(id, partition)),
+    )
+    if (readsAll) return true
     return performance.now() - this.joinedAtMs > removalMsMax
   }
 
@@ -158,11 +184,7 @@ export class GroupMember {
     }
   }
 
-  private triples(offsets: Offsets): number[] {
-    return [...offsets].flatMap(([partition, next]) => [this.options.streamId, partition, next])
-  }
-
-  /** Every group command is safe to retry. Rejects with CallError. */
+  /** Rejects with CallError. */
   private async send(name: string, ...args: readonly (string | number)[]): Promise<CommandResponse> {
     const { group, timeoutMs, signal } = this.options
     const bytes = [group, ...args].map(each => Buffer.from(String(each)))
@@ -182,6 +204,9 @@ export class GroupMember {
   }
 }
 
+const triples = (offsets: readonly GroupOffset[]) =>
+  offsets.flatMap(({ streamId, partition, offset }) => [streamId, partition, offset])
+
 /** Whether the error means that the group has removed this member. */
 export function isOut(error: unknown): boolean {
   return hasCode(error, 'NO_SUCH_MEMBER', 'NO_SUCH_GROUP', 'STALE_GENERATION')
@@ -197,19 +222,4 @@ export function pairsOf({ response }: CommandResponse): [key: string, value: str
   return response.value.list.map(({ key, value }) => [key ?? '', value?.toString() ?? ''])
 }
 
-export interface Membership {
-  /** 0 if the command was applied but its reply was lost. */
-  readonly generation: number
-  readonly assigned: readonly number[]
-}
-
-/** Reads `generation`, and `assigned`, which holds the stream's ID and ranges of partitions: `7 0-3,5`. */
-function membershipIn(response: CommandResponse): Membership {
-  const pairs = new Map(pairsOf(response))
-  const [, ranges] = pairs.get('assigned')?.split(' ') ?? []
-  const assigned = (ranges?.split(',') ?? []).flatMap(range => {
-    const [from, to = from] = range.split('-').map(Number)
-    return Array.from({ length: to! - from! + 1 }, (_, i) => from! + i)
-  })
-  return { generation: Number(pairs.get('generation') ?? 0), assigned }
-}
+const membershipIn = (response: CommandResponse): Membership => parseMembership(pairsOf(response))

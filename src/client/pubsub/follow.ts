@@ -3,6 +3,7 @@ import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import { keepAliveMs } from '../../base/api/pubsub/keep-alive.ts'
 import { Aborts } from '../core/aborts.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
+import { publishRetry } from '../core/diagnostics.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
@@ -62,6 +63,7 @@ export class Follow<Response> {
         if (failure === null) break
         const isLate = performance.now() >= (this.hasResponded ? retryUntilMs : firstDeadlineMs)
         if (failure.retry === 'never' || isLate) throw rejectionOf(name, failure.code, failure.text)
+        publishRetry(name, link?.address ?? null, failure)
         onInterrupt?.()
       }
       if (signal?.aborted) throw aborted(name, signal)

@@ -1,113 +1,103 @@
 /**
- * A consumer is an async iterable of records from one partition, from all partitions, or from those that its group assigns to
- * it. It reads only as fast as the application iterates, and buffers a few messages per partition.
+ * A consumer is an async iterable of the records of one or more streams: those of one partition, of all partitions, or of those
+ * that its group assigns to it. It reads only as fast as the application iterates, and buffers a few messages per partition.
  *
- * In a group, a record counts as processed when the loop requests the next one, and that position is committed every second
- * unless the application commits manually. A rebalance takes partitions away only between two records and after a final
- * commit, so no two members process the same record at the same time.
+ * ```
+ *  Consumer ─▶ Source (a stream) ─▶ Cursor (a partition) ─▶ PartitionReader (a call)
+ *      └─────▶ GroupSession, which opens and releases cursors, and commits what they have processed
+ * ```
  *
- * A consumer that follows all partitions also reads those that the stream gains, from their first record.
+ * A *delivery* is one record or one batch. It counts as processed only when the loop requests the next one. Rebalances and
+ * seeks take effect between two deliveries.
  */
 
 import { isTransient } from '../../base/errors.ts'
 import { Pause } from '../../base/lib/clock.ts'
+import type { AtomicCommand } from '../commands/atomic.ts'
 import type { Decode } from '../commands/reply.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
-import type { CallError } from '../core/call-error.ts'
-import type { Engine } from '../core/engine.ts'
-import { any, flag, integer, oneOf, optionsOf, text } from '../core/options.ts'
-import type { Deadline } from '../core/pending-call.ts'
-import { type Committable, offsetsToCommit } from '../groups/commit.ts'
-import { GroupMember, isOut, type Membership, type Offsets } from '../groups/member.ts'
-import { GroupStart } from '../groups/start.ts'
-import { PartitionReader, type Start } from './partition-reader.ts'
-import type { Partitions } from './partitions.ts'
+import { integer, optionsOf } from '../core/options.ts'
+import { type Committable, isRecords, offsetsToCommit, type RecordPosition } from '../groups/commit.ts'
+import { GroupSession, heartbeatMs } from '../groups/session.ts'
+import {
+  type BatchOptions,
+  checkedOptions,
+  isIndex,
+  isPlainObject,
+  isPosition,
+  type PartitionSelector,
+  type Positions,
+  type SeekTarget,
+} from './consume-options.ts'
+import type { Cursor } from './cursor.ts'
+import { nameOf } from './partitions.ts'
 import { readRecord, type StreamRecord } from './record.ts'
-import type { PartitionInfo, Streams } from './streams.ts'
-
-/** The next offset, by partition. */
-export type Positions = Readonly<Record<number, number>>
-
-export interface ConsumeOptions {
-  /**
-   * Where to start: the first retained record (the default), after the last record, an offset, a time, or the positions of an
-   * earlier consumer (other partitions start at their first record). In a group it applies to partitions without an offset,
-   * and the first member decides for all.
-   */
-  readonly from?: 'earliest' | 'latest' | number | Date | Positions | undefined
-  /** Keep waiting for new records. By default the consumer stops at the end of each partition. */
-  readonly follow?: boolean | undefined
-  /** Read only this partition. */
-  readonly partition?: number | undefined
-  /** Share the partitions with the other members of this group, and resume at the group's committed offsets. */
-  readonly group?: string | undefined
-  /** How the group assigns partitions: `sticky` (the default) moves the fewest, and `range` keeps neighbors together. */
-  readonly assign?: 'sticky' | 'range' | undefined
-  /** With false, the group's offsets advance only through `commit`. */
-  readonly autoCommit?: boolean | undefined
-  /**
-   * Called and awaited before the consumer gives up partitions, in a rebalance or when it closes. This is the last chance to
-   * commit them. The member sends no heartbeats meanwhile, so the callback must finish within a few seconds.
-   */
-  readonly onRevoke?: ((partitions: readonly number[]) => void | Promise<void>) | undefined
-  /** Called with a description of skipped offsets: those that retention deleted, or that a partition has not reached. */
-  readonly onSkip?: ((text: string) => void) | undefined
-  readonly signal?: AbortSignal | undefined
-}
+import { type ConsumerContext, range, Source } from './source.ts'
 
 const name = 'CONSUME'
-/** Automatic commits use the same interval. */
-const heartbeatMs = 1_000
-/** How long closing waits for the loop to finish its current record. */
+/** How long closing waits for the loop to finish its current delivery. */
 const lastRecordMsMax = 1_000
-const pollMs = 100
+/** The pause before a rebalance that has failed is tried again. */
+const retryMs = 100
 /** How often a consumer that follows a stream checks it for added partitions. */
 const growthPollMs = 5_000
 /** Readers wake the loop when records arrive; this timer covers a node that stops responding. */
 const idleMsMax = 5_000
+/** As Kafka's `max.poll.records`. */
+const batchSizeDefault = 500
 
-export interface ConsumerOptions<Data> extends Deadline {
-  readonly engine: Engine
-  readonly partitions: Partitions
-  readonly streams: Streams
-  readonly stream: string
-  readonly options: ConsumeOptions
+export interface ConsumerOptions<Data>
+  extends Pick<ConsumerContext, 'engine' | 'partitions' | 'streams' | 'timeoutMs' | 'signal'> {
+  readonly names: string | readonly string[]
+  readonly options: unknown
   readonly decode: Decode<Data>
 }
 
+interface Delivery {
+  readonly cursor: Cursor
+  readonly records: readonly RecordPosition[]
+  /** False after a seek in its partition, which usually means that it has failed. */
+  mayCount: boolean
+}
+
+/** The key of the method through which a transaction commits a consumer's offsets. */
+export const offsetsCommand = Symbol('offsetsCommand')
+
 export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
-  private readonly options: ConsumerOptions<Data>
-  private readonly requested: ReturnType<typeof checked>
-  private readonly offsets: Record<number, number> = {}
-  private readers = new Map<number, PartitionReader>()
-  private streamId = 0
-  /** The number of partitions when the consumer started. */
-  private initialCount = Infinity
+  private readonly context: ConsumerContext
+  private readonly decode: Decode<Data>
+  private readonly sources = new Map<string, Source>()
+  private session: GroupSession | null = null
   private growing: NodeJS.Timeout | undefined
   private started: Promise<void> | null = null
   private closed: Promise<void> | null = null
   private isIterated = false
+  private failure: { readonly error: unknown } | null = null
   private readonly idle = new Pause()
+  /** Whether something has happened since the loop last checked for work. */
+  private isWoken = false
   private readonly onAbort = () => void this.close()
-  /** Set while the loop processes a record, and woken when it has finished. */
-  private handling: Pause | null = null
-
-  // --- Group state ---
-  private member: GroupMember | null = null
-  private groupStart: GroupStart | null = null
-  /** The latest assignment, to be applied between two records. `out`: the group has removed this member. */
-  private pending: Membership | 'out' | null = null
-  private last: Promise<unknown> = Promise.resolve()
-  private beating: NodeJS.Timeout | null = null
-  private failure: unknown = null
-  private hasLeft = false
-  /** The highest position reached in each partition that was given up. */
-  private readonly reached: Record<number, number> = {}
+  /** What the loop is processing, and the wait of `close` for that. */
+  private inHand: Delivery | null = null
+  private readonly finishing = new Pause()
+  /** The seeks in progress, which run in the order of their calls. It never rejects. */
+  private seeking: Promise<unknown> | null = null
 
   /** Use `Client.consume`. Throws TypeError. */
-  constructor(options: ConsumerOptions<Data>) {
-    this.requested = checked(options.options)
-    this.options = options
+  constructor({ names, options, decode, ...shared }: ConsumerOptions<Data>) {
+    this.decode = decode
+    this.context = {
+      ...shared,
+      requested: checkedOptions(names, options),
+      isClosed: () => this.closed !== null,
+      wake: () => this.wake(),
+      fail: error => {
+        this.failure ??= { error }
+        this.wake()
+      },
+    }
+    for (const [stream, from] of this.context.requested.starts)
+      this.sources.set(stream, new Source(this.context, stream, from))
   }
 
   /**
@@ -119,75 +109,103 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     return this.started
   }
 
-  /** The offset after the last delivered record of each partition, where another consumer can resume. Empty until ready. */
+  /**
+   * The offset after the last delivered record of each partition, where another consumer can resume. Empty until ready.
+   * During `onRevoke`, it excludes a delivery that the loop has not finished.
+   */
   get positions(): Positions {
-    return { ...this.offsets }
+    const field = this.session?.isRevoking === true ? 'processed' : 'delivered'
+    const positions: Record<string, number> = {}
+    for (const [, { stream, partition, [field]: offset }] of this.cursors())
+      if (offset !== null)
+        positions[this.context.requested.isList ? `${stream}/${partition}` : partition] = offset
+    return positions
+  }
+
+  /** The paused partitions among those that the consumer reads. */
+  get paused(): { readonly stream: string; readonly partition: number }[] {
+    return [...this.cursors()]
+      .filter(([source, { partition }]) => source.isPaused(partition))
+      .map(([, { stream, partition }]) => ({ stream, partition }))
+  }
+
+  [Symbol.asyncIterator](): AsyncGenerator<StreamRecord<Data>, void, void> {
+    return this.deliveries(1, records => records[0]!)
+  }
+
+  /** Iterates over batches instead of records. A batch has the records of one partition that have arrived, and is never empty. */
+  batches(options?: BatchOptions): AsyncGenerator<StreamRecord<Data>[], void, void> {
+    const { size = batchSizeDefault } = optionsOf(options, { size: integer(1) }, 'batches')
+    return this.deliveries(size, records => [...records])
+  }
+
+  /** Stops delivering the selected partitions, by default all. A member keeps them, and they stay paused after a rebalance. */
+  pause(selector: PartitionSelector = {}): void {
+    for (const source of this.selected('pause', selector)) source.setPaused(true, selector.partition)
+  }
+
+  /** Continues the selected partitions, by default all, after their last delivered records. */
+  resume(selector: PartitionSelector = {}): void {
+    for (const source of this.selected('resume', selector)) source.setPaused(false, selector.partition)
+    this.wake()
   }
 
   /**
-   * Commits the group's offsets through the given records, or at the given positions; by default through all records
-   * delivered so far. Resolves when the commit is durable. Offsets never move back. If a partition no longer belongs to this
-   * member, nothing is committed, the call rejects with STALE_GENERATION or NO_SUCH_MEMBER, and its new owner repeats the records.
+   * Continues the selected partitions at another position; `seek(record)` delivers that record again. In a group, the committed
+   * offsets move back with it. If it rejects, for example with OFFSET_OUT_OF_RANGE, no partition has moved.
    */
-  async commit(through: Committable = this.positions): Promise<void> {
-    if (this.requested.group === undefined)
-      throw new TypeError('commit: this consumer has no group to commit to')
-    const { member } = this
-    if (this.hasLeft) {
-      const text = 'the consumer has left its group; commit inside the loop or in onRevoke'
-      throw rejectionOf('COMMIT', 'CLOSED', text)
+  async seek(target: SeekTarget): Promise<void> {
+    const sources = this.selected('seek', target)
+    const { partition, offset } = target
+    if (!isPosition(offset))
+      throw new TypeError(
+        `seek: offset: expected earliest, latest, an offset or a Date, got ${String(offset)}`,
+      )
+    const cursorsOf = ({ cursors }: Source) =>
+      [...cursors.values()].filter(each => each.partition === (partition ?? each.partition))
+    const { inHand } = this
+    if (inHand !== null && sources.some(source => cursorsOf(source).includes(inHand.cursor)))
+      inHand.mayCount = false
+    const run = async () => {
+      await this.ready()
+      if (this.closed !== null) throw rejectionOf('SEEK', 'CLOSED', 'the consumer is closed')
+      const found = await Promise.all(sources.map(source => source.locate(cursorsOf(source), offset)))
+      const targets = found.flat()
+      if (targets.length === 0 && partition !== undefined)
+        throw rejectionOf('SEEK', 'NO_SUCH_PARTITION', `this consumer does not read partition ${partition}`)
+      if (this.session !== null) return await this.session.seek(targets)
+      for (const { cursor, offset } of targets) cursor.moveTo(offset)
     }
-    const offsets = offsetsToCommit(through, each =>
-      Math.max(this.offsets[each] ?? 0, this.reached[each] ?? 0),
-    )
-    await member?.commit(offsets)
+    const running = this.seeking?.then(run) ?? run()
+    const ended: Promise<unknown> = running
+      .catch(() => {})
+      .then(() => {
+        if (this.seeking === ended) this.seeking = null
+        this.wake()
+      })
+    this.seeking = ended
+    await running
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<StreamRecord<Data>, void, void> {
-    if (this.isIterated)
-      throw new TypeError('a consumer can be iterated only once; create another one from its positions')
-    this.isIterated = true
-    const { decode } = this.options
-    try {
-      await this.ready()
-      reading: while (this.closed === null) {
-        if (this.pending !== null) await this.inTurn(() => this.adopt())
-        let hasRecords = false
-        for (const reader of this.readers.values()) {
-          for (const record of reader.take() ?? []) {
-            if (this.closed !== null) break reading
-            hasRecords = true
-            const next = Number(record.offset) + 1
-            // The partition had not reached the start offset when the reader opened.
-            if (next <= reader.from) continue
-            this.offsets[reader.partition] = next
-            this.handling = new Pause()
-            yield readRecord(record, reader.partition, decode)
-            this.handling.wake()
-            this.handling = null
-            reader.read = next
-            if (this.pending !== null) await this.inTurn(() => this.adopt())
-            if (this.readers.get(reader.partition) !== reader) break
-          }
-        }
-        if (hasRecords) continue
-        await this.check()
-        const isAtEnd = [...this.readers.values()].every(reader => reader.isDone)
-        if (
-          isAtEnd &&
-          !this.requested.follow &&
-          (this.member === null || (await this.member.isRestRead(each => this.readers.has(each))))
-        )
-          break
-        await this.idle.wait(this.member === null ? idleMsMax : heartbeatMs)
-      }
-    } finally {
-      // After `break` or an error it is unknown whether the record was processed, so it is not committed.
-      this.handling?.wake()
-      this.handling = null
-      await this.close()
-    }
-    await this.check()
+  /**
+   * Commits the group's offsets through the given records, or at the given positions; by default at `positions`. Resolves
+   * when the commit is durable. Offsets never move back. If a partition no longer belongs to this member, nothing is
+   * committed, the call rejects, and its new owner repeats the records.
+   */
+  async commit(through: Committable = this.positions): Promise<void> {
+    const offsets = this.offsetsIn(through)
+    await this.session?.commit(offsets)
+  }
+
+  /** Returns the command that commits these records, by default those in hand, or null if there are none. */
+  [offsetsCommand](records: unknown = this.inHand?.records): AtomicCommand | null {
+    if (!isRecords(records))
+      throw new TypeError(
+        'commitOffsets: expected a record or an array of records, or a call inside the loop',
+      )
+    // With the limit, the transaction fails if the group has already committed one of the records.
+    const moves = this.offsetsIn(records).map(each => ({ ...each, limit: each.first }))
+    return moves.length === 0 ? null : this.session!.member.moveCommand(moves)
   }
 
   /** In a group, resolves after the final commit, once the member has left. */
@@ -200,383 +218,175 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     return this.close()
   }
 
-  private async end(): Promise<void> {
-    const { engine, signal } = this.options
-    clearTimeout(this.growing)
-    for (const reader of this.readers.values()) reader.close()
-    this.idle.wake()
-    signal?.removeEventListener('abort', this.onAbort)
-    if (this.member !== null) await this.leave(this.member)
-    engine.unwatch(this)
-  }
+  // --- The loop ---------------------------------------------------------------------------------------------------------
 
-  private async start(): Promise<void> {
-    const { engine, partitions, streams, stream, signal, timeoutMs } = this.options
-    const { partition, group, assign = 'sticky' } = this.requested
-    if (this.closed !== null || !engine.watching(this))
-      throw rejectionOf(name, 'CLOSED', 'the client is closed')
-    signal?.addEventListener('abort', this.onAbort)
-    if (partition !== undefined) return this.read([partition])
-    if (group === undefined) {
-      const { id, partitions: count } = await partitions.lookUp(stream, { timeoutMs, signal }, 'current')
-      this.initialCount = count
-      await this.read(range(0, count))
-      this.growSoon(id, count)
-      return
-    }
-    const { id, parts } = await streams.describe(stream)
-    this.streamId = id
-    this.initialCount = parts.length
-    const member = new GroupMember(engine, {
-      group,
-      assign,
-      streamId: id,
-      partitions: parts.length,
-      timeoutMs,
-      signal,
-    })
-    this.groupStart = new GroupStart({
-      engine,
-      member,
-      stream,
-      streamId: id,
-      timeoutMs,
-      signal,
-      startOf: each => {
-        const from = this.fromOf(each)
-        return from === 'latest' ? { kind: 'latest' } : startOf(from, each)
-      },
-      describe: required => this.rangesOf(required),
-    })
-    await this.groupStart.record(parts.length)
-    const { assigned } = await member.join()
-    if (this.closed !== null) {
-      await member.leave()
-      return
-    }
-    this.member = member
-    await this.read(assigned)
-    this.beatSoon()
-    this.growSoon(id, parts.length)
-  }
-
-  // --- Partitions -----------------------------------------------------------------------------------------------------
-
-  /** `latest` and an offset are positions in the partitions of that time. Every record of an added one comes after them. */
-  private fromOf(partition: number): ConsumeOptions['from'] {
-    const { from } = this.requested
-    return partition >= this.initialCount && typeof from !== 'object' ? 'earliest' : from
-  }
-
-  private growSoon(id: number, count: number): void {
-    if (this.closed !== null || this.requested.follow !== true) return
-    this.growing = setTimeout(async () => this.growSoon(id, await this.grow(id, count)), growthPollMs)
-  }
-
-  /** Starts on the partitions beyond `count`, and returns how many are covered now. Never rejects. */
-  private async grow(id: number, count: number): Promise<number> {
-    const { partitions, stream, timeoutMs, signal } = this.options
+  private async *deliveries<Item>(
+    size: number,
+    itemOf: (records: StreamRecord<Data>[]) => Item,
+  ): AsyncGenerator<Item, void, void> {
+    if (this.isIterated)
+      throw new TypeError('a consumer can be iterated only once; create another one from its positions')
+    this.isIterated = true
     try {
-      const found = await partitions.lookUp(stream, { timeoutMs, signal })
-      // The readers report a stream that was deleted or created again.
-      if (found.id !== id || found.partitions <= count || this.closed !== null) return count
-      await this.groupStart?.record(found.partitions)
-      await (this.member?.extend(found.partitions) ?? this.read(range(count, found.partitions)))
-      return found.partitions
-    } catch (error) {
-      // The next check repeats this one. A lasting failure of the cluster also ends the readers.
-      if (!isTransient(error) && this.closed === null) this.failure ??= error
-      this.idle.wake()
-      return count
+      await this.ready()
+      const { session, decode } = this
+      if (session !== null) session.busySinceMs = null
+      while (this.closed === null) {
+        await this.settle()
+        this.isWoken = false
+        let isActive = false
+        for (const [source, cursor] of this.cursors()) {
+          const { stream, partition, error } = cursor
+          if (error !== null) await source.recover(cursor, error)
+          if (this.isUnsettled) await this.settle()
+          if (source.isPaused(partition) || !cursor.fill()) continue
+          isActive = true
+          while (cursor.hasRecords) {
+            const records = cursor.take(size).map(record => readRecord(record, stream, partition, decode))
+            const delivery = { cursor, records, mayCount: true }
+            this.inHand = delivery
+            if (session !== null) session.busySinceMs = performance.now()
+            yield itemOf(records)
+            // Only this line counts records as processed. After `break`, `return` or an error it is never reached.
+            if (delivery.mayCount) cursor.processed = cursor.delivered
+            this.endDelivery()
+            if (this.isUnsettled) await this.settle()
+          }
+        }
+        if (isActive) continue
+        if (await this.isFinished()) break
+        if (!this.isWoken) await this.idle.wait(session === null ? idleMsMax : heartbeatMs)
+      }
+    } finally {
+      this.endDelivery()
+      await this.close()
     }
+    this.check()
   }
 
-  private async read(partitions: readonly number[]): Promise<void> {
-    const committed: Offsets = (await this.groupStart?.offsets(partitions)) ?? new Map()
-    const fresh = partitions.filter(partition => !committed.has(partition) && partition < this.initialCount)
-    const starts = fresh.length > 0 ? await this.startsOf(fresh) : new Map<number, Start>()
-    for (const each of partitions)
-      if (each >= this.initialCount) starts.set(each, startOf(this.fromOf(each), each))
-    for (const partition of partitions) {
-      const offset = committed.get(partition) ?? null
-      const start = offset === null ? starts.get(partition) : ({ kind: 'offset', offset } as const)
-      if (this.closed === null) this.open(partition, start ?? null, offset)
-    }
+  private wake(): void {
+    this.isWoken = true
     this.idle.wake()
   }
 
-  /** A null `start` means that there is nothing to read. */
-  private open(partition: number, start: Start | null, committed: number | null): void {
-    const { engine, partitions, stream, timeoutMs } = this.options
-    const from = this.fromOf(partition)
-    if (start?.kind === 'offset') this.offsets[partition] = start.offset
-    const reader = new PartitionReader({
-      engine,
-      stream,
-      partition,
-      key: partitions.keyOf(stream, partition),
-      start: start ?? { kind: 'earliest' },
-      streamId: this.streamId,
-      timeoutMs,
-      committed,
-      from: committed === null && typeof from === 'number' ? from : 0,
-      isFollowing: this.requested.follow === true,
-      wake: () => this.idle.wake(),
-    })
-    reader.isDone = start === null
-    this.readers.set(partition, reader)
+  private endDelivery(): void {
+    this.inHand = null
+    if (this.session !== null) this.session.busySinceMs = null
+    this.finishing.wake()
   }
 
-  /** The start of each partition. A partition with nothing to read is left out. */
-  private async startsOf(partitions: readonly number[]): Promise<Map<number, Start>> {
-    const { from } = this.requested
-    if (from === 'latest') return await this.endsOf(partitions)
-    const isOfAll = typeof from === 'number' && this.requested.partition === undefined
-    const parts = isOfAll ? (await this.options.streams.describe(this.options.stream)).parts : []
-    return new Map(
-      parts.length > 1
-        ? this.commonStart(parts, from as number, partitions)
-        : partitions.map(each => [each, startOf(from, each)]),
-    )
+  private *cursors(): Generator<readonly [Source, Cursor], void, void> {
+    for (const source of this.sources.values())
+      for (const cursor of source.cursors.values()) yield [source, cursor]
   }
 
-  /**
-   * Applies one offset to several partitions. A partition that lost it to retention starts at its first record, and one that
-   * has not reached it waits for it. An offset that no partition has is an error, which the node reports.
-   */
-  private commonStart(
-    parts: readonly PartitionInfo[],
-    from: number,
-    partitions: readonly number[],
-  ): [number, Start][] {
-    const isShort = ({ end }: PartitionInfo) => end !== null && from > end
-    const isNowhere = !this.requested.follow && parts.every(isShort)
-    return partitions.flatMap((partition): [number, Start][] => {
-      const part = parts[partition]
-      const [first, end] = [part?.start ?? from, part?.end ?? from]
-      if (from > end)
-        this.skipped(
-          partition,
-          `nothing from ${from} on, its next record gets ${part?.hidden?.logEnd ?? end}`,
-        )
-      if (from < first) this.skipped(partition, `${from} to ${first - 1} are gone`)
-      if (from > end && !this.requested.follow && !isNowhere) return []
-      return [
-        [partition, { kind: 'offset', offset: isNowhere ? from : Math.min(Math.max(from, first), end) }],
-      ]
-    })
+  private get isUnsettled(): boolean {
+    if (this.closed !== null) return false
+    return this.failure !== null || this.seeking !== null || this.session?.isUnsettled === true
   }
 
-  /** Fixes the current ends, so that a call that is interrupted before its first record does not resume at a later end. */
-  private async endsOf(all: readonly number[]): Promise<Map<number, Start>> {
-    const parts = await this.rangesOf(all)
-    return new Map(all.map(each => [each, { kind: 'offset', offset: parts[each]!.end! }]))
-  }
-
-  /** Describes the partitions, and waits until the range of each required one is known. */
-  private async rangesOf(required: readonly number[]): Promise<readonly PartitionInfo[]> {
-    const { stream, streams, timeoutMs } = this.options
-    const deadlineMs = performance.now() + timeoutMs
-    let known: readonly PartitionInfo[] = []
-    for (;;) {
-      const { id, parts } = await streams.describe(stream)
-      // Offsets of a deleted stream mean nothing in the stream that replaced it.
-      if (id !== this.streamId) known = []
-      if (id !== this.streamId && this.groupStart !== null)
-        throw rejectionOf(
-          name,
-          'STREAM_REMADE',
-          `${stream} was deleted and created again; create a new consumer`,
-        )
-      this.streamId = id
-      known = parts.map((part, i) => (known[i]?.error === null ? known[i] : part))
-      const missing = required.find(each => known[each]?.error !== null)
-      if (missing === undefined) return known
-      const found = parts.find(({ partition }) => partition === missing)
-      const count = `${stream} has ${parts.length} partitions, there is no ${missing}`
-      if (found === undefined) throw rejectionOf(name, 'NO_SUCH_PARTITION', count)
-      if (performance.now() >= deadlineMs)
-        throw rejectionOf(name, 'DEADLINE', `the end of ${stream}/${missing} is not known: ${found.error}`)
-      await this.idle.wait(pollMs)
-      await this.check()
+  /** Completes the seeks and the rebalance that must precede the next delivery. */
+  private async settle(): Promise<void> {
+    for (this.check(); this.isUnsettled; this.check()) {
+      if (this.seeking !== null) await this.seeking
+      else {
+        await this.session?.settle()
+        if (this.session?.isUnsettled === true && this.failure === null) await this.idle.wait(retryMs)
+      }
     }
   }
 
-  private skipped(partition: number, description: string): void {
-    this.requested.onSkip?.(`partition ${partition}: ${description}`)
+  private async isFinished(): Promise<boolean> {
+    const isAtEnd = () => !this.isUnsettled && [...this.cursors()].every(([, cursor]) => cursor.isDone)
+    if (this.closed !== null) return true
+    if (this.context.requested.follow === true || !isAtEnd()) return false
+    return ((await this.session?.isRestRead()) ?? true) && isAtEnd()
   }
 
-  // --- The group --------------------------------------------------------------------------------------------------------
-
-  private beatSoon(): void {
-    if (this.closed !== null) return
-    this.beating = setTimeout(
-      () => void this.inTurn(() => this.beat()).then(() => this.beatSoon()),
-      heartbeatMs,
-    )
-  }
-
-  /** Sends one command at a time to the group. */
-  private inTurn(work: () => Promise<void>): Promise<void> {
-    const next = this.last.then(work).catch(error => {
-      this.failure ??= error
-      this.idle.wake()
-    })
-    this.last = next
-    return next
-  }
-
-  /** Commits, sends a heartbeat and receives the current assignment. */
-  private async beat(): Promise<void> {
-    const { member } = this
-    if (member === null || this.closed !== null || this.pending === 'out') return
-    try {
-      await this.autoCommit(member)
-      const response = await member.beat()
-      const isChanged =
-        response.generation !== member.generation || response.assigned.some(each => !this.readers.has(each))
-      if (response.generation !== 0 && isChanged) this.pending = response
-    } catch (error) {
-      if (isOut(error)) this.pending = 'out'
-      // Reading continues during a transient failure. If it lasts too long, the group removes this member.
-      else if (!isTransient(error)) throw error
-    }
-    this.idle.wake()
-  }
-
-  private async adopt(): Promise<void> {
-    const { member, pending } = this
-    this.pending = null
-    if (member === null || pending === null || this.closed !== null) return
-    try {
-      await this.carryOut(member, pending)
-    } catch (error) {
-      if (!isTransient(error)) throw error
-      this.pending ??= pending
-    }
-  }
-
-  private async carryOut(member: GroupMember, options: Membership | 'out'): Promise<void> {
-    // A removed member rejoins, and the records since its last commit are delivered again.
-    const now = options === 'out' ? await member.join() : options
-    const going = [...this.readers.keys()].filter(each => options === 'out' || !now.assigned.includes(each))
-    if (options !== 'out' && going.length > 0) {
-      // Both commits precede `accept`: only the old generation may commit the revoked partitions.
-      await this.revoke(going)
-      await this.autoCommit(member)
-    }
-    for (const partition of going) {
-      this.readers.get(partition)!.close()
-      this.readers.delete(partition)
-      this.reached[partition] = Math.max(this.reached[partition] ?? 0, this.offsets[partition] ?? 0)
-      delete this.offsets[partition]
-    }
-    member.accept(now)
-    await this.read(now.assigned.filter(partition => !this.readers.has(partition)))
-    // The heartbeat hands the revoked partitions to the members that wait for them.
-    if (going.length > 0) void this.inTurn(() => this.beat())
-  }
-
-  private async revoke(partitions: readonly number[]): Promise<void> {
-    if (partitions.length > 0) await this.requested.onRevoke?.(partitions)
-  }
-
-  private async autoCommit(member: GroupMember): Promise<void> {
-    if (this.requested.autoCommit === false) return
-    const moved = [...this.readers.values()].filter(
-      ({ read, committed }) => read !== null && read !== committed,
-    )
-    const offsets = new Map(moved.map(({ partition, read }) => [partition, read!]))
-    await member.commit(offsets)
-    for (const reader of moved) reader.committed = offsets.get(reader.partition)!
-  }
-
-  private async leave(member: GroupMember): Promise<void> {
-    if (this.beating !== null) clearTimeout(this.beating)
-    await this.handling?.wait(lastRecordMsMax)
-    await this.last
-    // After an abort it is unknown whether the last records were processed.
-    const mayCommit = this.options.signal?.aborted !== true
-    // The member leaves even if the callback fails, so that its partitions do not stay blocked.
-    if (mayCommit && this.pending !== 'out') await this.inTurn(() => this.revoke([...this.readers.keys()]))
-    this.hasLeft = true
-    try {
-      if (mayCommit) await this.autoCommit(member)
-      await member.leave()
-    } catch (error) {
-      if (!isOut(error)) this.failure ??= error
-    }
-  }
-
-  // --- Waiting ----------------------------------------------------------------------------------------------------------
-
-  /** Rejects if the consumer was aborted or has failed permanently. */
-  private async check(): Promise<void> {
-    const { engine, signal } = this.options
+  /** Throws if the consumer was aborted or has failed permanently. */
+  private check(): void {
+    const { engine, signal } = this.context
     if (signal?.aborted) throw aborted(name, signal)
     // A member without partitions has no reader that would fail.
     const loss = this.closed === null ? engine.nodes.loss : null
-    if (loss !== null) this.failure = rejectionOf(name, loss.code, loss.text)
-    if (this.failure !== null) throw this.failure
-    for (const reader of this.readers.values())
-      if (reader.error !== null) await this.skipDeleted(reader, reader.error)
+    if (loss !== null) this.failure = { error: rejectionOf(name, loss.code, loss.text) }
+    if (this.failure !== null) throw this.failure.error
   }
 
-  /** Skips records that retention deleted before the group read them. Rethrows any other error. */
-  private async skipDeleted(
-    { partition, position, committed }: PartitionReader,
-    error: CallError,
-  ): Promise<void> {
-    if (this.member === null || error.code !== 'OFFSET_OUT_OF_RANGE' || position === null) throw error
-    const { parts } = await this.options.streams.describe(this.options.stream)
-    const first = parts[partition]?.start ?? 0
-    if (position >= first) throw error
-    this.skipped(partition, `${position} to ${first - 1} are gone`)
-    this.open(partition, { kind: 'offset', offset: first }, committed)
+  // --- Start and end ----------------------------------------------------------------------------------------------------
+
+  private async start(): Promise<void> {
+    const { engine, signal, requested } = this.context
+    const { partition, group } = requested
+    const sources = [...this.sources.values()]
+    if (this.closed !== null || !engine.watching(this))
+      throw rejectionOf(name, 'CLOSED', 'the client is closed')
+    signal?.addEventListener('abort', this.onAbort)
+    if (partition !== undefined) return void (await Promise.all(sources.map(each => each.open([partition]))))
+    await Promise.all(sources.map(each => each.lookUp()))
+    if (group === undefined) await Promise.all(sources.map(each => each.open(range(0, each.count))))
+    else {
+      this.session = new GroupSession(this.context, sources, group)
+      await this.session.join()
+    }
+    this.growSoon()
   }
-}
 
-function checked(requested: ConsumeOptions) {
-  const isOffset = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
-  const known = {
-    from: any<NonNullable<ConsumeOptions['from']>>(),
-    follow: flag,
-    partition: integer(0),
-    group: text,
-    assign: oneOf('sticky', 'range'),
-    autoCommit: flag,
-    onRevoke: any<NonNullable<ConsumeOptions['onRevoke']>>(),
-    onSkip: any<(text: string) => void>(),
-    signal: any<AbortSignal>(),
+  private async end(): Promise<void> {
+    const { engine, signal } = this.context
+    clearTimeout(this.growing)
+    for (const [, cursor] of this.cursors()) cursor.close()
+    this.wake()
+    signal?.removeEventListener('abort', this.onAbort)
+    if (this.session !== null) {
+      if (this.inHand !== null) await this.finishing.wait(lastRecordMsMax)
+      await this.session.leave(signal?.aborted !== true)
+    }
+    engine.unwatch(this)
   }
-  const options = optionsOf(requested, known, name)
-  const { from } = options
-  const isRight =
-    from === undefined ||
-    from === 'earliest' ||
-    from === 'latest' ||
-    isOffset(from) ||
-    (from instanceof Date
-      ? from.getTime() >= 0
-      : typeof from === 'object' && from !== null && Object.values(from).every(isOffset))
-  if (!isRight)
-    throw new TypeError(
-      `from: expected earliest, latest, an offset, a Date or a consumer's positions, got ${JSON.stringify(from)}`,
-    )
-  if (options.group !== undefined && options.partition !== undefined)
-    throw new TypeError(
-      `${name}: partition cannot be combined with group, because the group assigns the partitions`,
-    )
-  if (options.group === undefined && (options.autoCommit !== undefined || options.onRevoke !== undefined))
-    throw new TypeError(`${name}: autoCommit and onRevoke require a group`)
-  return options
-}
 
-const range = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => from + i)
+  private growSoon(): void {
+    if (this.closed !== null || this.context.requested.follow !== true) return
+    this.growing = setTimeout(async () => {
+      await Promise.all([...this.sources.values()].map(source => this.grow(source)))
+      this.growSoon()
+    }, growthPollMs)
+  }
 
-function startOf(from: ConsumeOptions['from'], partition: number): Start {
-  if (typeof from === 'number') return { kind: 'offset', offset: from }
-  if (from instanceof Date) return { kind: 'time', ms: from.getTime() }
-  const offset = typeof from === 'object' ? from[partition] : undefined
-  return offset === undefined ? { kind: 'earliest' } : { kind: 'offset', offset }
+  /** Starts on the partitions that the stream has gained, from their first record. Never rejects. */
+  private async grow(source: Source): Promise<void> {
+    try {
+      const count = await source.currentCount()
+      if (count <= source.count || this.closed !== null) return
+      await (this.session?.extend(source, count) ?? source.open(range(source.count, count)))
+      source.count = count
+    } catch (error) {
+      // The next check repeats this one. A lasting failure of the cluster also ends the readers.
+      if (!isTransient(error) && this.closed === null) this.context.fail(error)
+    }
+  }
+
+  // --- Arguments --------------------------------------------------------------------------------------------------------
+
+  private offsetsIn(through: unknown) {
+    const { group, isList } = this.context.requested
+    if (group === undefined) throw new TypeError('commit: this consumer has no group to commit to')
+    this.session?.requireMembership()
+    return offsetsToCommit(through, this.sources, isList)
+  }
+
+  /** Throws TypeError. */
+  private selected(method: string, selector: PartitionSelector): Source[] {
+    const isValid = (given: unknown) =>
+      isPlainObject(given) &&
+      (given.partition === undefined || isIndex(given.partition)) &&
+      // A misspelled field would select everything. A record has further fields.
+      ('timestampMs' in given || Object.keys(given).every(key => /^(stream|partition|offset)$/.test(key)))
+    if (!isValid(selector))
+      throw new TypeError(`${method}: expected a record, or an object with a stream, a partition or both`)
+    if (selector.stream === undefined) return [...this.sources.values()]
+    const source = this.sources.get(nameOf(selector.stream))
+    if (source === undefined) throw new TypeError(`${method}: this consumer does not read ${selector.stream}`)
+    return [source]
+  }
 }

@@ -12,6 +12,7 @@ import {
 import { Pause } from '../../base/lib/clock.ts'
 import { rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
+import { publishRetry } from '../core/diagnostics.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
@@ -29,10 +30,6 @@ export interface ReaderOptions {
   /** A key that is in the same shard as the partition. */
   readonly key: Buffer
   readonly start: Start
-  /** Records before this offset are skipped. The partition may not have reached it yet. */
-  readonly from: number
-  /** The group's committed offset, or null if there is none. */
-  readonly committed: number | null
   /** The ID of the stream that `start` refers to, or 0 if it is unknown. */
   readonly streamId: number
   readonly isFollowing: boolean
@@ -49,14 +46,11 @@ const limits = {
 } as const
 
 export class PartitionReader {
-  readonly partition: number
   /** True when the reader has reached the end and does not follow. */
   isDone = false
   error: CallError | null = null
-  /** The offset after the last record that the consumer has processed, or null if there is none yet. */
-  read: number | null = null
-  committed: number | null
-  readonly from: number
+  /** The ID of the stream that the offsets belong to. 0 means whichever stream has the name. */
+  streamId: number
   private readonly options: ReaderOptions
   private next: Start
   private call: ClientReadableStream<ConsumeResponse> | null = null
@@ -69,26 +63,15 @@ export class PartitionReader {
   private waitsSinceMs = 0
   /** When a node last delivered a message. */
   private lastSuccessMs = performance.now()
-  /** The ID of the stream that the offsets belong to. 0 means whichever stream has the name. */
-  private streamId: bigint
 
   constructor(options: ReaderOptions) {
     this.options = options
-    this.partition = options.partition
-    this.committed = options.committed
-    this.from = options.from
     this.next = options.start
-    this.streamId = BigInt(options.streamId)
-  }
-
-  /** The next offset, or null if the reader starts at a time or at the first record. */
-  get position(): number | null {
-    return this.next.kind === 'offset' ? this.next.offset : null
+    this.streamId = options.streamId
   }
 
   /** Returns the next records that have arrived, or null. The first call starts the reader. */
   take(): readonly ProtoRecord[] | null {
-    if (this.isDone && !this.isStarted) return null
     if (!this.isStarted) {
       this.isStarted = true
       void this.run()
@@ -107,7 +90,7 @@ export class PartitionReader {
     const last = message.records.at(-1)
     if (last !== undefined) {
       this.next = { kind: 'offset', offset: Number(last.offset) + 1 }
-      this.streamId = message.streamId
+      this.streamId = Number(message.streamId)
     }
     return message.records
   }
@@ -148,6 +131,7 @@ export class PartitionReader {
         wake()
         return
       }
+      publishRetry('CONSUME', link?.address ?? null, failure)
     }
   }
 
@@ -179,7 +163,7 @@ export class PartitionReader {
     const { next, streamId } = this
     return ConsumeRequestType.fromPartial({
       stream,
-      streamId,
+      streamId: BigInt(streamId),
       partition,
       batches: true,
       maxBytes: limits.messageBytes,

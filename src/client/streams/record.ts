@@ -4,14 +4,11 @@ import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { toBytes } from '../core/input.ts'
 import { any, flag, integer, optionsOf } from '../core/options.ts'
-
-export type HeadersInput =
-  | Readonly<Record<string, Input | null>>
-  | Iterable<readonly [name: string, value: Input | null]>
+import { type HeadersInput, protoHeaders, type RecordHeaders, readHeaders } from './headers.ts'
 
 export interface RecordOptions {
   /** Records with the same key go to the same partition and keep their order. */
-  readonly key?: Input | undefined
+  readonly key?: Input | null | undefined
   readonly headers?: HeadersInput | undefined
   /** An application-defined number from 0 to 2^32 - 1. */
   readonly type?: number | undefined
@@ -25,7 +22,7 @@ export interface RecordOptions {
 }
 
 export const recordOptions = {
-  key: any<Input>(),
+  key: any<Input | null>(),
   headers: any<HeadersInput>(),
   type: integer(0, 0xffff_ffff),
   producerTimestampMs: integer(0, 2 ** 52 - 1),
@@ -39,18 +36,19 @@ export interface ProduceOptions extends RecordOptions {
 
 export const produceOptions = { partition: integer(0, 0xffff_ffff), ...recordOptions }
 
+/** A consumed record is a valid new one. Its stream, partition, offset and timestamp are assigned again. */
 export interface NewRecord extends RecordOptions {
   readonly value: Input
 }
 
 /** A record as a consumer receives it. */
 export interface StreamRecord<Data> {
+  readonly stream: string
   readonly partition: number
   readonly offset: number
   readonly value: Data
   readonly key: Data | null
-  /** In the order they were given. A name can occur more than once. */
-  readonly headers: readonly (readonly [name: string, value: Data])[]
+  readonly headers: RecordHeaders<Data>
   readonly type: number
   /** Unix milliseconds on the shard's clock. It never decreases within a partition. */
   readonly timestampMs: number
@@ -58,8 +56,18 @@ export interface StreamRecord<Data> {
   readonly producerTimestampMs?: number
   /** Whether an empty value is null. Absent if the value is not empty or its producer did not say. */
   readonly isNull?: boolean
-  /** The indexes of the headers whose empty values are null. Absent if there are none. */
+  /** The indexes of the headers whose values are null. Absent if there are none. */
   readonly nullHeaders?: readonly number[]
+}
+
+const ownFields = { value: any<Input>(), ...recordOptions }
+const consumedFields = {
+  ...ownFields,
+  stream: any(),
+  partition: any(),
+  offset: any(),
+  timestampMs: any(),
+  nullHeaders: any(),
 }
 
 /** The approximate overhead of a record. */
@@ -69,7 +77,7 @@ const recordBytes = 64
 export function protoRecord(given: Input | NewRecord, common: RecordOptions, where: string): ProtoRecord {
   const record: NewRecord =
     typeof given === 'object' && given !== null && !(given instanceof Uint8Array) ? given : { value: given }
-  const own = optionsOf(record, { value: any<Input>(), ...recordOptions }, where)
+  const own = optionsOf(record, 'offset' in record ? consumedFields : ownFields, where)
   const { value, key = common.key, headers = common.headers, type = common.type ?? 0 } = own
   const { producerTimestampMs = common.producerTimestampMs, isNull = common.isNull } = own
   return {
@@ -77,22 +85,13 @@ export function protoRecord(given: Input | NewRecord, common: RecordOptions, whe
     offset: 0n,
     term: 0n,
     type,
-    key: key === undefined ? undefined : toBytes(key, `${where}: key`),
+    key: key === undefined || key === null ? undefined : toBytes(key, `${where}: key`),
     headers: headers === undefined ? [] : protoHeaders(headers, where),
     timestampMs: 0n,
     crc: undefined,
     producerTimestampMs: producerTimestampMs === undefined ? undefined : BigInt(producerTimestampMs),
     isNull,
   }
-}
-
-function protoHeaders(headers: HeadersInput, where: string): ProtoRecord['headers'] {
-  const pairs = Symbol.iterator in headers ? [...headers] : Object.entries(headers)
-  return pairs.map(([name, value]) =>
-    value === null
-      ? { name, value: Buffer.alloc(0), isNull: true }
-      : { name, value: toBytes(value, `${where}: header ${name}`) },
-  )
 }
 
 /** The inverse of `protoRecord`. */
@@ -115,7 +114,7 @@ export function newRecord({
 }
 
 /** Returns the approximate size of a record in memory and on the network. */
-export function bytesOf({ value, key, headers }: ProtoRecord): number {
+export function bytesOf({ value, key, headers }: Pick<ProtoRecord, 'value' | 'key' | 'headers'>): number {
   let bytes = recordBytes + value.byteLength + (key?.byteLength ?? 0)
   for (const header of headers) bytes += recordBytes + header.name.length + header.value.byteLength
   return bytes
@@ -123,15 +122,17 @@ export function bytesOf({ value, key, headers }: ProtoRecord): number {
 
 export function readRecord<Data>(
   { value, offset, key, headers, type, timestampMs, producerTimestampMs, isNull }: ProtoRecord,
+  stream: string,
   partition: number,
   decode: Decode<Data>,
 ): StreamRecord<Data> {
   const record: { -readonly [Name in keyof StreamRecord<Data>]: StreamRecord<Data>[Name] } = {
+    stream,
     partition,
     offset: Number(offset),
     value: decode(value),
     key: key === undefined ? null : decode(key),
-    headers: headers.map(header => [header.name, decode(header.value)] as const),
+    headers: readHeaders(headers, decode),
     type,
     timestampMs: Number(timestampMs),
   }

@@ -16,6 +16,7 @@ import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
+import { publishRetry } from '../core/diagnostics.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
@@ -212,6 +213,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           const isLate = !this.isReady && performance.now() >= deadlineMs
           if (failure.retry === 'never' || isLate) throw rejectionOf('WATCH', failure.code, failure.text)
         }
+        publishRetry('WATCH', link?.address ?? null, failure)
       }
       if (signal?.aborted) throw aborted('WATCH', signal)
     } finally {

@@ -8,6 +8,7 @@ import { levelIn } from '../../core/metadata/feature-level.ts'
 import { createClusterParts, type NodeHooks } from './cluster-parts.ts'
 import { passwordUse } from './control/password-use.ts'
 import { activityOf, addFeatureParts, type NodeParts, statsOf } from './feature-parts.ts'
+import { executeReset } from './groups/checked-reset.ts'
 import { Lifecycle } from './lifecycle.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
 import type { NodeService } from './node-service.ts'
@@ -78,7 +79,12 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       const serve = call.hops > 0 ? fromPeers.get(call.command) : undefined
       if (serve !== undefined) return slowLog.follow(call, () => serve(call))
       const fitted = fitKeys(call)
-      return executeOnNode(node(), fitted) ?? scripts.execute(fitted) ?? router.execute(fitted)
+      return (
+        executeOnNode(node(), fitted) ??
+        executeReset(parts.streams, router, fitted) ??
+        scripts.execute(fitted) ??
+        router.execute(fitted)
+      )
     },
     submit(call, receiver) {
       if (phase.isStopping) return false

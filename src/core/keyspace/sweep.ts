@@ -2,6 +2,7 @@ import { assert } from '../../base/lib/assert.ts'
 import { toLatin1 } from '../../base/lib/bytes.ts'
 import type { Fences } from './geo/fences.ts'
 import type { GeoObjects } from './geo/objects.ts'
+import { groupLock } from './groups/group-lock.ts'
 import type { Groups } from './groups/groups.ts'
 import { isOffsetRow, offsetPrefixesIn } from './groups/rows.ts'
 import type { Keys } from './keys.ts'
@@ -171,6 +172,7 @@ export class Sweeper {
   private isLocked(row: string): boolean {
     const { kind, name } = parseDueKey(row)
     if (kind === 'geoObject') return this.geoObjects.isLocked(name)
+    if (kind === 'group') return this.keys.isLocked(groupLock(name))
     return (kind === 'key' || kind === 'fields') && this.keys.isLocked(name)
   }
 

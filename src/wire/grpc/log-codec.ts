@@ -50,13 +50,19 @@ export const produceRequestType: Decoder<ArrivedBatch> = {
     let sequence = 0n
     let ackedBelow = 0n
     const records: ProducedRecord[] = []
-    const { recordsMax } = produceLimits
+    const { recordsMax, batchHeadersMax } = produceLimits
+    let headers = 0
     while (reader.pos < reader.len) {
       const next = reader.uint32()
       if (next === 10 || next === 146) {
         const end = reader.uint32() + reader.pos
-        if (records.length > recordsMax) skipTo(reader, end)
-        else records.push(readRecord(reader, end))
+        // What has been read by then exceeds a limit, so the batch is rejected.
+        if (records.length > recordsMax || headers > batchHeadersMax) skipTo(reader, end)
+        else {
+          const record = readRecord(reader, end)
+          records.push(record)
+          headers += record.headers.length
+        }
       } else if (next === 130) stream = reader.string()
       else if (next === 136) partition = reader.uint32()
       else if (next === 152) acks = reader.int32()

@@ -10,6 +10,7 @@ const needOfService: ReadonlyMap<string, Need> = new Map([
   ['log.v1.Log', 'client'],
   // It reveals only the leaders, which NOT_LEADER errors also name.
   ['roundhouse.v1.Shards', 'client'],
+  ['roundhouse.v1.Groups', 'client'],
   ['roundhouse.v1.PubSub', 'client'],
   ['roundhouse.v1.Streams', 'client'],
   ['roundhouse.v1.Watch', 'client'],

@@ -13,6 +13,7 @@ const services = [
   'clusterpb.ClusterNode',
   'log.v1.Log',
   'roundhouse.v1.ClusterNode',
+  'roundhouse.v1.Groups',
   'roundhouse.v1.Log',
   'roundhouse.v1.PubSub',
   'roundhouse.v1.Shards',

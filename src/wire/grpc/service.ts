@@ -14,6 +14,7 @@ import { addAdmin } from './admin.ts'
 import { GrpcCalls } from './calls.ts'
 import { clusterCheckOf } from './cluster-check.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
+import { groupsHandlers, groupsMethods } from './groups.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
@@ -59,6 +60,7 @@ export class GrpcService implements RequestService {
     this.calls.addService(shardsMethods, shards.handlers())
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))
+    this.calls.addService(groupsMethods, groupsHandlers(options))
     this.calls.addService(watchMethods, watches.handlers())
     this.calls.addService(pubsubMethods, pubsub.handlers())
     this.calls.addService(peerMethods, {

@@ -17,8 +17,7 @@ it('a member that may not describe its group ends at once if it reads every part
   const options = {
     group: 'g',
     assign: 'sticky',
-    streamId: 1,
-    partitions: 2,
+    streams: [{ id: 1, count: 2 }],
     timeoutMs: 1_000,
     signal: null,
   } as const
@@ -26,8 +25,8 @@ it('a member that may not describe its group ends at once if it reads every part
   await member.join()
   assert.equal(await member.isRestRead(() => true), true)
   nowMs += 30_000
-  assert.equal(await member.isRestRead(partition => partition === 0), false)
+  assert.equal(await member.isRestRead((_, partition) => partition === 0), false)
   nowMs += 1
-  assert.equal(await member.isRestRead(partition => partition === 0), true)
+  assert.equal(await member.isRestRead((_, partition) => partition === 0), true)
   assert.deepEqual(commands, ['GROUP.JOIN', 'GROUP.DESCRIBE'])
 })

@@ -82,6 +82,7 @@ describe('streams in the client', () => {
         continue
       }
       assert.deepEqual(record, {
+        stream: 'whole',
         partition: 0,
         offset: 0,
         value: Buffer.from([0xff]),
@@ -136,7 +137,7 @@ describe('streams in the client', () => {
     const mixed = await Promise.allSettled([
       client.produce('harm', 'a'),
       client.produce('harm', Buffer.alloc(2 ** 20 + 1)),
-      client.produce('harm', { value: 'b', key: 'k'.repeat(2_000) }),
+      client.produce('harm', { value: 'b', key: 'k'.repeat(2 ** 20) }),
       client.produce('harm', 'c'),
     ])
     assert.deepEqual(
@@ -225,9 +226,10 @@ describe('streams in the client', () => {
     for await (const record of consumer) {
       assert.equal(record.offset, count++)
       if (count !== 20) continue
-      const { readers } = consumer as unknown as { readers: Map<number, { call: Readable | null }> }
+      type Sources = Map<string, { cursors: Map<number, { reader: { call: Readable | null } }> }>
+      const { cursors } = (consumer as unknown as { sources: Sources }).sources.get('slow')!
       await new Promise(resolve => setTimeout(resolve, 200))
-      const waiting = readers.get(0)!.call!.readableLength
+      const waiting = cursors.get(0)!.reader.call!.readableLength
       assert.ok(waiting > 0 && waiting <= 17, `${waiting} messages`)
     }
     assert.equal(count, 192)

@@ -150,6 +150,7 @@ describe('the gRPC server', () => {
       'log.v1.Log',
       'roundhouse.v1.Admin',
       'roundhouse.v1.ClusterNode',
+      'roundhouse.v1.Groups',
       'roundhouse.v1.Log',
       'roundhouse.v1.PubSub',
       'roundhouse.v1.Shards',

@@ -19,7 +19,7 @@ export interface ReadRecord {
   readonly offset: number
   readonly value: Uint8Array
   readonly key: Uint8Array | null
-  readonly headers: readonly (readonly [name: string, value: Uint8Array])[]
+  readonly headers: readonly (readonly [name: string, value: Uint8Array | null])[]
   readonly type: number
   readonly timestampMs: number
   readonly producerTimestampMs?: number | undefined
@@ -171,7 +171,7 @@ export function readHeaders(
     readonly value: Uint8Array
     readonly isNull?: boolean | undefined
   }[],
-): Pick<ReadRecord, 'headers' | 'nullHeaders'> {
+): { headers: [name: string, value: Uint8Array][]; nullHeaders: number[] } {
   return {
     headers: headers.map(({ name, value }) => [name, value]),
     nullHeaders: headers.flatMap(({ isNull }, i) => (isNull === true ? [i] : [])),
@@ -182,7 +182,10 @@ export function readHeaders(
 export function recordJson(record: ReadRecord): Record<string, unknown> {
   const { producerTimestampMs, isNull, nullHeaders = [] } = record
   const headers = new Map<string, JsonBytes[]>()
-  for (const [name, value] of record.headers) headers.set(name, [...(headers.get(name) ?? []), jsonOf(value)])
+  for (const [name, value] of record.headers) {
+    if (!headers.has(name)) headers.set(name, [])
+    headers.get(name)!.push(value === null ? '' : jsonOf(value))
+  }
   const positions = writtenPositions(record)
   return {
     partition: record.partition,

@@ -309,7 +309,7 @@ export class Router {
       case 'plan':
         return this.follow(command, route.plan, call)
       case 'orderedPlan':
-        return this.followInOrder(command, route.plan, call)
+        return this.inOrder(call, unordered => this.follow(command, route.plan, unordered))
       case 'pending':
         return this.takeOnceDecided(route.deciding, parsed, call)
     }
@@ -350,14 +350,15 @@ export class Router {
     return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
   }
 
-  private async followInOrder(command: Command, plan: Plan, call: Call): Promise<CallResult> {
+  /** Runs a call of several steps after the earlier calls of its client, and holds up the later ones in all shards. */
+  async inOrder(call: Call, run: (unordered: Call) => Promise<CallResult>): Promise<CallResult> {
     const { order, ...unordered } = changedCall(call, {})
-    assert(order !== undefined, 'an ordered plan without an order')
+    if (order === undefined || call.isAlone === true) return await run(call)
     const earlier = order.enterPublish()
     const reservation = order.enterAll()
     try {
       await earlier.previous
-      return await this.follow(command, plan, unordered)
+      return await run(unordered)
     } finally {
       for (const shard of reservation.keys()) this.shards.busy.note(shard)
       order.leaveAll(reservation)

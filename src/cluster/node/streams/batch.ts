@@ -1,6 +1,6 @@
 import { partitionOfKey } from '../../../base/api/streams/partitioner.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../../base/lib/packed.ts'
 import { producedRecordsMax } from '../../../core/commands/streams/stream-produce.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
@@ -11,38 +11,45 @@ import {
   RecordPositions,
 } from '../../../core/keyspace/streams/record-positions.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import { messageBytesMaxOf } from '../../../core/metadata/topic-configs.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
 import type { ProducedRecord } from './ports.ts'
 
-/** The limits for producers. Exceeding one fails with TOO_LARGE or INVALID_ARGUMENT. */
+/** Includes the length prefixes of the records, because the batch is one argument of a call. */
+const batchBytesMax = limits.callBytesMax - 4096
+
+/**
+ * The limits for producers. Exceeding one fails with TOO_LARGE or INVALID_ARGUMENT. Those of a record are the same in every
+ * protocol, so that each can copy what another has stored. As in Kafka, only the record's size limits its key and header names.
+ */
 export const produceLimits = {
   /** Per batch. */
   recordsMax: 10_000,
-  keyBytesMax: limits.keyBytesMax,
-  /** Includes the length prefixes of the records, because the batch is one argument of a call. */
-  batchBytesMax: limits.callBytesMax - 4096,
-  /** A record with its key and headers, as it is stored. */
+  batchBytesMax,
+  /** A record with its key and headers, as it is stored. See `limitsOf`. */
   recordBytesMax: limits.valueBytesMax,
-  headersMax: 64,
-  headerNameBytesMax: 255,
+  /** Per record. */
+  headersMax: 10_000,
+  /** It bounds the work of decoding one request. */
+  batchHeadersMax: 640_000,
 } as const
 
 export type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
 
-/** Kafka limits only the size of a whole record, so its producers may have larger keys and more headers. */
-export const kafkaLimits: BatchLimits = {
-  ...produceLimits,
-  recordsMax: producedRecordsMax,
-  keyBytesMax: produceLimits.batchBytesMax,
-  headersMax: 10_000,
-  headerNameBytesMax: produceLimits.batchBytesMax,
-}
+export const kafkaLimits = { ...produceLimits, recordsMax: producedRecordsMax } as const
+
+const largeRecordLimits: BatchLimits = { ...produceLimits, recordBytesMax: batchBytesMax }
 
 /** A copy accepts every record that a stream can have. Each of its records also takes a timestamp argument. */
 export const copyLimits: BatchLimits = {
-  ...kafkaLimits,
+  ...largeRecordLimits,
   recordsMax: 5_000,
-  recordBytesMax: produceLimits.batchBytesMax,
+  batchHeadersMax: Number.POSITIVE_INFINITY,
+}
+
+/** `max.message.bytes` applies to compressed Kafka batches, so a stream that has it can hold records as large as a batch. */
+export function limitsOf(stream: Pick<StreamRecord, 'configs'>): BatchLimits {
+  return messageBytesMaxOf(stream) === null ? produceLimits : largeRecordLimits
 }
 
 /** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
@@ -55,9 +62,11 @@ export function encodeBatch(
 
 /** Validates the records and packs them in their stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimits = produceLimits): Packed {
-  const { batchBytesMax, recordsMax } = allowed
+  const { batchHeadersMax, recordsMax } = allowed
   if (records.length < 1 || records.length > recordsMax)
     throw invalid(`batch of ${records.length} records`, `1 to ${recordsMax}`)
+  if (records.reduce((sum, { headers }) => sum + headers.length, 0) > batchHeadersMax)
+    throw invalid('number of headers in a batch', `at most ${batchHeadersMax}`)
   for (const record of records) checkRecord(record, allowed)
   const packed = encodeRecords(records)
   const walk = new PackedWalk(packed.bytes)
@@ -70,12 +79,8 @@ export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimi
   return packed
 }
 
-function checkRecord(
-  record: ProducedRecord,
-  { keyBytesMax, headersMax, headerNameBytesMax }: BatchLimits,
-): void {
-  const { key, headers, producerTimestampMs = 0 } = record
-  if (key !== null && key.length > keyBytesMax) tooLarge('key', key.length, keyBytesMax)
+function checkRecord(record: ProducedRecord, { headersMax }: BatchLimits): void {
+  const { headers, producerTimestampMs = 0 } = record
   if (producerTimestampMs > producerTimestampMsMax)
     throw invalid(
       `producer timestamp ${producerTimestampMs}`,
@@ -84,11 +89,7 @@ function checkRecord(
   checkNull(record, 'value')
   if (headers.length > headersMax)
     throw invalid(`${headers.length} headers of a record`, `at most ${headersMax}`)
-  for (const header of headers) {
-    checkNull(header, 'header value')
-    const bytes = fromUtf8(header.name).length
-    if (bytes > headerNameBytesMax) tooLarge('header name', bytes, headerNameBytesMax)
-  }
+  for (const header of headers) checkNull(header, 'header value')
 }
 
 function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, description: string): void {

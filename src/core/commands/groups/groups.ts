@@ -21,6 +21,8 @@ import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'
 import { groupList } from './group-list.ts'
 import { groupLoad } from './group-load.ts'
+import { groupMove } from './group-move.ts'
+import { groupReset } from './group-reset.ts'
 import { kafkaGroupCommands } from './kafka/kafka.ts'
 
 /** `generation` acknowledges the last generation whose revocations the member has carried out. */
@@ -145,32 +147,6 @@ const groupOffsets = read({
   }),
 })
 
-/** Fails while members own the partitions. FORCE removes those members first, and they must join again. */
-const groupReset = write({
-  name: 'GROUP.RESET',
-  summary: 'Moves the committed offsets of a consumer group forward or backward; NONE deletes an offset',
-  usage: 'group [FORCE] stream partition offset|NONE [stream partition offset|NONE …]',
-  rights: args => groupStreams(args, isWord(args[1], 'FORCE') ? 2 : 1, 3),
-  destroys: true,
-  frees: 'later',
-  check: args => void parseGroupReset(args),
-  run(keyspace, args) {
-    const { offsets, isForced } = parseGroupReset(args)
-    keyspace.groups.reset(args[0]!, offsets, isForced)
-    return done
-  },
-})
-
-/** Throws WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT. */
-function parseGroupReset([group, ...rest]: readonly Bytes[]) {
-  checkGroup(groupReset, group!)
-  const isForced = isWord(rest[0], 'FORCE')
-  const offsets = parseOffsets(groupReset, isForced ? rest.slice(1) : rest, text =>
-    isWord(text, 'NONE') ? null : parseOffset(text),
-  )
-  return { offsets, isForced }
-}
-
 const groupDelete = write({
   name: 'GROUP.DELETE',
   summary: 'Deletes a consumer group and its offsets; FORCE also removes its members',
@@ -202,6 +178,7 @@ export const groupCommands = [
   groupExtend,
   groupStart,
   groupCommit,
+  groupMove,
   groupOffsets,
   groupDescribe,
   groupReset,

@@ -17,7 +17,8 @@ import { parseSafeInteger } from './integer.ts'
  *  GROUP.EXTEND group stream partitions                                                    write → success
  *  GROUP.START group stream partition offset [stream partition offset …]                   write → success
  *  GROUP.COMMIT group member generation stream partition offset [stream partition offset …]  write → success
- *  GROUP.RESET group [FORCE] stream partition offset|NONE [stream partition offset|NONE …] write → success
+ *  GROUP.MOVE group member generation stream partition limit|ANY offset [stream …]         write → success
+ *  GROUP.RESET group [FORCE] [UNCHECKED] stream partition offset|NONE [stream …]           write → success
  *  GROUP.DELETE group [FORCE]                                                              write → success
  *  GROUP.OFFSETS group [stream]                       read → list, key `stream partition`, value the offset
  *  GROUP.DESCRIBE group                               read → value, JSON (group-describe.ts)
@@ -28,7 +29,7 @@ import { parseSafeInteger } from './integer.ts'
  * ```
  *
  * These commands may be repeated without a session: a second JOIN starts over, and a late COMMIT changes nothing. The
- * exception is RESET, because a late copy would undo commits.
+ * exceptions are RESET and MOVE, because a late copy would undo commits.
  */
 export function membershipReply({ generation, assigned, revoked }: Membership): Reply {
   const items: ListItem[] = [{ key: fromLatin1('generation'), value: fromLatin1(`${generation}`) }]

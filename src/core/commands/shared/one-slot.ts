@@ -3,7 +3,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, quote } from '../../../base/lib/bytes.ts'
 import type { Command } from '../command.ts'
 
-/** Geo objects, consumer groups and the administration of streams have state that locks on keys do not protect. */
+/** Geo objects, consumer groups and the administration of streams have state that only a `lockOf` protects. */
 export function maySpanShards({ name, lockOf }: Pick<Command, 'name' | 'lockOf'>): boolean {
   return !/^(GEO|GROUP|FENCE|STREAM)\./.test(name) || name === 'STREAM.APPEND' || lockOf !== undefined
 }

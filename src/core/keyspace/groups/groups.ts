@@ -52,7 +52,7 @@ import { GroupStore, retentionMsOf } from './store.ts'
  * Invariants:
  * - A partition has at most one owner per generation (the ranges above do not overlap), and a commit is accepted only
  *   with a generation in the owner's range.
- * - A committed offset decreases only through RESET or a Kafka client. A start (`start`) is not a commit: the first
+ * - A committed offset decreases only through RESET, MOVE or a Kafka client. A start (`start`) is not a commit: the first
  *   commit replaces it.
  * - A group name never reuses a generation, even after deletion, because the shard remembers the highest one.
  */
@@ -228,12 +228,7 @@ export class Groups {
     generation: number,
     offsets: readonly (Partition & { readonly offset: number })[],
   ): void {
-    const { row, found } = this.find(group, member, generation)
-    for (const { stream, partition } of offsets) {
-      const holding = found.holds.get(partitionKey({ stream, partition }))
-      if (holding === undefined || generation < holding.from || generation >= (holding.to ?? Infinity))
-        throwStale(group, member, generation, row.generation, whose(holding, { stream, partition }))
-    }
+    const row = this.requireOwner(group, member, generation, offsets)
     const before = row.offsets
     for (const { stream, partition, offset } of offsets) {
       const committed = this.store.offsetOf(row, { stream, partition })
@@ -243,6 +238,28 @@ export class Groups {
     }
     const name = toLatin1(group)
     if (expireOffsets(this.keys, this.store, name, row) || row.offsets !== before) this.store.save(name, row)
+  }
+
+  /**
+   * Sets all of the offsets, or returns false and sets none if a committed one is above its limit. The result depends only on the
+   * group's rows, as the piece of a transaction requires. Throws as `commit` does.
+   */
+  move(
+    group: Bytes,
+    member: Bytes,
+    generation: number,
+    moves: readonly (Partition & { readonly limit: number; readonly offset: number })[],
+  ): boolean {
+    const row = this.requireOwner(group, member, generation, moves)
+    for (const { stream, partition, limit } of moves) {
+      const committed = this.store.offsetOf(row, { stream, partition })
+      if (committed !== undefined && committed.offset > limit && !isStart(committed)) return false
+    }
+    const before = row.offsets
+    for (const { stream, partition, offset } of moves)
+      this.store.putOffset(row, { stream, partition, offset })
+    if (row.offsets !== before) this.store.save(toLatin1(group), row)
+    return true
   }
 
   /**
@@ -393,6 +410,22 @@ export class Groups {
     const late = this.rebalancer.expire(name, row)
     this.store.save(name, row)
     return 1 + late
+  }
+
+  /** Throws as `find` does, also if the member does not own one of the partitions in this generation. */
+  private requireOwner(
+    group: Bytes,
+    member: Bytes,
+    generation: number,
+    partitions: readonly Partition[],
+  ): GroupRow {
+    const { row, found } = this.find(group, member, generation)
+    for (const { stream, partition } of partitions) {
+      const holding = found.holds.get(partitionKey({ stream, partition }))
+      if (holding === undefined || generation < holding.from || generation >= (holding.to ?? Infinity))
+        throwStale(group, member, generation, row.generation, whose(holding, { stream, partition }))
+    }
+    return row
   }
 
   /** Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION. */

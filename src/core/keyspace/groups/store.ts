@@ -17,6 +17,7 @@ import {
 } from '../rows/rows.ts'
 import { Partitions } from '../streams/partitions.ts'
 import type { Strategy } from './assignment.ts'
+import { groupLock } from './group-lock.ts'
 import {
   type Beat,
   decodeBeat,
@@ -60,6 +61,7 @@ export class GroupStore {
   }
 
   load(name: string): GroupRow | undefined {
+    this.keys.onAccess?.(groupLock(name))
     const bytes = this.keys.rows.get(groupKeys.group(name))
     return bytes && decodeGroup(bytes)
   }

@@ -4,6 +4,8 @@
 import { partitionLag, totalLag } from '../../../base/api/group-lag.ts'
 import { RemoteError } from '../../../base/errors.ts'
 import { pairsOf } from '../../../client/groups/member.ts'
+import type { Position } from '../../../client/streams/consume-options.ts'
+import { offsetOf } from '../../../client/streams/position.ts'
 import type { StreamDescription } from '../../../client/streams/streams.ts'
 import type { DescribedGroup } from '../../../core/commands/groups/group-describe.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -11,7 +13,10 @@ import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/
 import { printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
+import { positionAccepted, positionOf, timeAccepted } from '../streams/position.ts'
 import { integerOf, streamOf } from '../streams/streams.ts'
+
+const resetAccepted = `none, ${positionAccepted}`
 
 export const groupsSubcommand: Subcommand = {
   path: ['stream', 'groups'],
@@ -28,9 +33,8 @@ export const groupsSubcommand: Subcommand = {
     },
     reset: {
       kind: 'text',
-      describe:
-        'Reset the group’s offsets for this stream to earliest, latest or an offset; none deletes them',
-      elsewhere: ['reset-offsets', 'to-offset', 'seek'],
+      describe: `Reset the group’s offsets for this stream to ${positionAccepted}; none deletes them`,
+      elsewhere: ['reset-offsets', 'to-offset', 'to-datetime', 'by-duration', 'seek'],
     },
     partition: { kind: 'text', alias: 'p', describe: 'Reset only this partition' },
     force: {
@@ -43,40 +47,49 @@ export const groupsSubcommand: Subcommand = {
   examples: [
     ['stream groups orders', 'lists all current and past groups of the stream'],
     ['stream groups orders --group billing --reset earliest', 'replays the stream from the start'],
+    ['stream groups orders --group billing --reset 1h', 'replays the last hour'],
   ],
   notes:
     'LAG is the number of records after the committed offset. A group without members keeps its offsets for 30 days.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const described = await (await nodes.client()).streams.describe(streamOf(input))
-      if (input.options.reset !== undefined) await reset(input, nodes, described)
+      if (input.options.reset !== undefined) await reset(input, shell, nodes, described)
       await show(input, shell, nodes, described)
     }),
 }
 
-async function reset(input: Input, nodes: Nodes, { id, parts }: StreamDescription) {
+async function reset(input: Input, shell: Shell, nodes: Nodes, stream: StreamDescription) {
   const { group, partition, force } = input.options
   if (group === undefined) throw new UsageError(['--reset requires --group'])
-  const to = String(input.options.reset)
+  const to = targetOf(String(input.options.reset))
+  const { id, parts } = stream
   const only = partition === undefined ? null : integerOf(partition, '--partition', 0, parts.length - 1)
-  const offsets = parts
-    .filter(each => only === null || each.partition === only)
-    .flatMap(({ partition, start, end, error }) => {
-      if (start === null || end === null)
-        throw new RemoteError('NOT_READY', `cannot get the end offset of partition ${partition}: ${error}`)
-      return [String(id), String(partition), offsetOf(to, start, end)]
-    })
-  const args = [String(group), ...(force === true ? ['FORCE'] : []), ...offsets]
+  const context = { engine: nodes.engine, timeoutMs: nodes.timeoutMs, signal: shell.signal }
+  const args = [String(group), ...(force === true ? ['FORCE'] : [])]
+  for (const part of only === null ? parts : [parts[only]!]) {
+    const { partition, start, end, error } = part
+    if (start === null || end === null)
+      throw new RemoteError('NOT_READY', `cannot get the end offset of partition ${partition}: ${error}`)
+    if (typeof to === 'number' && (to < start || to > end))
+      throw new UsageError([
+        `--reset ${to}: ${stream.name}/${partition} has no such offset; expected ${start} to ${end}`,
+        `--partition selects one partition, and --reset also takes earliest, latest, ${timeAccepted}`,
+      ])
+    const offset = to === 'none' ? 'NONE' : await offsetOf(context, stream, part, to)
+    args.push(String(id), String(partition), String(offset))
+  }
   await nodes.run('GROUP.RESET', args)
 }
 
 /** Throws UsageError. */
-function offsetOf(to: string, start: number, end: number): string {
-  if (to === 'earliest') return String(start)
-  if (to === 'latest') return String(end)
-  if (to === 'none') return 'NONE'
-  const offset = integerOf(to, '--reset (earliest, latest, none or)', 0, Number.MAX_SAFE_INTEGER)
-  return String(Math.min(Math.max(offset, start), end))
+function targetOf(text: string): Position | 'none' {
+  if (text === 'none') return text
+  const position = positionOf(text, Date.now())
+  if (position === null) throw new UsageError([`--reset: ${JSON.stringify(text)} is not ${resetAccepted}`])
+  if (position instanceof Date && position.getTime() > Date.now())
+    throw new UsageError([`--reset ${text}: this time is in the future; to skip all records, use latest`])
+  return position
 }
 
 async function show(

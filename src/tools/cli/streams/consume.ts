@@ -1,18 +1,11 @@
-/** `consume STREAM`: prints the records of one partition, of all, or of those that a consumer group assigns. */
+/** `consume STREAM`: prints or passes on the records of one partition, of all, or of those that a consumer group assigns. */
 
-import { recordJson } from '../../../base/api/json/record.ts'
-import { parseStartPosition } from '../../../base/api/streams/start-position.ts'
-import type { ConsumeOptions } from '../../../client/streams/consumer.ts'
+import type { ConsumeOptions, Position } from '../../../client/streams/consume-options.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { maxOf } from '../core/listen.ts'
-import { printJson, printValue } from '../core/print.ts'
-import { type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { CommandFailed, outputOf } from './consume-output.ts'
+import { positionAccepted, positionOf } from './position.ts'
 import { integerOf, streamOf } from './streams.ts'
-
-const fromAccepted =
-  'earliest, latest, an offset, a time such as 2026-11-20T10:00 or 2026-11-20T10:00:00Z, or an age such as 15m or 2d'
-/** The amount of output between checks for back-pressure. */
-const unseenBytesMax = 64 * 1024
 
 export const consumeSubcommand: Subcommand = {
   path: ['consume'],
@@ -23,7 +16,7 @@ export const consumeSubcommand: Subcommand = {
   options: {
     from: {
       kind: 'text',
-      describe: `Where to start: ${fromAccepted} (default: earliest, or latest with --follow)`,
+      describe: `Where to start: ${positionAccepted} (default: earliest, or latest with --follow)`,
       elsewhere: ['offset', 'since', 'start', 'from-beginning'],
     },
     follow: {
@@ -36,7 +29,8 @@ export const consumeSubcommand: Subcommand = {
     group: {
       kind: 'text',
       alias: 'g',
-      describe: 'Join this consumer group, resume at its offsets, and commit the printed records',
+      describe:
+        'Join this consumer group, resume at its offsets, and commit the records once they are passed on',
       elsewhere: ['group-id', 'consumer-group'],
     },
     assign: {
@@ -51,6 +45,19 @@ export const consumeSubcommand: Subcommand = {
       describe: 'Exit after this many records',
       elsewhere: ['limit', 'count', 'max-records'],
     },
+    produce: {
+      kind: 'text',
+      describe: 'Append the records to this stream instead of printing them',
+      elsewhere: ['to'],
+    },
+    exec: {
+      kind: 'text',
+      describe: 'Run this shell command for each batch, with the records as its input; stop if it fails',
+    },
+    'skip-deleted': {
+      kind: 'boolean',
+      describe: 'List records that were deleted before they were read and continue, instead of failing',
+    },
     ...outputOption,
     ...connectionOptions,
   },
@@ -62,49 +69,40 @@ export const consumeSubcommand: Subcommand = {
       'one JSON object per line, with offset, time and key',
     ],
     ['consume orders --group billing --follow', 'shares the stream with the other members'],
+    ['consume orders.dead --group replay --produce orders', 'commits each batch once orders has it'],
     ['consume orders --from 2026-11-20T10:00 --follow', 'starts at that local time'],
   ],
   notes:
     'Text output is one value per line. Records are ordered only within a partition. An offset applies to every partition;\n' +
-    'partitions that have not reached it are awaited with --follow, and otherwise skipped and listed.',
-  run: (input, { stdout, stderr, signal, ...shell }) =>
-    withNodes(input, { stdout, stderr, signal, ...shell }, async nodes => {
-      const { from, follow = false, partition, group, assign, output } = input.options
-      if (group !== undefined && partition !== undefined)
-        throw new UsageError(['--partition cannot be combined with --group, which assigns the partitions'])
-      const isTail = follow === true && group === undefined
-      const end = maxOf(input)
-      // It is unknown how much a closed pipe received, so this ends the consumer without a commit.
-      const { closed } = stdout
-      const options = {
-        from: startOf(String(from ?? (isTail ? 'latest' : 'earliest')), Date.now()),
-        follow,
-        assign,
-        group,
-        signal: closed,
-        partition: partition === undefined ? undefined : integerOf(partition, '--partition', 0, 1023),
-        onSkip: (text: string) => stderr.write(`${text}\n`),
-      } as ConsumeOptions
+    'partitions that have not reached it are awaited with --follow, and otherwise skipped and listed. A group cannot\n' +
+    'see whether the reader of a pipe has succeeded, so use --exec or --produce if no record may be lost.',
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const { stdout, stderr, signal } = shell
+      const { group, max } = input.options
+      const options = optionsOf(input, shell)
+      const send = outputOf(input, shell)
+      let left = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
       const stream = streamOf(input)
       const client = await nodes.listening()
       const consumer = client.consume(stream, options)
       const close = () => void consumer.close()
       signal.addEventListener('abort', close, { once: true })
       if (signal.aborted) close()
-      let printed = 0
-      let unseenBytes = 0
       try {
-        for await (const record of consumer) {
-          if (output === 'json') printJson(stdout, recordJson(record))
-          else printValue(stdout, record.value)
-          if (++printed >= end) close()
-          unseenBytes += record.value.length
-          if (unseenBytes < unseenBytesMax) continue
-          unseenBytes = 0
-          await stdout.drained?.()
+        for await (const batch of consumer.batches()) {
+          const taken = batch.slice(0, left)
+          await send(taken, client)
+          left -= taken.length
+          if (left > 0) continue
+          if (group !== undefined) await consumer.commit(taken)
+          break
         }
       } catch (error) {
-        if (closed?.aborted !== true) throw error
+        if (stdout.closed?.aborted === true) return
+        if (!(error instanceof CommandFailed)) throw error
+        stderr.write(`${error.message}\n`)
+        return 1
       } finally {
         signal.removeEventListener('abort', close)
       }
@@ -114,9 +112,35 @@ export const consumeSubcommand: Subcommand = {
 }
 
 /** Throws UsageError. */
-export function startOf(text: string, nowMs: number): 'earliest' | 'latest' | number | Date {
-  const position = parseStartPosition(text, nowMs, true)
-  if (position === null) throw new UsageError([`--from: ${JSON.stringify(text)} is not ${fromAccepted}`])
-  if (position.kind === 'time') return new Date(position.timestampMs)
-  return position.kind === 'offset' ? position.offset : position.kind
+function optionsOf({ options }: Input, { stdout, stderr }: Shell): ConsumeOptions {
+  const { from, follow = false, partition, group, assign } = options
+  if (group !== undefined && partition !== undefined)
+    throw new UsageError(['--partition cannot be combined with --group, which assigns the partitions'])
+  const isTail = follow === true && group === undefined
+  const onSkip: ConsumeOptions['onSkip'] = (text, { error }) => {
+    if (error !== null && options['skip-deleted'] !== true) throw error
+    stderr.write(`${text}\n`)
+  }
+  // A reader such as a pager may stop for long. A command that always takes too long must not be repeated forever.
+  const mayRejoin = group !== undefined && options.exec === undefined
+  const onLost = () =>
+    stderr.write(`this member has lost its partitions, so ${group} repeats its last records\n`)
+  return {
+    from: startOf(String(from ?? (isTail ? 'latest' : 'earliest')), Date.now()),
+    follow,
+    assign,
+    group,
+    // It is unknown how much a closed pipe received, so this ends the consumer without a commit.
+    signal: stdout.closed,
+    partition: partition === undefined ? undefined : integerOf(partition, '--partition', 0, 1023),
+    onSkip,
+    onLost: mayRejoin ? onLost : undefined,
+  } as ConsumeOptions
+}
+
+/** Throws UsageError. */
+export function startOf(text: string, nowMs: number): Position {
+  const position = positionOf(text, nowMs)
+  if (position === null) throw new UsageError([`--from: ${JSON.stringify(text)} is not ${positionAccepted}`])
+  return position
 }

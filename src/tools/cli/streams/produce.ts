@@ -6,13 +6,15 @@ import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { type GivenRecord, headerInputs } from '../../../base/api/json/record.ts'
 import type { Partitioning } from '../../../base/api/streams/partitioner.ts'
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { isBlank, LineTooLarge, linesOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import type { Client } from '../../../client/client.ts'
 import { CallError } from '../../../client/core/call-error.ts'
-import { Partitions } from '../../../client/streams/partitions.ts'
-import { encodeBatch, produceLimits } from '../../../cluster/node/streams/batch.ts'
+import { nameOf, Partitions } from '../../../client/streams/partitions.ts'
+import { bytesOf } from '../../../client/streams/record.ts'
+import { type BatchLimits, encodeBatch, limitsOf } from '../../../cluster/node/streams/batch.ts'
 import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
@@ -29,7 +31,7 @@ const limits = {
   /** How long to wait for the last batches' responses after an interrupt. */
   endingMs: 5_000,
   /** JSON can need six bytes per character. The record's own size is checked after parsing. */
-  jsonLineBytes: 6 * produceLimits.recordBytesMax,
+  jsonBytesPerByte: 6,
 } as const
 
 export const produceSubcommand: Subcommand = {
@@ -78,6 +80,9 @@ export const produceSubcommand: Subcommand = {
     }),
 }
 
+/** What the options give every record. */
+type CommonFields = Omit<GivenRecord, 'value'>
+
 interface Batch {
   readonly records: GivenRecord[]
   bytes: number
@@ -123,11 +128,12 @@ class ProduceRun {
     const { key, partition, json, raw } = this.input.options
     if (json === true && raw === true) throw new UsageError(['--json cannot be combined with --raw'])
     const only = partition === undefined ? null : integerOf(partition, '--partition', 0, 1023)
-    const { read, lineBytesMax } = this.reader()
+    const common = this.commonFields()
     const source = this.source()
     const { signal } = this.shell
     const late = delayedSignal(signal, limits.endingMs)
     const client = (await this.nodes.connected()).with({ signal: late })
+    const { read, lineBytesMax } = this.reader(common, await this.recordLimits())
     const partitions = new Partitions(this.nodes.engine)
     const deadline = { timeoutMs: this.nodes.timeoutMs, signal }
     let partitioning: Partitioning =
@@ -166,6 +172,8 @@ class ProduceRun {
           if (record === null) continue
           if (isTombstone(record) && (await this.isCompacted(client))) this.deletions++
           const target = targetOf(record)
+          // A record may fill a request by itself.
+          if (bytes.length >= limits.bytesMax && this.filling.has(target)) await flush(target)
           if (this.add(record, target, bytes.length + 1)) await flush(target)
         }
         // Typed input, or input from a growing file, is sent at once.
@@ -264,27 +272,41 @@ class ProduceRun {
     }
   }
 
-  /** `read` converts a line to a record, or returns null for a line that is skipped. */
-  private reader(): {
-    readonly read: (line: Buffer, number: number) => GivenRecord | null
-    readonly lineBytesMax: number
-  } {
-    const { key, headers, json } = this.input.options
-    const common = {
+  /** Throws UsageError. */
+  private commonFields(): CommonFields {
+    const { key, headers } = this.input.options
+    return {
       key: key === undefined ? undefined : Buffer.from(String(key)),
       headers: headersOf(headers === undefined ? '' : String(headers)),
       type: 0,
     }
-    const { recordBytesMax } = produceLimits
+  }
+
+  private async recordLimits(): Promise<BatchLimits> {
+    const request = { name: nameOf(this.stream) }
+    const { streams } = await this.nodes.call('read', StreamsClient, each => each.list, request)
+    return limitsOf({ configs: streams[0]?.kafkaConfigs ?? {} })
+  }
+
+  /** `read` converts a line to a record, or returns null for a line that is skipped. */
+  private reader(
+    common: CommonFields,
+    allowed: BatchLimits,
+  ): {
+    readonly read: (line: Buffer, number: number) => GivenRecord | null
+    readonly lineBytesMax: number
+  } {
+    const { json } = this.input.options
+    const { recordBytesMax } = allowed
     // The length prefix of a large value takes two more bytes than that of an empty one.
-    const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
+    const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }, allowed) - 2
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: freeBytes }
     const read = (line: Buffer, number: number) => {
       if (isBlank(line)) return null
       const own = recordOfLine(line, number)
       const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
       try {
-        if (line.length > recordBytesMax / 2) storedBytes(record)
+        if (line.length > recordBytesMax / 2) storedBytes(record, allowed)
         return record
       } catch (error) {
         throw isError(error, 'TOO_LARGE')
@@ -292,7 +314,7 @@ class ProduceRun {
           : error
       }
     }
-    return { read, lineBytesMax: limits.jsonLineBytes }
+    return { read, lineBytesMax: limits.jsonBytesPerByte * recordBytesMax }
   }
 
   private source(): AsyncIterable<Buffer> {
@@ -323,7 +345,7 @@ class ProduceRun {
     const batch = this.filling.get(target) ?? { records: [], bytes: 0, inputBytes: 0 }
     this.filling.set(target, batch)
     batch.records.push(record)
-    batch.bytes += record.value.length + (record.key?.length ?? 0)
+    batch.bytes += bytesOf(record)
     batch.inputBytes += inputBytes
     return batch.records.length >= limits.recordsMax || batch.bytes >= limits.bytesMax
   }
@@ -366,8 +388,8 @@ class ProduceRun {
 }
 
 /** Throws TOO_LARGE. */
-function storedBytes({ key, ...record }: GivenRecord): number {
-  return encodeBatch([{ ...record, key: key ?? null }])[0]!.length
+function storedBytes({ key, ...record }: GivenRecord, allowed: BatchLimits): number {
+  return encodeBatch([{ ...record, key: key ?? null }], allowed)[0]!.length
 }
 
 /** Yields the input until the signal aborts. */

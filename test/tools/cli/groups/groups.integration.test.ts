@@ -173,7 +173,7 @@ describe('consumer groups in the CLI', () => {
     for (const [line, exit, text] of [
       ['consume orders --group g --partition 1', 2, /--partition cannot be combined with --group/],
       ['stream groups orders --reset earliest', 2, /--reset requires --group/],
-      ['stream groups orders --group billing --reset soon', 2, /"soon" is not an integer/],
+      ['stream groups orders --group billing --reset soon', 2, /"soon" is not none, earliest/],
       ['stream groups orders --group nope', 1, /no such consumer group: "nope"/],
       ['consume nothing --group g', 1, /nothing/],
     ] as const) {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../../../src/client/entry.ts'
-import type { ConsumeOptions } from '../../../../src/client/streams/consumer.ts'
+import type { ConsumeOptions } from '../../../../src/client/streams/consume-options.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { consumeSubcommand } from '../../../../src/tools/cli/streams/consume.ts'

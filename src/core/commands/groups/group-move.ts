@@ -1,0 +1,51 @@
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { groupLock } from '../../keyspace/groups/group-lock.ts'
+import { write } from '../command.ts'
+import { groupStreams } from '../rights.ts'
+import {
+  checkGroup,
+  checkMember,
+  isWord,
+  parseGeneration,
+  parseOffset,
+  parseOffsets,
+} from '../shared/groups.ts'
+
+/**
+ * A conditional commit. With the first offset of the processed records as the limit, it fails if one of them has been committed
+ * before, so a transaction that contains it applies their results once. With ANY, the owner of a partition moves back.
+ */
+export const groupMove = write({
+  name: 'GROUP.MOVE',
+  summary:
+    'Sets the offsets of partitions that a member owns, unless one is above its limit; it can be in any transaction',
+  usage: 'group member generation stream partition limit|ANY offset [stream partition limit|ANY offset …]',
+  rights: args => groupStreams(args, 3, 4),
+  since: featureLevels.groupMoves,
+  frees: 'later',
+  lockOf: ([group]) => groupLock(toLatin1(group!)),
+  check([group, member, generation, ...args]) {
+    checkGroup(groupMove, group!)
+    checkMember(groupMove, member!)
+    parseGeneration(generation!)
+    movesOf(args)
+  },
+  run: (keyspace, [group, member, generation, ...args]) => ({
+    kind: 'success',
+    success: keyspace.groups.move(group!, member!, parseGeneration(generation!), movesOf(args)),
+  }),
+})
+
+/** Throws WRONG_ARITY, INVALID_ARGUMENT. */
+function movesOf(args: readonly Bytes[]) {
+  const { name: command, usage } = groupMove
+  if (args.length % 4 !== 0)
+    throw new RoundhouseError('WRONG_ARITY', { command, usage: `${command} ${usage}` })
+  const triples = args.filter((_, i) => i % 4 !== 2)
+  return parseOffsets(groupMove, triples, parseOffset).map((each, i) => {
+    const limit = args[4 * i + 2]!
+    return { ...each, limit: isWord(limit, 'ANY') ? Number.POSITIVE_INFINITY : parseOffset(limit) }
+  })
+}
