@@ -173,6 +173,8 @@ export const featureLevels = {
   stepwiseChanges: 14,
   /** STREAM.DROP RANGES names the deleted streams instead of all others. */
   droppedRanges: 14,
+  /** FENCE.SET can list only the fences that were added or removed. */
+  fenceChanges: 14,
   /** A group records since when it exists, so that a newer partition starts at its first record. */
   groupAges: 14,
   /** A full shard evicts only groups without offsets. */

@@ -4,7 +4,7 @@ import { prefixes, readCount, systemRows } from '../../core/keyspace/rows/rows.t
 import { dump } from '../dump/dump.ts'
 import type { FenceLine } from '../format/lines.ts'
 import type { ShardEntry } from '../format/manifest.ts'
-import { readRowsIn } from '../format/row-ranges.ts'
+import { type RowRange, rangeOf, readRowsIn } from '../format/row-ranges.ts'
 import type { Skipped } from './report.ts'
 import type { StreamsSource } from './streams/ports.ts'
 import type { WriteTarget } from './write-back.ts'
@@ -14,17 +14,18 @@ export async function fencesIn(
   { storage, manifest }: StreamsSource,
   signal: AbortSignal,
 ): Promise<FenceLine[]> {
-  const rows = new MemoryRows()
-  const copy = async (shard: ShardEntry, row: string) => {
-    for await (const found of readRowsIn(storage, shard, [[row, `${row}\0`]], signal))
-      for (const [, value] of found) rows.put(row, Uint8Array.from(value))
+  const read = async (shard: ShardEntry, ranges: readonly RowRange[]) => {
+    const copy = new MemoryRows()
+    for await (const found of readRowsIn(storage, shard, ranges, signal))
+      for (const [row, value] of found) copy.put(row, Uint8Array.from(value))
+    return copy
   }
-  let latest = 0
+  const versionRow: RowRange = [systemRows.fences, `${systemRows.fences}\0`]
+  let rows = new MemoryRows()
   for (const shard of manifest.streams.length === 0 ? [] : manifest.shards) {
-    await copy(shard, systemRows.fences)
-    const version = readCount(rows, systemRows.fences)
-    if (version > latest) await copy(shard, prefixes.fence)
-    latest = Math.max(latest, version)
+    const version = readCount(await read(shard, [versionRow]), systemRows.fences)
+    if (version > readCount(rows, systemRows.fences))
+      rows = await read(shard, [versionRow, rangeOf(prefixes.fence)])
   }
   const names = new Map(manifest.streams.map(({ id, name }) => [id, name]))
   return Array.from(dump(rows, names, { keys: 0, places: 0, records: 0, groups: 0 }), line =>

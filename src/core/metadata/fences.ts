@@ -25,7 +25,7 @@ import { rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
 export const fenceCatalogLimits = {
   /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */
   fencesMax: 1_000,
-  /** The limit on the size of all fences, which every shard receives with every change. */
+  /** The limit on the size of all fences, which a shard receives in one entry if it has missed a change. */
   bytesMax: 1024 * 1024,
 } as const
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { toLatin1, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Shape } from '../../../src/core/geometry/area.ts'
-import { type Fence, fenceLimits } from '../../../src/core/keyspace/geo/fences.ts'
+import { checksumOf, type Fence, fenceLimits } from '../../../src/core/keyspace/geo/fences.ts'
 import { Keyspace } from '../../../src/core/keyspace/keyspace.ts'
 import { decodeStored } from '../../../src/core/keyspace/streams/record.ts'
 import { rejection, Shard } from './shard.ts'
@@ -69,6 +69,69 @@ describe('fences', () => {
     shard.call('GEO.DELETE', 'f', 'truck', 'none')
     shard.call('GEO.DELETE', 'f', 'truck')
     assert.deepEqual(shard.update(), ['yard exit truck 5 5 +5'])
+  })
+
+  it('behave the same whether a shard receives changes or whole lists', () => {
+    const random = new Prng(3)
+    const [whole, changed] = [new Fenced(), new Fenced()]
+    let fences: Fence[] = []
+    for (let version = 1; version <= 60; version++) {
+      const removed = fences.filter(() => random.below(5) === 0)
+      const added: Fence[] =
+        random.below(4) === 0
+          ? []
+          : [
+              fence(version, `f${version}`, version % 2 === 0 ? depot : yard, {
+                isInitial: version % 3 === 0,
+              }),
+            ]
+      fences = [...fences.filter(each => !removed.includes(each)), ...added]
+      const list = [JSON.stringify(fences)]
+      const changes = [JSON.stringify(added), checksumOf(fences), ...removed.map(({ id }) => id)].map(String)
+      whole.call('FENCE.SET', `${version}`, ...list)
+      assert.equal(
+        changed.call('FENCE.SET', `${version}`, ...(random.below(6) === 0 ? list : changes)),
+        version,
+      )
+      const object = ['f', `o${random.below(4)}`, `${random.below(8)}`, `${random.below(3)}`]
+      for (const shard of [whole, changed]) shard.call('GEO.SAVE', ...object)
+      assert.deepEqual(changed.update(), whole.update())
+      const stored = new Keyspace(changed.rows).fences.all()
+      assert.deepEqual(
+        stored.map(each => ({ ...each, area: null })),
+        fences.map(each => ({ ...each, area: null })),
+      )
+    }
+  })
+
+  it('ignore changes that are late, or that follow one which the shard has missed', () => {
+    const shard = new Fenced()
+    const [first, second] = [fence(1, 'depot', depot), fence(2, 'yard', yard)]
+    const add = (version: number, added: Fence, ...all: Fence[]) =>
+      shard.call('FENCE.SET', `${version}`, JSON.stringify([added]), `${checksumOf(all)}`)
+    assert.deepEqual(
+      [
+        add(2, second, first, second),
+        add(1, first, first),
+        add(2, second, first, second),
+        add(1, first, first),
+      ],
+      [0, 1, 2, 2],
+    )
+  })
+
+  it('are added with the same writes beside any number of others', () => {
+    const writtenBeside = (count: number) => {
+      const shard = new Fenced()
+      const all = Array.from({ length: count + 1 }, (_, i) => fence(1_000 + i, 'depot', depot))
+      shard.call('FENCE.SET', '1', JSON.stringify(all.slice(0, -1)), `${checksumOf(all.slice(0, -1))}`)
+      const before = shard.dump()
+      assert.equal(shard.call('FENCE.SET', '2', JSON.stringify(all.slice(-1)), `${checksumOf(all)}`), 2)
+      return Object.entries(shard.dump()).flatMap(([row, value]) =>
+        before[row] === value ? [] : [value.length],
+      )
+    }
+    assert.deepEqual(writtenBeside(500), writtenBeside(5))
   })
 
   it('report only the selected events, and nothing after they are deleted', () => {

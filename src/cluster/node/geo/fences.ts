@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Command, ListItem, Reply } from '../../../core/commands/command.ts'
@@ -6,9 +7,9 @@ import { readFenceName, readFenceRequest } from '../../../core/commands/geo/fenc
 import { fenceSet } from '../../../core/commands/geo/fence-set.ts'
 import { geoFenceCreate, geoFenceDelete, geoFenceNamespaces } from '../../../core/commands/geo/geo.ts'
 import type { Shape } from '../../../core/geometry/area.ts'
-import type { Fence } from '../../../core/keyspace/geo/fences.ts'
+import { checksumOf, type Fence, type FenceChanges } from '../../../core/keyspace/geo/fences.ts'
 import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../../core/metadata/fences.ts'
-import { metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
+import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { partitionIn, partitionKey } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
@@ -16,8 +17,8 @@ import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 /**
- * Creates, deletes and lists fences. The cluster metadata holds the authoritative list, and each shard receives a complete
- * copy in an entry of its own. Creating a fence waits for all shards. A shard that is unreachable at that time is updated
+ * Creates, deletes and lists fences. The cluster metadata holds the authoritative list, and each shard keeps a complete
+ * copy, which an entry of its own updates. Creating a fence waits for all shards. A shard that is unreachable at that time is updated
  * later by its leader, which periodically compares the shard's version with the metadata.
  */
 export interface FencesOptions extends Pick<NodeContext, 'log' | 'metadata' | 'meta' | 'decide'> {
@@ -31,6 +32,8 @@ export interface FencesOptions extends Pick<NodeContext, 'log' | 'metadata' | 'm
    */
   readonly streamInAllShards: (name: string, maySpread: boolean) => Promise<StreamRecord>
 }
+
+type Changes = Omit<FenceChanges, 'added'> & { readonly added: readonly FenceRecord[] }
 
 const shardsAtOnce = 32
 const callMs = 5_000
@@ -63,6 +66,8 @@ const fenceVersion: Command = {
 export class Fences {
   private readonly options: FencesOptions
   private isSweeping = false
+  /** The IDs of the fences that this node last sent to all shards. */
+  private sentIds: ReadonlySet<number> = new Set()
 
   /** The interval at which the node calls `sweep`. */
   static readonly sweepMs = 5_000
@@ -103,10 +108,12 @@ export class Fences {
 
   private async delete([namespace, name]: readonly Bytes[], session: Session | null): Promise<Reply> {
     const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
+    // Another node may have sent the fence.
+    const known = this.options.metadata()?.fences?.fences.map(({ id }) => id) ?? []
     const plan = () => ({ command: 'META.FENCE.DELETE', request: wanted })
     const { response: existed } = await this.options.decide<boolean>(session, plan)
     // This runs even if the fence did not exist, because an earlier call may have been interrupted at this point.
-    await this.sendToAllShards(`the deletion of fence ${wanted.name}`)
+    await this.sendToAllShards(`the deletion of fence ${wanted.name}`, known)
     return { kind: 'count', count: existed ? 1 : 0 }
   }
 
@@ -121,19 +128,35 @@ export class Fences {
   }
 
   /** Resolves when every shard has the current fences. Throws NOT_EVERYWHERE, which lists the shards that do not. */
-  private async sendToAllShards(what: string): Promise<void> {
+  private async sendToAllShards(what: string, knownIds: readonly number[] = []): Promise<void> {
     const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
     if (catalog.version === 0) return
-    const { shardCount } = requireJoined(this.options.metadata()).settings
+    const { settings, level = 0 } = requireJoined(this.options.metadata())
+    const ids = new Set(catalog.fences.map(({ id }) => id))
+    const { sentIds } = this
+    const changes: Changes = {
+      added: catalog.fences.filter(({ id }) => !sentIds.has(id)),
+      removedIds: [...new Set([...sentIds, ...knownIds])].filter(id => !ids.has(id)),
+      checksum: checksumOf(catalog.fences),
+    }
+    const send = async (shard: number) => {
+      // A shard that has missed an earlier change keeps its version.
+      if (
+        level < featureLevels.fenceChanges ||
+        (await this.sendToShard(shard, catalog, changes)) < catalog.version
+      )
+        await this.sendToShard(shard, catalog, null)
+    }
 
     const failed: number[] = []
     let why = ''
-    await inParallel([...Array(shardCount).keys()], shardsAtOnce, shard =>
-      this.sendToShard(shard, catalog).catch((error: Error) => {
+    await inParallel([...Array(settings.shardCount).keys()], shardsAtOnce, shard =>
+      send(shard).catch((error: Error) => {
         failed.push(shard)
         why = error.message
       }),
     )
+    this.sentIds = ids
     if (failed.length === 0) return
     const shards = failed.sort((a, b) => a - b)
     const shown = shards.slice(0, shardsShownMax).join(', ')
@@ -141,18 +164,29 @@ export class Fences {
     throw new RoundhouseError('NOT_EVERYWHERE', { what, shards: shown + more, why })
   }
 
-  private async sendToShard(shard: number, { version, fences, streams }: KnownFences): Promise<void> {
+  /** Sends the changes, or else all fences. Returns the version that the shard then has. */
+  private async sendToShard(
+    shard: number,
+    { version, fences, streams }: KnownFences,
+    changes: Changes | null,
+  ): Promise<number> {
     const { shardCount } = requireJoined(this.options.metadata()).settings
     const byId = new Map(streams.map(each => [each.id, each]))
-    const own = fences.flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
+    const own = (changes?.added ?? fences).flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
       const stream = byId.get(streamId)
       const partition = stream === undefined ? null : partitionIn(stream, shard, shardCount)
       if (stream === undefined || partition === null) return []
       const key = toLatin1(partitionKey(stream, partition))
       return [{ ...fence, events: { stream: streamId, partition, key } }]
     })
-    const args = [fromUtf8(String(version)), fromUtf8(JSON.stringify(own))]
-    await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard })
+    const words = [
+      version,
+      JSON.stringify(own),
+      ...(changes === null ? [] : [changes.checksum, ...changes.removedIds]),
+    ]
+    const args = words.map(each => fromUtf8(String(each)))
+    const { reply } = await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard })
+    return reply.kind === 'count' ? Number(reply.count) : 0
   }
 
   /** Updates the shards that this node leads if their fences are out of date. */
@@ -167,7 +201,7 @@ export class Fences {
         if (!replica.isLeader || replica.group === metaGroup) continue
         const known = replica.peek(fenceVersion, [])
         if (known?.kind === 'count' && Number(known.count) < catalog.version)
-          await this.sendToShard(replica.group, catalog)
+          await this.sendToShard(replica.group, catalog, null)
       }
     } catch (error) {
       log.debug('updating the fences of a shard failed and will be retried', {

@@ -1,16 +1,21 @@
 import { invalid } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { isCount } from '../../../base/lib/shape.ts'
-import { type Fence, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
+import { type Fence, type FenceChanges, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
-/** The cluster sends this to each shard. A version older than the shard's changes nothing. */
+/**
+ * The cluster sends this to each shard. A version older than the shard's changes nothing. With a checksum, it lists only the
+ * added fences, followed by the IDs of the removed ones.
+ */
 export const fenceSet = write({
   name: 'FENCE.SET',
   summary: "Installs a version of the catalog's fences on a shard and returns the version that the shard has",
-  usage: 'version fences',
+  usage: 'version fences [checksum] [id …]',
+  sinceOf: args => (args.length > 2 ? featureLevels.fenceChanges : 1),
   rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
   mayBeAtomic: false,
@@ -18,8 +23,9 @@ export const fenceSet = write({
   gather: parts =>
     count(Math.min(...parts.map(({ reply }) => (reply.kind === 'count' ? Number(reply.count) : 0)))),
   run(keyspace, args) {
-    const { version, fences } = fencesOf(args)
-    keyspace.fences.replace(version, fences)
+    const { version, fences, changes } = fencesOf(args)
+    if (changes === null) keyspace.fences.replace(version, fences)
+    else keyspace.fences.change(version, changes)
     // The sweep processes the remaining objects.
     keyspace.geoObjects.startFences(fenceLimits.initialObjectsMax)
     return count(keyspace.fences.version)
@@ -29,14 +35,21 @@ export const fenceSet = write({
 /**
  * Validates every field, because an unexpected exception in an entry would stop all replicas. Throws INVALID_ARGUMENT.
  */
-function fencesOf([version, json]: readonly Bytes[]): { version: number; fences: readonly Fence[] } {
+function fencesOf([version, json, checksum, ...ids]: readonly Bytes[]): {
+  version: number
+  fences: readonly Fence[]
+  changes: FenceChanges | null
+} {
   let fences: unknown
   try {
     fences = JSON.parse(toUtf8(json!))
   } catch {}
   if (!Array.isArray(fences) || !fences.every(isFence))
     throw invalid('fences', 'the fences of the catalog as JSON')
-  return { version: amountOf(version!, 'version', 1), fences }
+  const removedIds = ids.map(each => amountOf(each, 'fence id'))
+  const changes =
+    checksum === undefined ? null : { added: fences, removedIds, checksum: amountOf(checksum, 'checksum') }
+  return { version: amountOf(version!, 'version', 1), fences, changes }
 }
 
 const isNumber = (value: unknown): value is number => Number.isFinite(value)

@@ -1,21 +1,23 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
+import { crc32 } from '../../../base/lib/crc.ts'
 import { groupBy } from '../../../base/lib/lists.ts'
 import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
 import type { Position } from '../../geometry/cells.ts'
 import type { Keys } from '../keys.ts'
-import { numberKey, prefixes, readNumber, systemRows, writeNumber } from '../rows/rows.ts'
+import { endOf, numberKey, prefixes, readNumber, systemRows, writeCount, writeNumber } from '../rows/rows.ts'
 import { lockOf, type PartitionId, type Partitions } from '../streams/partitions.ts'
 import { encodeRecords } from '../streams/record.ts'
 
 /**
  * Geofences: areas whose events are appended to a stream by the same entry that moves an object, in the object's shard.
- * The cluster metadata defines the fences, and each shard has a versioned copy of all of them. A copy is replaced as a
- * whole and only by a newer version, so late or duplicate updates have no effect.
+ * The cluster metadata defines the fences, and each shard has a versioned copy of all of them. A copy changes only
+ * to a newer version, so late or duplicate updates have no effect. A fence never changes, so the IDs identify a copy.
  *
  * ```
  *  'c' fences       catalog version(8)
- *  'h'              the fences, as JSON
+ *  'h'              the fences as JSON, if they were last replaced as a whole
+ *  'h' 'd' fence(8) otherwise, one fence as JSON
  *  'h' fence(8)     log clock(8) and revision(8) at which this shard received the fence, and, while its initial
  *                   events are being written, the last object ID processed
  * ```
@@ -35,6 +37,14 @@ export interface Fence {
   readonly isInitial: boolean
   /** The partition for this shard's events. `key` is its routing key, as a latin1 string. */
   readonly events: PartitionId & { readonly key: string }
+}
+
+/** The difference between two versions. */
+export interface FenceChanges {
+  readonly added: readonly Fence[]
+  readonly removedIds: readonly number[]
+  /** See `checksumOf`. It covers all fences of the later version. */
+  readonly checksum: number
 }
 
 export const fenceEvents = ['enter', 'exit', 'inside'] as const
@@ -98,12 +108,17 @@ export class Fences {
   private load(): Loaded {
     const { version } = this
     if (this.known.version === version) return this.known
-    const bytes = this.keys.rows.get(prefixes.fence)
-    const fences = bytes === undefined ? [] : (JSON.parse(toUtf8(bytes)) as Fence[])
-    const all = fences.map(fence => ({ ...fence, area: areaOfShape(fence.shape) }))
-    const byNamespace = groupBy(all, fence => fence.namespace)
-    this.known = { version, all, byNamespace }
+    const list = this.keys.rows.get(prefixes.fence)
+    const fences: Fence[] =
+      list === undefined
+        ? this.definitions().map(([, bytes]) => JSON.parse(toUtf8(bytes)))
+        : JSON.parse(toUtf8(list))
+    this.known = loadedOf(version, fences.map(withArea))
     return this.known
+  }
+
+  private definitions() {
+    return [...this.keys.rows.range(definitionPrefix, endOf(definitionPrefix))]
   }
 
   /** Returns the fences of all namespaces, as of this shard's version. */
@@ -113,17 +128,52 @@ export class Fences {
 
   /** Installs the fences if `version` is newer than the current one. */
   replace(version: number, fences: readonly Fence[]): void {
-    const { rows, logNowMs, revision } = this.keys
+    const { rows } = this.keys
     if (version <= this.version) return
     const old = new Set(this.load().all.map(({ id }) => id))
     const isKnown = ({ id }: Fence) => old.delete(id)
-    for (const { id, isInitial } of fences.filter(fence => !isKnown(fence)))
-      rows.put(creationRow(id), encodeCreation({ clockMs: logNowMs, revision, after: isInitial ? '' : null }))
+    for (const fence of fences.filter(each => !isKnown(each))) this.noteCreation(fence)
     for (const id of old) rows.delete(creationRow(id))
+    for (const [row] of this.definitions()) rows.delete(row)
     rows.put(prefixes.fence, fromUtf8(JSON.stringify(fences)))
-    const bytes = new Uint8Array(8)
-    writeNumber(bytes, 0, version)
-    rows.put(systemRows.fences, bytes)
+    writeCount(rows, systemRows.fences, version)
+  }
+
+  /**
+   * Like `replace`, but writes only the fences that differ. Does nothing if the result would not be the fences of that version,
+   * because this shard has missed an earlier change.
+   */
+  change(version: number, { added, removedIds, checksum }: FenceChanges): void {
+    const { rows } = this.keys
+    const known = this.load()
+    if (version <= known.version) return
+    const removed = new Set(removedIds)
+    const kept = known.all.filter(({ id }) => !removed.has(id))
+    const ids = new Set(kept.map(({ id }) => id))
+    const created = added.filter(({ id }) => !ids.has(id) && ids.add(id))
+    const all = [...kept, ...created.map(withArea)].sort((a, b) => a.id - b.id)
+    if (checksumOf(all) !== checksum) return
+    const list = rows.get(prefixes.fence)
+    if (list !== undefined) {
+      for (const fence of JSON.parse(toUtf8(list)) as Fence[]) this.define(fence)
+      rows.delete(prefixes.fence)
+    }
+    for (const id of removed) for (const row of [creationRow(id), definitionRow(id)]) rows.delete(row)
+    for (const fence of created) {
+      this.define(fence)
+      this.noteCreation(fence)
+    }
+    writeCount(rows, systemRows.fences, version)
+    this.known = loadedOf(version, all)
+  }
+
+  private define(fence: Fence): void {
+    this.keys.rows.put(definitionRow(fence.id), fromUtf8(JSON.stringify(fence)))
+  }
+
+  private noteCreation({ id, isInitial }: Fence): void {
+    const { rows, logNowMs, revision } = this.keys
+    rows.put(creationRow(id), encodeCreation({ clockMs: logNowMs, revision, after: isInitial ? '' : null }))
   }
 
   // --- Object changes ------------------------------------------------------------------------------------------------
@@ -254,6 +304,21 @@ function textOf(id: string): string | { readonly base64: string } {
   }
 }
 
+/** Identifies a list of fences, in the order of their IDs. */
+export function checksumOf(fences: readonly Pick<Fence, 'id'>[]): number {
+  const bytes = new Uint8Array(8 * fences.length)
+  for (const [i, { id }] of fences.entries()) writeNumber(bytes, 8 * i, id)
+  return crc32(bytes)
+}
+
+const withArea = (fence: Fence): Known => ({ ...fence, area: areaOfShape(fence.shape) })
+
+function loadedOf(version: number, all: readonly Known[]): Loaded {
+  return { version, all, byNamespace: groupBy(all, fence => fence.namespace) }
+}
+
+const definitionPrefix = `${prefixes.fence}d`
+const definitionRow = (id: number) => definitionPrefix + numberKey(id)
 const creationRow = (id: number) => prefixes.fence + numberKey(id)
 
 function encodeCreation({ clockMs, revision, after }: Creation): Bytes {

@@ -2,18 +2,21 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
+import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { Fences } from '../../../../src/cluster/node/geo/fences.ts'
 import type { Call } from '../../../../src/cluster/node/ports.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
-import { commands, parseCall } from '../../../../src/core/commands/table.ts'
+import { commands } from '../../../../src/core/commands/table.ts'
 import type { Fence } from '../../../../src/core/keyspace/geo/fences.ts'
+import { Keyspace } from '../../../../src/core/keyspace/keyspace.ts'
 import { fenceCatalogLimits } from '../../../../src/core/metadata/fences.ts'
 import type { StreamRecord } from '../../../../src/core/metadata/metadata.ts'
 import { slotsInAllShards } from '../../../../src/core/metadata/partition-slots.ts'
 import type { PlaceStreamRequest } from '../../../../src/core/metadata/streams.ts'
+import { Shard } from '../../../core/commands/shard.ts'
 import { MetaShard, settings } from '../meta-shard.ts'
 
 const { shardCount } = settings
@@ -26,6 +29,9 @@ class Bench {
   /** The version and the fences of each shard. */
   readonly reported = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
   readonly fences: Fences
+  level: number = featureLevels.fenceChanges
+  sentBytes = 0
+  private readonly shards = Array.from({ length: shardCount }, () => new Shard())
 
   constructor() {
     this.meta.found()
@@ -37,7 +43,7 @@ class Bench {
     this.fences = new Fences({
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
       log: silentLogger,
-      metadata: () => this.meta.metadata,
+      metadata: () => ({ ...this.meta.metadata, level: this.level }),
       meta: async (command, request) => this.meta.run(command, request),
       decide: async (_, plan) => {
         const planned = await plan()
@@ -50,9 +56,15 @@ class Bench {
       execute: async ({ command, args, shard }: Call) => {
         assert.equal(command, 'FENCE.SET')
         if (this.down.has(shard!)) throw new RoundhouseError('NO_LEADER', { shard: shard! })
-        parseCall(command, args)
-        this.reported.set(shard!, [Number(toUtf8(args[0]!)), JSON.parse(toUtf8(args[1]!))])
-        return { reply: { kind: 'count', count: 1 }, revision: 1, lagMs: 0 }
+        const state = this.shards[shard!]!
+        const count = state.call(command, ...args.map(each => toUtf8(each))) as number
+        this.sentBytes += args.reduce((sum, { length }) => sum + length, 0)
+        const fences = new Keyspace(state.rows).fences.all()
+        this.reported.set(shard!, [
+          count,
+          fences.map(each => JSON.parse(JSON.stringify({ ...each, area: undefined }))),
+        ])
+        return { reply: { kind: 'count', count }, revision: 1, lagMs: 0 }
       },
     })
   }
@@ -79,17 +91,18 @@ class Bench {
 const create = 'GEO.FENCE.CREATE fleet depot events CIRCLE 1 2 300'
 
 describe('the fence catalog', () => {
-  it('sends a fence to every shard, each with its own partition of the stream', async () => {
-    const bench = new Bench()
-    await bench.run(create)
-    for (let shard = 0; shard < shardCount; shard++) {
-      const [version, [fence]] = bench.reported.get(shard)!
-      assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
-      assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
-    }
-    assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
-    assert.deepEqual(bench.reported.get(3), [2, []])
-  })
+  for (const level of [featureLevels.fenceChanges - 1, featureLevels.fenceChanges])
+    it(`sends a fence to every shard, each with its own partition of the stream, at level ${level}`, async () => {
+      const bench = Object.assign(new Bench(), { level })
+      await bench.run(create)
+      for (let shard = 0; shard < shardCount; shard++) {
+        const [version, [fence]] = bench.reported.get(shard)!
+        assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
+        assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
+      }
+      assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
+      assert.deepEqual(bench.reported.get(3), [2, []])
+    })
 
   it('names the unreachable shards, and updates them once they have a leader', async () => {
     const bench = new Bench()
@@ -101,6 +114,27 @@ describe('the fence catalog', () => {
     assert.deepEqual([bench.reported.size, bench.reported.get(5)![0]], [shardCount, 1])
     await bench.run(create)
     assert.equal(bench.meta.metadata.fences!.version, 1, 'the same again is no other fence')
+  })
+
+  it('sends only what has changed, and everything to a shard that has missed a change', async () => {
+    const bench = new Bench()
+    const named = (name: string) => create.replace('depot', name)
+    const sentBy = async (line: string) => {
+      bench.sentBytes = 0
+      await bench.run(line)
+      return bench.sentBytes
+    }
+    const first = await sentBy(create)
+    for (let i = 0; i < 30; i++) await bench.run(named(`f${i}`))
+    assert.ok((await sentBy(named('last'))) < 1.5 * first)
+    assert.ok((await sentBy('GEO.FENCE.DELETE fleet f7')) < first)
+    bench.down.add(2)
+    await assert.rejects(bench.run(named('missed')), rejection('NOT_EVERYWHERE'))
+    bench.down.clear()
+    await bench.run(named('after'))
+    const { version, fences } = bench.meta.metadata.fences!
+    for (const [held, own] of bench.reported.values())
+      assert.deepEqual([held, own.map(({ name }) => name)], [version, fences.map(({ name }) => name)])
   })
 
   it('rejects a different fence with the same name, too many fences, and the deletion of their stream', async () => {
