@@ -58,7 +58,7 @@ export interface StreamLine {
   readonly partitions: number
   /** The age at which a record is deleted if its key has a later one. Absent if the stream is not compacted. */
   readonly compact_after_ms?: number
-  /** Absent if the stream uses the default partitioner. */
+  /** Absent for `xxhash64`. */
   readonly partitioner?: Partitioner
   /** Absent if there are none. */
   readonly kafka_configs?: TopicConfigs

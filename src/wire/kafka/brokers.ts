@@ -102,7 +102,7 @@ export class BrokerView {
   }
 
   /**
-   * One broker for all partitions of a client, by rendezvous hashing. Every node chooses the same one, and the choice changes only
+   * One broker for a client, by rendezvous hashing. Every node chooses the same one, and the choice changes only
    * when that broker goes or a preferred one comes.
    */
   brokerOfClient(client: string): Broker {

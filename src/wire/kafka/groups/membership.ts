@@ -18,6 +18,12 @@ import { findCoordinatorSchema, heartbeatSchema, leaveGroupSchema, syncGroupSche
 
 const keyTypes = { group: 0, transaction: 1 } as const
 
+/**
+ * kafkajs requests this version before each request of a transaction, and does not repeat an EndTxn, as a new coordinator would require
+ * (producers/late-requests.ts). So the coordinator of its transactional ID does not follow the leader of the shard.
+ */
+const steadyVersion = 2
+
 /** It names the leader of the key's shard to save a hop. Any node serves any key, so a client need never move. */
 export const findCoordinator = defineApi(findCoordinatorSchema, {
   resource: 'group',
@@ -28,7 +34,8 @@ export const findCoordinator = defineApi(findCoordinatorSchema, {
         `key type ${keyType} is not supported: expected a consumer group or a transactional ID`,
       )
     const brokers = context.brokers()
-    const coordinatorOf = (key: string) => ({ key, ...brokers.leaderOf(brokers.shardOf(fromUtf8(key))) })
+    const isSteady = keyType === keyTypes.transaction && context.version === steadyVersion
+    const coordinatorOf = (key: string) => ({ key, ...(isSteady ? brokers.brokerOfClient(key) : brokers.leaderOf(brokers.shardOf(fromUtf8(key)))) })
     return { ...coordinatorOf(key), coordinators: coordinatorKeys.map(coordinatorOf) }
   },
   reject: ({ coordinatorKeys }, failure) => ({
