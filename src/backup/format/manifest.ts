@@ -93,6 +93,8 @@ export interface StreamEntry {
   readonly slots?: readonly number[]
   /** Present if a restore has published the stream. Earlier releases ignore it. */
   readonly restored?: true
+  /** The number of partitions that it had at first, if it has gained some. Earlier releases ignore it. */
+  readonly first_partitions?: number
 }
 
 interface LimitEntry {
@@ -132,6 +134,7 @@ export function streamEntryOf(stream: StreamRecord): StreamEntry {
     ...kafkaConfigsField(stream.configs),
     ...(slots === undefined ? {} : { slots }),
     ...(stream.restoreId === undefined ? {} : { restored: true }),
+    ...(stream.growths && { first_partitions: stream.growths[0]!.from }),
   }
 }
 

@@ -14,6 +14,9 @@ import { limits } from '../keyspace/limits.ts'
 import { createdAt } from '../keyspace/sessions.ts'
 import type { StreamRecord } from './metadata.ts'
 
+/** The time of a growth that a restored stream has from its backup. */
+export const beforeRestoreMs = 0
+
 export function partitionsFor(
   { partitions, growths }: Pick<StreamRecord, 'partitions' | 'growths'>,
   session: { readonly id: Bytes } | null,

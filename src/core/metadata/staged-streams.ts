@@ -11,11 +11,13 @@
  */
 import { isPartitioner, type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { StreamRecord } from './metadata.ts'
+import { beforeRestoreMs } from './partition-growth.ts'
 import {
   type ClusterRow,
   define,
@@ -54,6 +56,8 @@ export interface StreamToStage {
   readonly compactAfterMs?: number | undefined
   readonly partitioner?: Partitioner | undefined
   readonly configs?: TopicConfigs | undefined
+  /** The number of partitions that the original had at first, if it has gained some. */
+  readonly firstPartitions?: number | undefined
   /** Otherwise an existing stream of that name causes STREAM_EXISTS. */
   readonly isReplacing: boolean
 }
@@ -97,6 +101,7 @@ const isToStage = fits<StreamToStage>({
   compactAfterMs: optional(id),
   partitioner: optional(isPartitioner),
   configs: optional(isTopicConfigs),
+  firstPartitions: optional(id),
   isReplacing: flag,
 })
 
@@ -109,7 +114,8 @@ const stage = define<StageRequest>(
     const [catalog, staged] = [new StreamCatalog(keyspace), new StreamCatalog(keyspace, 'staged')]
     let nextStream = nextStreamOf(cluster)
     const add = (given: StreamToStage, replaced: StreamRecord | undefined) => {
-      const { name, partitions, slots, compactAfterMs, partitioner, configs } = given
+      const { name, partitions, slots, compactAfterMs, partitioner, configs, firstPartitions } = given
+      const hasGrown = firstPartitions !== undefined && keyspace.level >= featureLevels.groupAges
       const stream: StreamRecord = {
         name,
         id: pastLostIds(keyspace, Math.max(nextStream, leastId)),
@@ -118,6 +124,7 @@ const stage = define<StageRequest>(
         ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
         ...partitionerField(partitioner),
         ...configsField(configs),
+        ...(hasGrown && { growths: [{ atMs: beforeRestoreMs, from: firstPartitions }] }),
         retentionMs: null,
         retentionBytes: null,
         createdMs: keyspace.nowMs,

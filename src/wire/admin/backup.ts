@@ -170,6 +170,7 @@ export const backupCalls = {
         compactAfterMs: numberOr(settings.compactAfterMs, undefined),
         ...checkedPartitioner(settings.partitioner),
         configs: settings.kafkaConfigs,
+        firstPartitions: settings.firstPartitions,
         isReplacing: settings.replace,
       }))
       const staged = await node.staging.stage({ restoreId, leastId: Number(leastId), streams })

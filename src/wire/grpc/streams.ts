@@ -170,6 +170,7 @@ function writeStream({
   slots = [],
   partitioner,
   restoreId,
+  growths,
   ...retention
 }: StreamRecord): ProtoStream {
   const { retentionMs, retentionBytes, compactAfterMs } = retention
@@ -183,6 +184,7 @@ function writeStream({
     ...partitionerField(partitioner),
     ...compressionField(compressionOf(retention)),
     ...(restoreId === undefined ? {} : { restored: true }),
+    ...(growths && { firstPartitions: growths[0]!.from }),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),
     ...(retentionBytes === null ? {} : { retentionBytes: BigInt(retentionBytes) }),
     ...(compactAfterMs === undefined ? {} : { compactAfterMs: BigInt(compactAfterMs) }),

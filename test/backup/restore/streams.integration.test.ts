@@ -20,6 +20,8 @@ import { verifySubcommand } from '../../../src/tools/cli/cluster/verify.ts'
 import { runCli } from '../../../src/tools/cli/core/cli.ts'
 import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { fakeShell } from '../../tools/cli/fake-cluster.ts'
+import { RawMember } from '../../wire/kafka/groups/raw-member.ts'
+import { RawKafkaClient } from '../../wire/kafka/raw-client.ts'
 import { manifestIn } from '../manifests.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
@@ -296,6 +298,27 @@ describe('a restore of streams', () => {
       await run(from, 'export'),
       /"swappers","offsets":\[\{"stream":"swapped","partition":1,"offset":4/,
     )
+  })
+
+  it('lets a Kafka group start the added partitions that it had not noticed at their first record', async () => {
+    const { id } = await source.streams.create('grown', { partitions: 2 })
+    await source.run('GROUP.RESET', 'stopped', id, 0, 0)
+    await source.streams.change('grown', { partitions: 3 })
+    await source.produce('grown', 'unread', { partition: 2 })
+    const kafka = await RawKafkaClient.connect(from.addresses[0]!)
+    try {
+      for (const format of ['physical', 'jsonl']) {
+        const path = join(root, `grown-${format}`)
+        await run(from, 'backup', path, '--full-speed', '--format', format)
+        await run(from, 'restore', path, '--stream', 'grown', '--as', format)
+        assert.equal(
+          await new RawMember(kafka, 'stopped', [format]).offsets([1, 2]),
+          `${format}/1=-1 ${format}/2=0`,
+        )
+      }
+    } finally {
+      kafka.close()
+    }
   })
 
   it('names the partitions of a shard that is missing from the backup', async () => {

@@ -151,6 +151,7 @@ async function stage(
         name,
         partitions,
         partitioner,
+        firstPartitions: entry.first_partitions,
         compactAfterMs: entry.compact_after_ms ?? undefined,
         configs:
           compression === undefined || 'compression.type' in configs

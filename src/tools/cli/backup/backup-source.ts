@@ -107,6 +107,7 @@ function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
       kafkaConfigs,
       slots,
       restored,
+      firstPartitions,
     }) => ({
       name,
       id: Number(id),
@@ -119,6 +120,7 @@ function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
       ...kafkaConfigsField(kafkaConfigs),
       ...(slots.length === 0 ? {} : { slots }),
       ...(restored && { restored }),
+      ...(firstPartitions === undefined ? {} : { first_partitions: firstPartitions }),
     }),
   )
 }

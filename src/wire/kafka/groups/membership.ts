@@ -35,7 +35,10 @@ export const findCoordinator = defineApi(findCoordinatorSchema, {
       )
     const brokers = context.brokers()
     const isSteady = keyType === keyTypes.transaction && context.version === steadyVersion
-    const coordinatorOf = (key: string) => ({ key, ...(isSteady ? brokers.brokerOfClient(key) : brokers.leaderOf(brokers.shardOf(fromUtf8(key)))) })
+    const coordinatorOf = (key: string) => ({
+      key,
+      ...(isSteady ? brokers.brokerOfClient(key) : brokers.leaderOf(brokers.shardOf(fromUtf8(key)))),
+    })
     return { ...coordinatorOf(key), coordinators: coordinatorKeys.map(coordinatorOf) }
   },
   reject: ({ coordinatorKeys }, failure) => ({

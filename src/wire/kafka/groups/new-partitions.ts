@@ -5,6 +5,7 @@
 import { hasCode } from '../../../base/errors.ts'
 import type { GroupAge } from '../../../core/keyspace/groups/kafka/messages.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
+import { beforeRestoreMs } from '../../../core/metadata/partition-growth.ts'
 import type { RequestContext } from '../api.ts'
 import { forEachPartition } from '../records/partitions.ts'
 
@@ -21,7 +22,7 @@ function isNewerThanGroup(
 ): boolean {
   const addedMs = growths.findLast(({ from }) => from <= partition)?.atMs
   // If the order is unknown, a group may receive older records than it asked for, but it misses none.
-  if (sinceMs === null) return addedMs !== undefined && hasOffsets
+  if (sinceMs === null || addedMs === beforeRestoreMs) return addedMs !== undefined && hasOffsets
   if (addedMs !== undefined) return addedMs >= sinceMs
   // The records of a restored stream are older than its creation time.
   return restoreId === undefined && createdMs >= sinceMs

@@ -910,6 +910,8 @@ export interface StreamToStage {
   kafkaConfigs: { [key: string]: string };
   /** If false, the call fails if a stream has this name. */
   replace: boolean;
+  /** As in Stream. */
+  firstPartitions?: number | undefined;
 }
 
 export interface StreamToStage_KafkaConfigsEntry {
@@ -9312,6 +9314,7 @@ function createBaseStreamToStage(): StreamToStage {
     partitioner: undefined,
     kafkaConfigs: {},
     replace: false,
+    firstPartitions: undefined,
   };
 }
 
@@ -9344,6 +9347,9 @@ export const StreamToStage: MessageFns<StreamToStage> = {
     });
     if (message.replace !== false) {
       writer.uint32(56).bool(message.replace);
+    }
+    if (message.firstPartitions !== undefined) {
+      writer.uint32(64).uint32(message.firstPartitions);
     }
     return writer;
   },
@@ -9430,6 +9436,14 @@ export const StreamToStage: MessageFns<StreamToStage> = {
             message.replace = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.firstPartitions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9464,6 +9478,7 @@ export const StreamToStage: MessageFns<StreamToStage> = {
       {},
     );
     message.replace = object.replace ?? false;
+    message.firstPartitions = object.firstPartitions ?? undefined;
     return message;
   },
 };

@@ -52,7 +52,11 @@ export interface Stream {
   /** The topic configs that Kafka clients have set. */
   kafkaConfigs: { [key: string]: string };
   /** True if a restore has published the stream, which then had records from the moment that it was first listed. */
-  restored?: boolean | undefined;
+  restored?:
+    | boolean
+    | undefined;
+  /** The number of partitions that it had at first. Absent unless it has gained some. */
+  firstPartitions?: number | undefined;
 }
 
 export interface Stream_KafkaConfigsEntry {
@@ -282,6 +286,7 @@ function createBaseStream(): Stream {
     compression: undefined,
     kafkaConfigs: {},
     restored: undefined,
+    firstPartitions: undefined,
   };
 }
 
@@ -341,6 +346,9 @@ export const Stream: MessageFns<Stream> = {
     });
     if (message.restored !== undefined) {
       writer.uint32(96).bool(message.restored);
+    }
+    if (message.firstPartitions !== undefined) {
+      writer.uint32(104).uint32(message.firstPartitions);
     }
     return writer;
   },
@@ -467,6 +475,14 @@ export const Stream: MessageFns<Stream> = {
             message.restored = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.firstPartitions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -510,6 +526,7 @@ export const Stream: MessageFns<Stream> = {
       {},
     );
     message.restored = object.restored ?? undefined;
+    message.firstPartitions = object.firstPartitions ?? undefined;
     return message;
   },
 };
