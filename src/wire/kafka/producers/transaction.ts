@@ -9,7 +9,13 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import { confirmEnd, confirmOffsets, noteTransaction, rejectIfClosed } from './late-requests.ts'
+import {
+  confirmClient,
+  confirmEnd,
+  confirmOffsets,
+  noteTransaction,
+  rejectIfClosed,
+} from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -79,6 +85,9 @@ export const addOffsetsToTxn = defineApi(addOffsetsToTxnSchema, {
   reject: (_, failure, context) => ({ errorCode: codeOf(failure, context) }),
 })
 
+/** kafkajs sends an earlier version of TxnOffsetCommit and does not repeat it, so its first one on a connection would always fail. */
+const repeatingVersion = 2
+
 export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
   resource: 'transaction',
   async handle(request, context) {
@@ -92,7 +101,10 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
       topics.push({ name, partitions: await checkOffsets(partitions, finders[i]!) })
     const valid = topics.flatMap(({ partitions }) => partitions).filter(({ offset }) => offset !== undefined)
     const offsets = valid.map(({ offset }) => offset!)
-    const confirm = (transaction: Transaction) => confirmOffsets(context.connection, producer.id, transaction)
+    const confirm = (transaction: Transaction) =>
+      context.version < repeatingVersion
+        ? confirmClient(context.connection)
+        : confirmOffsets(context.connection, producer.id, transaction)
     try {
       if (offsets.length > 0)
         accepted(
