@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
+import { pageOf } from '../../src/backup/import/kafka/page.ts'
 import { Malformed } from '../../src/base/lib/byte-reader.ts'
 import { compress, decompress, inspect } from '../../src/base/lib/compression/codecs.ts'
 import { unpack } from '../../src/base/lib/packed.ts'
@@ -14,9 +15,10 @@ import { KafkaError } from '../../src/wire/kafka/errors.ts'
 import { batchAt } from '../../src/wire/kafka/records/batch-format.ts'
 import { compressionOf, decodeBatch } from '../../src/wire/kafka/records/decode-batch.ts'
 import { encodeBatches } from '../../src/wire/kafka/records/encode-batch.ts'
+import { batchAtOffset, compacted, inTransaction, marker } from '../backup/import/kafka/logs.ts'
 import { compressedTexts } from '../base/lib/compressed-texts.ts'
 import { batchOf, sealed } from '../wire/kafka/records/batches.ts'
-import type { Family, Outcome } from './family.ts'
+import { decodes, type Family, type Outcome } from './family.ts'
 import { Mutator } from './mutate.ts'
 
 const snappy = (bytes: Buffer) => Buffer.from(compress('snappy', bytes))
@@ -117,4 +119,34 @@ const compression: Family = {
   },
 }
 
-export const kafkaBatchFamilies: readonly Family[] = [batches, compression]
+/** What an import fetches. The records of a page ascend within its offsets. */
+const pages: Family = {
+  name: 'kafka-page',
+  rejects: 'MIRROR',
+  share: 0.2,
+  open: async () => {
+    const mutator = new Mutator([
+      batchAtOffset(1, ['a', { key: 'k', headers: [['h', null]] }]),
+      compacted(batchAtOffset(4, ['a', 'b'], { attributes: 2, compress: snappy }), 2),
+      inTransaction(2, 1, 'a'),
+      marker(2, 1, 'abort'),
+    ])
+    return {
+      run: random =>
+        decodes(['MIRROR'], () => {
+          const inputs = Array.from({ length: 1 + random.below(2) }, () => Buffer.from(mutator.next(random)))
+          for (const input of inputs)
+            if (input.length >= batchAt.records && random.below(16) > 0) sealed(input)
+          const aborted = [{ producerId: 1, firstOffset: random.below(4) }]
+          const page = pageOf(Buffer.concat(inputs), aborted, { stream: 't', partition: 0, offset: 2 })
+          let due = 2n
+          for (const { offset } of page.records()) {
+            assert.ok(offset >= due && offset < page.next)
+            due = offset + 1n
+          }
+        }),
+    }
+  },
+}
+
+export const kafkaBatchFamilies: readonly Family[] = [batches, compression, pages]

@@ -10,6 +10,7 @@ import {
 } from '../../src/base/gen/log/v1/log.ts'
 import {
   ChangeStreamRequest,
+  CopyBatchesRequest,
   CopyStreamRequest,
   CreateStreamRequest,
   DeleteStreamRequest,
@@ -58,6 +59,7 @@ import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/clu
 import { LogHandlers, logMethods } from '../../src/wire/grpc/log.ts'
 import { encodeBatchResponse, encodeRecordResponse } from '../../src/wire/grpc/log-codec.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
+import { batchAtOffset } from '../backup/import/kafka/logs.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { SimDisk } from '../support/sim-disk.ts'
 import { FakeService } from '../wire/grpc/fake-service.ts'
@@ -392,6 +394,16 @@ const streamRequests: readonly (readonly [name: keyof typeof streamsMethods, byt
       CopyStreamRequest,
       CopyStreamRequest.fromPartial({ name: 'orders', offset: 7n, records: [{ value: Buffer.from('v') }] }),
     ),
+  ],
+  [
+    'copyBatches',
+    encodeMessage(CopyBatchesRequest, {
+      name: 'orders',
+      partition: 1,
+      offset: 7n,
+      endOffset: 10n,
+      batches: [batchAtOffset(8, ['v'])],
+    }),
   ],
   ['delete', encodeMessage(DeleteStreamRequest, { name: 'b' })],
 ]

@@ -63,6 +63,19 @@ export interface Difference {
   readonly detail?: string
 }
 
+/** What an import would copy. */
+export interface Preview {
+  readonly json: object
+  readonly text: string
+}
+
+export interface RecordCounts {
+  readonly written: number
+  /** An upper bound, because it counts offsets. */
+  readonly waiting: number
+  readonly compared: number
+}
+
 export interface ChangeSource {
   /** The databases that it may write to. */
   readonly databases: readonly number[]
@@ -76,7 +89,7 @@ export interface ChangeSource {
 export interface Source extends ChangeSource {
   /** Identifies the source in messages and across restarts. It contains no secret. */
   readonly name: string
-  /** Null unless the source is a Roundhouse cluster. */
+  /** The source is the destination if this is the destination's ID. Null if the source has none. */
   readonly clusterId: string | null
   /** Returns the IDs of its processes, and of the data that those replicate which are replicas. Absent if `name` is an ID. */
   identify?(): Promise<{ readonly processes: readonly string[]; readonly replicated: readonly string[] }>
@@ -93,6 +106,10 @@ export interface Source extends ChangeSource {
   whyEmpty?(): string | null
   /** Compares everything other than keys. */
   otherDifferences?(): AsyncIterable<Difference>
+  /** Writes nothing. Afterward, `remarks` has what would not be copied. */
+  preview?(): Promise<Preview>
+  /** Present if the source has no keys, so that its progress is reported in records. */
+  records?(): RecordCounts
   /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */
   remarks?(): { readonly notes: readonly string[]; readonly failures: readonly string[] }
 }

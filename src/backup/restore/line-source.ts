@@ -7,7 +7,7 @@ import { pack } from '../../base/lib/packed.ts'
 import { systemRandom } from '../../base/lib/prng.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { encodeEnvelope, prepareOperation } from '../../core/commands/machine/envelope.ts'
-import { fillArguments, streamFill } from '../../core/commands/streams/stream-fill.ts'
+import { fillArguments, inRuns, streamFill } from '../../core/commands/streams/stream-fill.ts'
 import { parseCall } from '../../core/commands/table.ts'
 import { encodeRecord } from '../../core/keyspace/streams/record.ts'
 import type { FenceLine } from '../format/lines.ts'
@@ -111,7 +111,7 @@ function targetOf(
                 some.map(() => 0),
               )[0]![1]
             : pack(some).bytes
-        for (const args of fillArguments(copy, packRun))
+        for (const args of fillArguments(inRuns(copy, packRun)))
           await call(streamFill.name, [...locate(stream, partition), ...args])
         return
       }

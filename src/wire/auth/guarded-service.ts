@@ -241,6 +241,7 @@ function guardedStreams(
     newProducerId: checked('newProducerId', authorizeAny),
     search: checked('search', consume),
     copy: checked('copy', name => authorizeAppend('admin', object(name))),
+    copyRuns: checked('copyRuns', name => authorizeAppend('admin', object(name))),
     operationOf: checked('operationOf', name => authorizeAppend('produce', object(name))),
     async find(name, ...args) {
       authorizeKnown(name)

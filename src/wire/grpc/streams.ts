@@ -7,6 +7,8 @@ import { invalid } from '../../base/errors.ts'
 import {
   ChangeStreamRequest,
   ChangeStreamResponse,
+  CopyBatchesRequest,
+  CopyBatchesResponse,
   CopyStreamRequest,
   CopyStreamResponse,
   CreateStreamRequest,
@@ -23,11 +25,14 @@ import {
   TruncateStreamResponse,
 } from '../../base/gen/roundhouse/v1/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { kafkaLimits } from '../../cluster/node/streams/batch.ts'
 import type { PartitionStatus, StreamService } from '../../cluster/node/streams/ports.ts'
 import { checkedPartitioner } from '../../core/metadata/streams.ts'
 import { compressionOf, configsField, withCompression } from '../../core/metadata/topic-configs.ts'
+import { expand } from '../kafka/memory-lines.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
+import { runsOf } from './copy-batches.ts'
 import { producedRecordOf } from './log-codec.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
@@ -41,9 +46,10 @@ export const streamsMethods = {
   delete: rawMethod(StreamsService.delete, DeleteStreamRequest),
   truncate: rawMethod(StreamsService.truncate, TruncateStreamRequest),
   copy: rawMethod(StreamsService.copy, CopyStreamRequest),
+  copyBatches: rawMethod(StreamsService.copyBatches, CopyBatchesRequest),
 }
 
-export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typeof streamsMethods> {
+export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handlers<typeof streamsMethods> {
   const unary = unaryOf(onUnexpected)
 
   return {
@@ -151,6 +157,23 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
           until,
         )
         return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })
+      },
+    ),
+
+    copyBatches: unary<CopyBatchesRequest>(
+      async ({ name, partition, offset, batches, endOffset }, { streams }) => {
+        const request = {
+          name,
+          batches,
+          from: toSafeInteger(offset, 'offset'),
+          to: toSafeInteger(endOffset, 'end_offset'),
+        }
+        const start = () => runsOf(streams, request)
+        const decode = () =>
+          expand(clock, { name: 'the batches of a copy', bytes: kafkaLimits.batchBytesMax, start })
+        return encodeMessage(CopyBatchesResponse, {
+          endOffset: BigInt(await streams.copyRuns(name, partition, decode)),
+        })
       },
     ),
   }

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { pack } from '../../../src/base/lib/packed.ts'
-import { fillArguments, fillersPerEntry } from '../../../src/core/commands/streams/stream-fill.ts'
+import { fillArguments, fillersPerEntry, inRuns } from '../../../src/core/commands/streams/stream-fill.ts'
 import { encodeRecord } from '../../../src/core/keyspace/streams/record.ts'
 import { linesOf } from '../../backup/one-shard.ts'
 import { Shard } from './shard.ts'
@@ -14,7 +14,9 @@ function callsFor(from: number, offsets: readonly number[], to: number) {
   const records = offsets.map(offset =>
     encodeRecord({ value: fromUtf8(`${offset}`), key: null, headers: [], type: 0 }),
   )
-  return fillArguments({ from, to, offsets, records, timesMs: offsets.map(() => 5) }, run => pack(run).bytes)
+  return fillArguments(
+    inRuns({ from, to, offsets, records, timesMs: offsets.map(() => 5) }, run => pack(run).bytes),
+  )
 }
 
 describe('a copy with aborted records', () => {

@@ -136,6 +136,8 @@ export class FakeStreams implements StreamService {
     return found.start
   }
 
+  copyRuns: StreamService['copyRuns'] = async (_name, _partition, decode) => (await decode()).to
+
   async copy(
     name: string,
     partition: number,

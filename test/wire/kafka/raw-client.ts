@@ -3,15 +3,13 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { FrameSplitter } from '../../../src/wire/kafka/codec/frames.ts'
-import { type ApiSchema, formatOf, hasFlexibleResponseHeader } from '../../../src/wire/kafka/codec/message.ts'
-import { KafkaReader } from '../../../src/wire/kafka/codec/reader.ts'
 import {
-  type Decoded,
-  type Encodable,
-  nullableString,
-  skipTaggedFields,
-} from '../../../src/wire/kafka/codec/schema.ts'
-import { KafkaWriter } from '../../../src/wire/kafka/codec/writer.ts'
+  type ApiSchema,
+  encodeRequest as encodeWithHeader,
+  readResponse,
+} from '../../../src/wire/kafka/codec/message.ts'
+import { KafkaReader } from '../../../src/wire/kafka/codec/reader.ts'
+import type { Decoded, Encodable } from '../../../src/wire/kafka/codec/schema.ts'
 import { topicIdsVersion } from '../../../src/wire/kafka/records/partitions.ts'
 import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../src/wire/kafka/sasl.ts'
 
@@ -28,15 +26,7 @@ export function encodeRequest<Schema extends ApiSchema>(
   correlationId = 0,
   clientId = 'test',
 ): Buffer {
-  const format = formatOf(schema, version)
-  const writer = new KafkaWriter()
-  writer.int16(schema.key)
-  writer.int16(version)
-  writer.int32(correlationId)
-  nullableString.codec.write(writer, clientId, { version, isFlexible: false })
-  if (format.isFlexible) writer.unsignedVarint(0)
-  schema.request.codec.write(writer, request, format)
-  return framed(writer.finish())
+  return encodeWithHeader(schema, { version, correlationId, clientId }, request)
 }
 
 /** Decodes a frame without its size. */
@@ -46,8 +36,7 @@ export function decodeResponse<Schema extends ApiSchema>(
   frame: Buffer,
 ): Decoded<Schema['response']> {
   const reader = new KafkaReader(frame.subarray(4))
-  if (hasFlexibleResponseHeader(schema, version)) skipTaggedFields(reader)
-  const response = schema.response.codec.read(reader, formatOf(schema, version))
+  const response = readResponse(reader, schema, version)
   if (reader.remaining > 0) throw new Error(`${reader.remaining} bytes follow the ${schema.name} response`)
   return response
 }

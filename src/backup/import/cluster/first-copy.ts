@@ -23,10 +23,11 @@ import { directoryStorage } from '../../objects/storage.ts'
 import type { Amounts } from '../../progress.ts'
 import { type RestoreTarget, restore } from '../../restore/restore.ts'
 import { isReserved } from '../follow/ledger.ts'
-import { type Context, namesIn } from './context.ts'
+import { namesIn } from '../streams/context.ts'
+import { catalogOf, groupsOf } from '../streams/reads.ts'
+import { streamEntry } from '../streams/streams-copy.ts'
+import type { Context } from './context.ts'
 import { type Position, parsePosition, positionText } from './position.ts'
-import { catalogOf, groupsOf } from './reads.ts'
-import { streamEntry } from './streams.ts'
 
 export interface FirstCopyPorts {
   backupSource(): Promise<BackupSource & { close(): void }>

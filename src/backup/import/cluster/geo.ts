@@ -11,11 +11,13 @@ import { nameOf } from '../../../core/keyspace/geo/object-rows.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import { restoreFences } from '../../restore/fences.ts'
 import { batchesOf } from '../../restore/streams/restore-streams.ts'
+import { namesIn } from '../streams/context.ts'
 import type { Cluster } from '../streams/ports.ts'
+import { callsMax, run } from '../streams/reads.ts'
 import { differingObjects } from './compare.ts'
-import { type Context, namesIn } from './context.ts'
+import type { Context } from './context.ts'
 import { Feed } from './feed.ts'
-import { callsMax, namespacesOf, objectsOf, run } from './reads.ts'
+import { namespacesOf, objectsOf } from './reads.ts'
 
 const geoLimits = {
   /** Each has a watch, and a connection allows 1,000 concurrent calls. */

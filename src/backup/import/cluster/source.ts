@@ -16,16 +16,16 @@ import type { Ledger } from '../follow/ledger.ts'
 import type { VanishedRule } from '../follow/vanished.ts'
 import type { Changes, Difference, KeyReader, Source, Subscription } from '../source.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
-import { isWritten } from '../streams/reads.ts'
+import { callsMax, catalogOf, groupsOf, isWritten, readerOf } from '../streams/reads.ts'
+import { checkRights } from '../streams/rights.ts'
+import { StreamsCopy, streamEntry } from '../streams/streams-copy.ts'
 import { differences } from './compare.ts'
 import type { Context } from './context.ts'
 import { Feed, milestoneOf } from './feed.ts'
 import { copyFirst, type FirstCopyPorts, firstCopyOf } from './first-copy.ts'
 import { fenceEntry, GeoCopy, missingObjects } from './geo.ts'
 import { divergedIn, isBehind, isContinued, type Position, parsePosition, positionText } from './position.ts'
-import { callsMax, catalogOf, fencesOf, groupsOf, namespacesOf } from './reads.ts'
-import { checkRights } from './rights.ts'
-import { StreamsCopy, streamEntry } from './streams.ts'
+import { fencesOf, namespacesOf } from './reads.ts'
 
 export interface ClusterSourceOptions extends Sides, FirstCopyPorts {
   readonly clusterId: string
@@ -144,7 +144,15 @@ export class ClusterSource implements Source {
     const { auditStream } = await catalogOf(target)
     const isCopied = (name: string) => name !== auditStream && filter.stream(name) !== null
     const { failures } = this
-    const context: Context = { source, target, isCopied, signal, failures, ledger: ledgerOf(this.name) }
+    const context: Context = {
+      source,
+      from: readerOf(source),
+      target,
+      isCopied,
+      signal,
+      failures,
+      ledger: ledgerOf(this.name),
+    }
     const now = await this.positionNow(signal)
     // A selection is read from the source directly, since a backup would have everything.
     const first = position === null && filter.isAll ? await firstCopyOf(context, now) : null

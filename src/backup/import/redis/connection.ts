@@ -1,9 +1,7 @@
 import { connect, type Socket } from 'node:net'
-import { connect as connectTls } from 'node:tls'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
-import type { Certificates } from '../../../base/net/tls/certificates.ts'
-import { tlsOptions } from '../../../base/net/tls/channel.ts'
+import { dial, type SourceTls, tlsFailure } from '../dial.ts'
 import { ErrorReply, isTooLarge, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
 
 export interface RedisEndpoint {
@@ -14,8 +12,7 @@ export interface RedisEndpoint {
   readonly database: number
   readonly user: string | null
   readonly password: string | null
-  /** Null for a plaintext connection. */
-  readonly tls: Pick<Certificates, 'chainPem' | 'keyPem' | 'caPem'> | null
+  readonly tls: SourceTls
 }
 
 /** A command name and its arguments, as bytes or ASCII strings. */
@@ -67,7 +64,8 @@ export class RedisConnection {
   private constructor(endpoint: RedisEndpoint, signal: AbortSignal) {
     this.endpoint = endpoint
     this.signal = signal
-    this.socket = dial(endpoint)
+    const { host, port, local, tls } = endpoint
+    this.socket = local === undefined ? dial(host, port, tls) : connect(local.path)
     this.socket.on('data', bytes => this.receive(bytes))
     this.socket.on('error', error => this.fail(this.failureOf(error)))
     this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
@@ -215,7 +213,7 @@ export class RedisConnection {
   }
 
   private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
-    const why = this.endpoint.tls === null ? null : tlsFailure(error)
+    const why = this.endpoint.tls === null ? null : tlsFailure(error, 'redis')
     if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
     // A host name with several addresses produces one error per address.
     const reason = systemReason(error.errors?.[0] ?? error)
@@ -248,21 +246,4 @@ export class RedisConnection {
 function encode(command: RedisCommand): string {
   const words = command.map(word => (typeof word === 'string' ? word : word.toString('latin1')))
   return `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
-}
-
-function dial({ host, port, local, tls }: RedisEndpoint): Socket {
-  if (local !== undefined) return connect(local.path)
-  if (tls === null) return connect({ host, port, noDelay: true, autoSelectFamily: true })
-  const { ALPNProtocols: _, ...options } = tlsOptions(host, tls)
-  return connectTls({ ...options, port })
-}
-
-/** Returns null if the error is not related to TLS. */
-function tlsFailure({ code = '', message }: NodeJS.ErrnoException): string | null {
-  if (/wrong version number/i.test(message))
-    return 'the server does not use TLS; use redis:// instead of rediss://'
-  if (/SELF_SIGNED|UNABLE_TO_(GET|VERIFY)/.test(code))
-    return `its certificate is signed by an unknown CA; pass that CA with --from-tls-ca-path (${code})`
-  if (/^(ERR_(SSL|TLS)|CERT)_|^EPROTO$/.test(code)) return `${message} (${code})`
-  return null
 }

@@ -5,6 +5,7 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { Failures } from '../failures.ts'
 import type { ChangeSource, Changes, KeyReader, Subscription } from '../source.ts'
 import type { Sides } from './ports.ts'
+import { readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror, type StreamOptions } from './stream-mirror.ts'
 
 export interface MirrorOptions extends Sides, Pick<StreamOptions, 'skipGaps' | 'signal'> {
@@ -69,7 +70,7 @@ export class Mirror implements ChangeSource {
 
   /** Opens the streams that are new, and returns the numbers of partitions by name. */
   private async discover(): Promise<Map<string, number>> {
-    const { source, isWanted, skipGaps, signal } = this.options
+    const { source, target, isWanted, skipGaps, signal } = this.options
     const listed = await source
       .call('read', StreamsClient, streams => streams.list, {})
       // The request has no arguments, so this error means that the source does not know the method.
@@ -79,7 +80,7 @@ export class Mirror implements ChangeSource {
     for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
       await this.failures.attempt(`stream ${stream.name}`, async () => {
         const options = { skipGaps, signal, isPlainLog: listed === null, checksGaps: true }
-        const mirror = await StreamMirror.open(stream, this.options, options)
+        const mirror = await StreamMirror.open(stream, { from: readerOf(source), target }, options)
         const { partitions } = mirror.copy
         if (partitions > stream.partitions)
           throw mirror.rejection(

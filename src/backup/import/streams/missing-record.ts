@@ -1,9 +1,9 @@
 /** A restore aborts the Kafka transactions that were open in its backup. This finds those that the source committed later. */
 import type { Record } from '../../../base/gen/log/v1/log.ts'
-import type { Cluster, Sides } from './ports.ts'
-import { consume } from './reads.ts'
+import type { StreamReader, StreamSides } from './ports.ts'
+import { readerOf } from './reads.ts'
 
-interface Search extends Sides {
+interface Search extends StreamSides {
   readonly stream: string
   readonly partition: number
   readonly signal: AbortSignal
@@ -20,7 +20,7 @@ export async function missingRecord(
   search: Search,
   { from, to, isCompacted }: { from: number; to: number; isCompacted: boolean },
 ): Promise<number | undefined> {
-  const [ours, theirs] = [readerOf(search.target, search), readerOf(search.source, search)]
+  const [ours, theirs] = [cursorOf(readerOf(search.target), search), cursorOf(search.from, search)]
   /** By key. The copy may have compacted a record that a later one supersedes. */
   const missing = new Map<string | undefined, number>()
   for (let offset = from; offset < to; offset++) {
@@ -39,9 +39,9 @@ export async function missingRecord(
 const isOldTombstone = ({ isNull, value, timestampMs }: Record): boolean =>
   (isNull ?? value.length === 0) && timestampMs <= Date.now() - tombstoneMs
 
-/** The reader returns the first record at or after an offset. Its offsets must not decrease. */
-function readerOf(
-  cluster: Cluster,
+/** The cursor returns the first record at or after an offset. Its offsets must not decrease. */
+function cursorOf(
+  reader: StreamReader,
   { stream, partition, signal }: Search,
 ): (offset: number) => Promise<Record> {
   let descending: Record[] = []
@@ -49,9 +49,7 @@ function readerOf(
     while (descending.length > 0 && descending.at(-1)!.offset < offset) descending.pop()
     if (descending.length === 0) {
       signal.throwIfAborted()
-      descending = (
-        await consume(cluster, { stream, partition, offset: BigInt(offset), batches: true })
-      ).reverse()
+      descending = [...(await reader.read({ stream, partition, offset })).records()].reverse()
     }
     return descending.at(-1)!
   }

@@ -3,8 +3,9 @@ import { Record } from '../../../base/gen/log/v1/log.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import { missingRecord } from './missing-record.ts'
-import type { Cluster, Sides } from './ports.ts'
-import { consume, describe, type Range, rangeOf, readBytes } from './reads.ts'
+import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
+import { describe, firstRecord, pageOf, type Range, rangeOf, readBytes, readerOf } from './reads.ts'
+import { isSameRecord } from './same-record.ts'
 
 /**
  * Mirrors one partition: reads from the source at the offset where the copy ends, and appends the records at the same
@@ -17,7 +18,7 @@ import { consume, describe, type Range, rangeOf, readBytes } from './reads.ts'
  *
  * The copy stops at the source's first open Kafka transaction. Aborted records take their offsets in it too.
  */
-export interface PartitionOptions extends Sides {
+export interface PartitionOptions extends StreamSides {
   readonly stream: string
   /** The stream's ID at the source, or 0 for a plain log. */
   readonly streamId: bigint
@@ -59,6 +60,8 @@ const recordsMax = 5_000
 const appendBytesMax = 4 * 2 ** 20
 /** A plain log returns one record per call, so this many calls are made together. */
 const plainCallsMax = 256
+/** A gap that compaction may have left is filled like one of aborted records only up to this length. */
+const filledGapMax = 50_000
 
 export const recreatedText =
   'it was deleted and recreated at the source; delete it here too, and restart the mirror'
@@ -114,8 +117,9 @@ export class PartitionMirror {
         }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
-        await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
-        return source && (await this.copyAbortedTail(source))
+        const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
+        if (source && reached >= source.end) await this.copyAbortedTail(source)
+        return
       } catch (error) {
         this.isTrusted = false
         if (hasCode(error, 'STREAM_REMADE')) throw this.rejection(recreatedText)
@@ -174,13 +178,13 @@ export class PartitionMirror {
     }
     const tail = Math.max(copy.end, source?.start ?? 0)
     if (source !== null && tail < Math.min(next, source.end)) {
-      const { offset } = await this.one(this.options.source, tail)
-      if (offset < next) throw this.lacks(offset)
+      const lacking = await this.one(this.options.from, tail, next)
+      if (lacking !== undefined) throw this.lacks(lacking.offset)
     }
     const last = copy.end - 1
     if (last < copy.start || (source !== null && last < source.start)) return
     if (source !== null && last >= source.end) throw this.notACopy(`record ${last} is aborted at the source`)
-    const theirs = await this.one(this.options.source, last).catch((error: unknown) => {
+    const theirs = await this.one(this.options.from, last, last + 1).catch((error: unknown) => {
       // A plain log does not report its range, so retries would fail silently forever.
       if (isPlainLog && isRange(error))
         throw this.rejection(
@@ -188,18 +192,19 @@ export class PartitionMirror {
         )
       throw error
     })
-    // The source has compacted this record away and returned a later one.
-    if (!isPlainLog && Number(theirs.offset) !== last) return
-    const ours = await this.one(this.options.target, last)
-    const isSame =
-      Buffer.compare(theirs.value, ours.value) === 0 &&
-      (isPlainLog || (theirs.crc !== undefined && theirs.crc === ours.crc))
+    // The source has compacted this record away.
+    if (theirs === undefined) return
+    const ours = (await this.one(readerOf(this.options.target), last))!
+    const isSame = theirs.value.equals(ours.value) && (isPlainLog || isSameRecord(theirs, ours))
     if (!isSame) throw this.notACopy(`record ${last} differs`)
   }
 
-  private async one(cluster: Cluster, offset: number): Promise<Record> {
-    const { stream, partition } = this.options
-    return (await consume(cluster, { stream, partition, offset: BigInt(offset) }))[0]!
+  private async one(reader: StreamReader, offset: number, end = Number.POSITIVE_INFINITY) {
+    const { stream, partition, isPlainLog } = this.options
+    const at = { stream, partition, offset }
+    // A plain log may return any offset with a record.
+    if (isPlainLog) return [...(await reader.read(at, true)).records()][0]
+    return await firstRecord(reader, at, end)
   }
 
   private async skipTo(copy: Range, to: number): Promise<void> {
@@ -243,24 +248,62 @@ export class PartitionMirror {
     this.start = start
   }
 
-  private async copyTo(end: number, untilMs: number): Promise<void> {
-    const read = async (from: number, previous: readonly Record[]) =>
-      from < end && performance.now() < untilMs ? await this.read(from, previous) : []
-    for (let records = await read(this.progress.next, []); records.length > 0; ) {
-      const following = read(Number(records.at(-1)!.offset) + 1, records)
+  /** Returns the offset up to which the source was read. */
+  private async copyTo(end: number, untilMs: number): Promise<number> {
+    const read = async (from: number, previous?: Page) =>
+      from < end && performance.now() < untilMs ? await this.read(from, previous) : null
+    let from = this.progress.next
+    for (let page = await read(from); page !== null; ) {
+      const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
       following.catch(() => {})
-      for (const some of inAppends(records)) await this.append(some)
+      await this.appendPage(page, from)
       this.options.signal.throwIfAborted()
-      records = await following
+      from = page.next
+      page = await following
     }
+    return from
+  }
+
+  /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */
+  private async appendPage(page: Page, from: number): Promise<void> {
+    const { progress } = this
+    const fills = (page.areGapsAborted ?? this.areGapsAborted) && from - progress.next <= filledGapMax
+    if (fills && page.batches !== undefined && (await this.appendBatches(page.batches, page.next))) return
+    for (const some of inAppends(page.records(progress.next))) await this.append(some, fills)
+  }
+
+  /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that is too large for that. */
+  private async appendBatches(batches: readonly KafkaBatch[], end: number): Promise<boolean> {
+    const { target, stream: name, partition } = this.options
+    const { progress } = this
+    // The node may take only the first few batches.
+    for (let left = batches; progress.next < end; left = left.filter(({ from }) => from >= progress.next)) {
+      const request = {
+        name,
+        partition,
+        offset: BigInt(progress.next),
+        batches: left.map(({ bytes }) => bytes),
+        endOffset: BigInt(end),
+      }
+      const response = await target
+        .call('write', StreamsClient, streams => streams.copyBatches, request)
+        .catch(error => (hasCode(error, 'TOO_LARGE') ? null : Promise.reject(error)))
+      if (response === null) return false
+      progress.next = Number(response.endOffset)
+      for (const { from, to, bytes } of left.filter(({ to }) => to <= progress.next)) {
+        progress.copied += to - from
+        progress.bytes += bytes.length
+      }
+    }
+    return true
   }
 
   /** A Kafka group can be positioned after these records, and their removal at the source must not look like a loss. */
-  private async copyAbortedTail({ end, stable }: Range): Promise<void> {
+  private async copyAbortedTail({ stable }: Range): Promise<void> {
     const { target, stream: name, partition } = this.options
     const { next } = this.progress
-    if (next < end || next >= stable) return
+    if (next >= stable) return
     const request = {
       name,
       partition,
@@ -273,11 +316,11 @@ export class PartitionMirror {
     this.progress.next = stable
   }
 
-  /** A plain log does not report its end, which is the first offset that it lacks. `previous` sizes its read. */
-  private async read(from: number, previous: readonly Record[]): Promise<Record[]> {
-    const { source, stream, streamId, partition, isPlainLog } = this.options
-    if (!isPlainLog)
-      return await consume(source, { stream, streamId, partition, offset: BigInt(from), batches: true })
+  /** A plain log does not report its end, which is the first offset that it lacks. `before` sizes its read. */
+  private async read(from: number, before: Page | undefined): Promise<Page | null> {
+    const { from: source, stream, streamId, partition, isPlainLog } = this.options
+    if (!isPlainLog) return await source.read({ stream, streamId, partition, offset: from })
+    const previous = [...(before?.records() ?? [])]
     const fitting = Math.floor(readBytes / Math.max(1, ...previous.map(bytesOf)))
     const length = Math.max(1, Math.min(8 * previous.length, fitting, plainCallsMax))
     const found = await Promise.all(
@@ -285,10 +328,11 @@ export class PartitionMirror {
         this.one(source, from + i).catch(error => (isRange(error) ? null : Promise.reject(error))),
       ),
     )
-    return found.slice(0, [...found, null].indexOf(null)) as Record[]
+    const records = found.slice(0, [...found, null].indexOf(null)) as Record[]
+    return records.length === 0 ? null : pageOf(records)
   }
 
-  private async append(records: readonly Record[]): Promise<void> {
+  private async append(records: readonly Record[], fills: boolean): Promise<void> {
     const { stream, partition, isPlainLog } = this.options
     const { progress } = this
     let due = progress.next
@@ -302,7 +346,7 @@ export class PartitionMirror {
     }
     await this.options.beforeAppend()
     const nowMs = BigInt(Date.now())
-    // A plain log has no timestamps, so the time of copying is used.
+    // A plain log and Kafka report no time of the append, so the time of copying is used.
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
     const offsets = hasGaps ? records.map(({ offset }) => offset) : []
     const request = {
@@ -311,7 +355,7 @@ export class PartitionMirror {
       offset: BigInt(progress.next),
       records: timed,
       offsets,
-      ...(hasGaps && this.areGapsAborted && { endOffset: BigInt(due) }),
+      ...(hasGaps && fills && { endOffset: BigInt(due) }),
     }
     const { endOffset } = await this.options.target.call(
       'write',
@@ -328,17 +372,18 @@ export class PartitionMirror {
 const isRange = (error: unknown) => hasCode(error, 'OFFSET_OUT_OF_RANGE')
 
 /** Splits records into the largest batches that one append accepts, in order. */
-function* inAppends(records: readonly Record[]): Generator<readonly Record[]> {
-  let from = 0
+function* inAppends(records: Iterable<Record>): Generator<readonly Record[]> {
+  let some: Record[] = []
   let bytes = 0
-  for (const [i, record] of records.entries()) {
+  for (const record of records) {
     const more = bytesOf(record)
-    if (i > from && (i - from >= recordsMax || bytes + more > appendBytesMax)) {
-      yield records.slice(from, i)
-      from = i
+    if (some.length > 0 && (some.length >= recordsMax || bytes + more > appendBytesMax)) {
+      yield some
+      some = []
       bytes = 0
     }
+    some.push(record)
     bytes += more
   }
-  if (from < records.length) yield records.slice(from)
+  if (some.length > 0) yield some
 }

@@ -1,7 +1,17 @@
+/** Reads the streams and groups of a cluster. */
+import { setTimeout as pause } from 'node:timers/promises'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { ConsumeRequest, LogClient, type Record } from '../../../base/gen/log/v1/log.ts'
-import { type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
-import type { Cluster } from './ports.ts'
+import {
+  type ListStreamsResponse,
+  type Stream,
+  type StreamPartition,
+  StreamsClient,
+} from '../../../base/gen/roundhouse/v1/streams.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { decodeBytes, readValue } from '../../../client/commands/reply.ts'
+import type { KafkaOffset } from '../../../core/keyspace/groups/kafka/messages.ts'
+import type { Cluster, Offsets, Page, Position, StreamReader } from './ports.ts'
 
 /** The size limit of one response. */
 export const readBytes = 1024 * 1024
@@ -35,11 +45,101 @@ export function rangeOf(partition: StreamPartition): Range {
   }
 }
 
-/** Returns at least one record, and only one without `batches`. Throws OFFSET_OUT_OF_RANGE. */
-export async function consume(cluster: Cluster, given: Partial<ConsumeRequest>): Promise<Record[]> {
-  const request = ConsumeRequest.fromPartial({ ...given, maxBytes: readBytes, linearizable: true })
-  const { record, records } = await cluster.call('read', LogClient, log => log.consume, request)
-  if (record === undefined && records.length === 0)
-    throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
-  return record === undefined ? records : [record]
+/** The limits of concurrent calls: those that a node passes to several shards, and those for one shard. */
+export const callsMax = { wide: 16, narrow: 256 } as const
+
+const retryMs = 100
+
+export type Pairs = [name: Buffer, value: Buffer][]
+
+export async function run<Reply>(
+  cluster: Cluster,
+  command: string,
+  args: readonly (string | Uint8Array)[] = [],
+) {
+  return readValue(await cluster.run(command, args), decodeBytes) as Reply
 }
+
+/** Throws NOT_READY instead of returning an outdated list. */
+export async function catalogOf(cluster: Cluster): Promise<ListStreamsResponse> {
+  for (
+    const untilMs = performance.now() + cluster.timeoutMs;
+    performance.now() < untilMs;
+    await pause(retryMs)
+  ) {
+    const catalog = await cluster.call('read', StreamsClient, streams => streams.list, {})
+    if (catalog.isStale !== true) return catalog
+  }
+  throw new RoundhouseError('NOT_READY', {
+    why: `${cluster.address} cannot read the current list of streams`,
+  })
+}
+
+/** See `StreamReader.groups`. */
+export async function groupsOf(cluster: Cluster, streams: readonly Stream[]): Promise<Map<string, Offsets>> {
+  const names = new Map(streams.map(({ id, name }) => [Number(id), name]))
+  const listed = streams.length === 0 ? [] : await run<Pairs>(cluster, 'GROUP.LIST')
+  const groups = await inParallel(listed, callsMax.narrow, async ([group]) => {
+    // This reads native groups too, and only this has the metadata and the epoch.
+    const json = await run(cluster, 'GROUP.KAFKA.OFFSETS', [group, '{"streams":null}'])
+    const offsets = (JSON.parse(String(json)) as KafkaOffset[]).flatMap(
+      ({ stream: id, leaderEpoch, ...rest }) => {
+        const stream = names.get(id)
+        if (stream === undefined || rest.offset < 0) return []
+        return [[`${stream}/${rest.partition}`, { stream, ...rest, leader_epoch: leaderEpoch }] as const]
+      },
+    )
+    return [group.toString('latin1'), new Map(offsets)] as const
+  })
+  return new Map(groups.filter(([, offsets]) => offsets.size > 0))
+}
+
+/** `records` must not be empty. */
+export const pageOf = (records: readonly Record[]): Page => ({
+  next: Number(records.at(-1)!.offset) + 1,
+  records: () => records,
+})
+
+export function readerOf(cluster: Cluster): StreamReader {
+  return {
+    list: async name =>
+      (
+        await (name === undefined
+          ? catalogOf(cluster)
+          : cluster.call('read', StreamsClient, each => each.list, { name }))
+      ).streams,
+    describe: name => describe(cluster, name),
+    groups: streams => groupsOf(cluster, streams),
+    async read(at, isSingle = false) {
+      const request = ConsumeRequest.fromPartial({
+        ...at,
+        offset: BigInt(at.offset),
+        ...(!isSingle && { batches: true }),
+        maxBytes: readBytes,
+        linearizable: true,
+      })
+      const { record, records } = await cluster.call('read', LogClient, log => log.consume, request)
+      if (record === undefined && records.length === 0)
+        throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
+      return pageOf(record === undefined ? records : [record])
+    },
+  }
+}
+
+/** Yields the records from a position up to `end`. */
+export async function* recordsOf(
+  reader: StreamReader,
+  at: Position,
+  end: number,
+  isSingle = false,
+): AsyncGenerator<Record, undefined> {
+  for (let { offset } = at; offset < end; ) {
+    const page = await reader.read({ ...at, offset }, isSingle)
+    for (const record of page.records()) if (record.offset < end) yield record
+    offset = page.next
+  }
+}
+
+/** Returns the first record from a position up to `end`, if there is one. */
+export const firstRecord = async (reader: StreamReader, at: Position, end: number) =>
+  (await recordsOf(reader, at, end, true).next()).value

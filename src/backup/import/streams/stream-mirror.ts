@@ -9,7 +9,7 @@ import {
 } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } from './partition-mirror.ts'
-import type { Sides } from './ports.ts'
+import type { StreamSides } from './ports.ts'
 import { describe } from './reads.ts'
 
 export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal'>
@@ -24,10 +24,10 @@ export class StreamMirror {
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
-  private readonly sides: Sides
+  private readonly sides: StreamSides
   private readonly options: StreamOptions
 
-  private constructor({ name, id }: Stream, copy: Stream, sides: Sides, options: StreamOptions) {
+  private constructor({ name, id }: Stream, copy: Stream, sides: StreamSides, options: StreamOptions) {
     this.name = name
     this.id = id
     this.copy = copy
@@ -36,7 +36,7 @@ export class StreamMirror {
   }
 
   /** Creates the copy unless it exists. It has no `parts` yet. */
-  static async open(stream: Stream, sides: Sides, options: StreamOptions): Promise<StreamMirror> {
+  static async open(stream: Stream, sides: StreamSides, options: StreamOptions): Promise<StreamMirror> {
     const { name, partitions, retentionMs, retentionBytes, compactAfterMs } = stream
     const request = {
       name,
@@ -109,7 +109,7 @@ export class StreamMirror {
   private async describe(): Promise<Ranges[]> {
     const { name, id, parts, sides } = this
     const copy = parts.every(({ isTrusted }) => isTrusted) ? null : await describe(sides.target, name)
-    const source = this.options.isPlainLog ? null : await describe(sides.source, name)
+    const source = this.options.isPlainLog ? null : await sides.from.describe(name)
     const sourceId = source?.stream?.id ?? id
     if (sourceId > id) throw this.rejection(recreatedText)
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
@@ -123,9 +123,7 @@ export class StreamMirror {
   /** Runs before each append, because the copy must not compact records that the source keeps. */
   private async followCompaction(): Promise<void> {
     if (this.options.isPlainLog || this.copy.compactAfterMs === undefined) return
-    const { streams } = await this.sides.source.call('read', StreamsClient, each => each.list, {
-      name: this.name,
-    })
+    const streams = await this.sides.from.list(this.name)
     if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
     await this.change({ compactAfterMs: 0n })
     if (this.copy.compactAfterMs !== undefined)

@@ -6,6 +6,7 @@ import type { Packed } from '../../../base/lib/packed.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Slices } from '../../../base/lib/slices.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
+import type { RunsCopy } from '../../../core/commands/streams/stream-fill.ts'
 import type { OpenTransaction } from '../../../core/keyspace/streams/partition-transactions.ts'
 import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
 import type { RecordBody } from '../../../core/keyspace/streams/record.ts'
@@ -267,6 +268,8 @@ export interface StreamService {
     offsets: readonly number[] | null,
     end?: number,
   ): Promise<number>
+  /** Like `copy` with `end`, for encoded records. `decode` runs once the caller is authorized and the stream is known. */
+  copyRuns(stream: string, partition: number, decode: () => Promise<RunsCopy>): Promise<number>
   /** Returns the operation that appends these records, for use in an atomic entry. */
   operationOf(stream: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation>
   /**

@@ -7,7 +7,12 @@ import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { recordsIn } from '../../../core/commands/streams/records-reply.ts'
 import { streamBatch, streamCompressed } from '../../../core/commands/streams/stream-batch.ts'
-import { fillArguments, type SparseCopy, streamFill } from '../../../core/commands/streams/stream-fill.ts'
+import {
+  fillArguments,
+  inRuns,
+  type RunsCopy,
+  streamFill,
+} from '../../../core/commands/streams/stream-fill.ts'
 import {
   streamProduce,
   streamProduceOnce,
@@ -436,14 +441,20 @@ export class Streams implements StreamService {
     until?: number,
   ): Promise<number> {
     this.staging.rejectWrite(name)
-    if (until !== undefined)
-      return this.fill(await this.find(name, partition), {
+    if (until !== undefined) {
+      const location = await this.find(name, partition)
+      const codec = this.codecOf(location)
+      const packRun = (run: readonly Bytes[]) =>
+        (codec === null ? pack(run) : compressRecords(codec, [pack(run)])).bytes
+      const copy = {
         from: offset,
         to: until,
         offsets: offsets ?? range(offset, offset + records.length),
         timesMs: records.map(({ timestampMs }) => timestampMs),
         records: records.length === 0 ? [] : encodeBatch(records, copyLimits),
-      })
+      }
+      return this.fill(location, inRuns(copy, packRun))
+    }
     const encoded = encodeBatch(records, copyLimits)
     const location = await this.find(name, partition)
     const timesMs = records.map(({ timestampMs }) => timestampMs)
@@ -476,16 +487,20 @@ export class Streams implements StreamService {
     }
   }
 
-  private async fill(location: PartitionLocation, copy: SparseCopy): Promise<number> {
+  async copyRuns(name: string, partition: number, decode: () => Promise<RunsCopy>): Promise<number> {
+    this.staging.rejectWrite(name)
+    const location = await this.find(name, partition)
+    return this.fill(location, await decode())
+  }
+
+  private async fill(location: PartitionLocation, copy: RunsCopy): Promise<number> {
     const { router, timeoutMsMax } = this.options
     const { visibleEnd, stable } = await this.info(location)
     // A long gap takes several entries, and an earlier attempt may have appended some of them.
-    const isResumed = visibleEnd <= copy.from && copy.from < stable && stable <= (copy.offsets[0] ?? copy.to)
-    const codec = this.codecOf(location)
-    const packRun = (run: readonly Bytes[]) =>
-      (codec === null ? pack(run) : compressRecords(codec, [pack(run)])).bytes
+    const isResumed =
+      visibleEnd <= copy.from && copy.from < stable && stable <= (copy.runs[0]?.offset ?? copy.to)
     try {
-      for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy, packRun))
+      for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy))
         await router.execute(plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax))
     } catch (error) {
       throw await this.withRange(error, location, copy.from)

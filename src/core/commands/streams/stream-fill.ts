@@ -78,37 +78,59 @@ export interface SparseCopy extends OffsetRange {
   readonly records: readonly Bytes[]
 }
 
-/** Returns what follows the partition in each STREAM.FILL that the copy needs. Throws INVALID_ARGUMENT. */
-export function fillArguments(
+/** Consecutive records with one timestamp. */
+export interface CopiedRun {
+  readonly offset: number
+  readonly count: number
+  readonly timeMs: number
+  /** Packed records and compressed batches. */
+  readonly packed: Bytes
+}
+
+/** The committed runs among the offsets [from, to). */
+export interface RunsCopy extends OffsetRange {
+  readonly runs: readonly CopiedRun[]
+}
+
+export function inRuns(
   { from, to, offsets, timesMs, records }: SparseCopy,
   packRun: (records: readonly Bytes[]) => Bytes,
-): Bytes[][] {
-  const missing = to - from - records.length
+): RunsCopy {
+  // A compressed batch must not span a gap, and its records share a timestamp.
+  const starts = [...offsets.keys()].filter(
+    i => timesMs[i] !== timesMs[i - 1] || offsets[i] !== offsets[i - 1]! + 1,
+  )
+  const runs = starts.map((first, i) => {
+    const run = records.slice(first, starts[i + 1])
+    return { offset: offsets[first]!, count: run.length, timeMs: timesMs[first]!, packed: packRun(run) }
+  })
+  return { from, to, runs }
+}
+
+/** Returns what follows the partition in each STREAM.FILL that the copy needs. Throws INVALID_ARGUMENT. */
+export function fillArguments({ from, to, runs }: RunsCopy): Bytes[][] {
+  const missing = runs.reduce((left, run) => left - run.count, to - from)
   if (missing > fillersPerCopy)
     throw invalid(`copy with ${missing} aborted records`, `at most ${fillersPerCopy}`)
   const text = (number: number) => fromUtf8(String(number))
   const calls = [[text(from)]]
   let [next, left] = [from, fillersPerEntry]
-  const add = (offset: number, timeMs: number, run: readonly Bytes[]) => {
-    if (offset < next || offset + run.length > to)
+  // The last run fills the offsets after the last record. With a time of 0, these fillers take the timestamp of that record, so
+  // they do not raise the timestamp of the record that is copied next.
+  for (const { offset, count, timeMs, packed } of [
+    ...runs,
+    { offset: to, count: 0, timeMs: 0, packed: emptyBytes },
+  ]) {
+    if (offset < next || offset + count > to)
       throw invalid(`offset ${offset}`, `ascending offsets from ${from}, and below the end offset ${to}`)
     for (; offset - next > left; left = fillersPerEntry) {
       calls.at(-1)!.push(text(left), text(timeMs), emptyBytes)
       next += left
       calls.push([text(next)])
     }
-    calls.at(-1)!.push(text(offset - next), text(timeMs), run.length === 0 ? emptyBytes : packRun(run))
+    calls.at(-1)!.push(text(offset - next), text(timeMs), packed)
     left -= offset - next
-    next = offset + run.length
+    next = offset + count
   }
-  // A compressed batch must not span a gap, and its records share a timestamp.
-  const starts = [...offsets.keys()].filter(
-    i => timesMs[i] !== timesMs[i - 1] || offsets[i] !== offsets[i - 1]! + 1,
-  )
-  for (const [i, first] of starts.entries())
-    add(offsets[first]!, timesMs[first]!, records.slice(first, starts[i + 1]))
-  // Fills the offsets after the last record. With a time of 0, these fillers take the timestamp of that record, so they do not
-  // raise the timestamp of the record that is copied next.
-  add(to, 0, [])
   return calls
 }

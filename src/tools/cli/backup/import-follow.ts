@@ -87,9 +87,9 @@ export async function followOrCompare(
   const isComparing = input.options.compare === true
   const isFinishing = input.options.finish === true
   const [mode, ...others] = isComparing
-    ? ['--compare', 'follow', 'finish', 'overwrite', 'vanished', 'continue']
+    ? ['--compare', 'follow', 'finish', 'overwrite', 'vanished', 'continue', 'dry-run']
     : isFinishing
-      ? ['--finish', 'follow']
+      ? ['--finish', 'follow', 'dry-run']
       : ['this import, which resumes by itself']
   for (const flag of ['from-line', 'from-cursor', ...others].filter(flag => input.options[flag]))
     throw new UsageError([`--${flag} does not apply to ${mode}`])
@@ -144,6 +144,14 @@ export async function followOrCompare(
     if (!isSame && input.options.vanished === undefined && (await ledger.state()) === 'interrupted')
       throw otherServerError(source, ledger)
     if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
+    if (input.options['dry-run'] === true) {
+      const { json, text } = await source.preview!()
+      return printOutcome(
+        outcomeWith(json, () => text, new Map(), source, await unmatched()),
+        input,
+        shell,
+      )
+    }
     if (ledger !== own) log(`continuing the import of ${urlOf(ledger)}, which has read the same processes`)
     return await follow(source, isSame, selection, ledger, nodes, input, shell, log)
   }
@@ -278,11 +286,11 @@ async function follow(
       void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd()))
     }
     const phase = stop.aborted ? 'draining' : lag.phaseAt(performance.now(), follower.progress.behindMs)
+    const status = () => statusText(phase, follower, source.records?.())
     if (phase !== shown.phase && phase === 'draining') log('copying the rest; a second signal aborts')
     // A line that wraps could not be redrawn.
-    if (shell.stderr.isTerminal) shell.stderr.write(`\r\x1b[K\x1b[?7l${statusText(phase, follower)}\x1b[?7h`)
-    else if (phase !== shown.phase || performance.now() >= shown.atMs + statusEveryMs.pipe)
-      log(statusText(phase, follower))
+    if (shell.stderr.isTerminal) shell.stderr.write(`\r\x1b[K\x1b[?7l${status()}\x1b[?7h`)
+    else if (phase !== shown.phase || performance.now() >= shown.atMs + statusEveryMs.pipe) log(status())
     else return
     shown = { phase, atMs: performance.now() }
   }, statusEveryMs.terminal)
@@ -333,23 +341,36 @@ export const leftOutText = (leftOut: ReadonlyMap<string, LeftOut>, indent = '') 
   ).join('')
 
 function outcomeOf(follower: Follower, source: Source, unmatched: readonly Unmatched[]): Outcome {
-  const leftOut = follower.leftOutByReason()
+  const { written, deleted } = follower.progress
+  const records = source.records?.().written
+  const [json, counts] =
+    records === undefined
+      ? [{ written, deleted }, `${amount(written, 'write')} and ${amount(deleted, 'deletion')} of keys`]
+      : [{ records }, amount(records, 'record')]
+  const textOf = (complete: boolean) => `${complete ? 'up to date' : 'incomplete'} after ${counts}`
+  return outcomeWith(json, textOf, follower.leftOutByReason(), source, unmatched)
+}
+
+/** Adds what was not copied to the counts of an import or a dry run. */
+function outcomeWith(
+  counts: object,
+  textOf: (complete: boolean) => string,
+  leftOut: ReadonlyMap<string, LeftOut>,
+  source: Source,
+  unmatched: readonly Unmatched[],
+): Outcome {
   const { notes = [], failures = [] } = source.remarks?.() ?? {}
   const complete = leftOut.size + failures.length === 0 && !unmatched.some(({ isError }) => isError)
-  const { written, deleted } = follower.progress
   const json = {
     complete,
-    written,
-    deleted,
+    ...counts,
     left_out: leftOutJson(leftOut),
     not_imported: [...failures, ...notes],
     ...(unmatched.length > 0 && { unmatched: unmatched.map(({ text }) => text) }),
   }
-  const counts = `${amount(written, 'write')} and ${amount(deleted, 'deletion')} of keys`
-  const text = `${complete ? 'up to date' : 'incomplete'} after ${counts}`
   return {
     json,
-    text,
+    text: textOf(complete),
     notes:
       leftOutText(leftOut) +
       json.not_imported.map(each => `not imported: ${each}\n`).join('') +
@@ -426,9 +447,15 @@ async function compare(
     misses.length > 0 && (await source.streamNames?.())?.some(name => filter.stream(name) !== null)
   // A comparison of nothing confirms nothing.
   const hasMissed =
-    misses.some(({ isError }) => isError) || (misses.length > 0 && counts.keys === 0 && !hasStreams)
+    misses.some(({ isError }) => isError) ||
+    (misses.length > 0 && counts.keys === 0 && !hasStreams && !source.records?.().compared)
   const verdict = hasMissed ? 'check the selection' : 'no differences'
   const found = counts.differences === 0 ? verdict : amount(counts.differences, 'difference')
-  printResult(input, shell, counts, `compared ${amount(counts.keys, 'key')}: ${found}`)
+  const records = source.records?.().compared
+  const [json, compared] =
+    records === undefined
+      ? [counts, amount(counts.keys, 'key')]
+      : [{ records, differences: counts.differences }, amount(records, 'record')]
+  printResult(input, shell, json, `compared ${compared}: ${found}`)
   return counts.differences + failures.length === 0 && !hasMissed ? exitCodes.done : exitCodes.failed
 }

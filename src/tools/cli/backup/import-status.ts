@@ -1,6 +1,7 @@
 /** The status line of an import that follows its source. */
 import { databaseOf, nameOf } from '../../../backup/import/follow/backlog.ts'
 import type { Follower } from '../../../backup/import/follow/follower.ts'
+import type { RecordCounts } from '../../../backup/import/source.ts'
 import { quoted } from '../core/print.ts'
 
 /** A lag up to `idle` is always small. Up to `max`, it is small unless it has grown by more than `idle`. */
@@ -27,9 +28,11 @@ export class Lag {
   }
 }
 
-export function statusText(phase: string, { progress, backlog }: Follower): string {
+export function statusText(phase: string, { progress, backlog }: Follower, records?: RecordCounts): string {
   const { behindMs, written, deleted, waiting } = progress
   const behind = behindMs === null ? '' : `${(behindMs / 1_000).toFixed(1)} s behind, `
+  if (records !== undefined)
+    return `${phase}: ${behind}${records.waiting} records waiting, ${records.written} written`
   const text = `${phase}: ${behind}${waiting} keys waiting, ${written} written, ${deleted} deleted`
   const slowest = (phase === 'lagging' ? backlog.oldest(namedKeys) : []).map(
     id => quoted(nameOf(id).subarray(0, 60)) + (databaseOf(id) === 0 ? '' : ` in database ${databaseOf(id)}`),

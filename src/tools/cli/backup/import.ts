@@ -1,6 +1,7 @@
-/** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
+/** `import`: writes JSON lines (from `export`, a backup or another tool) or the data of a Redis, a Kafka or another cluster into a cluster. */
 
 import { createReadStream, statSync } from 'node:fs'
+import { mechanisms } from '../../../backup/import/kafka/sasl.ts'
 import { recognize } from '../../../backup/import/redis/rdb-file.ts'
 import { obstacleIn, ReplacedStreams } from '../../../backup/import/replaced-streams.ts'
 import { restoreFences } from '../../../backup/restore/fences.ts'
@@ -37,7 +38,7 @@ const lineBytesMax = 64 * 2 ** 20
 
 export const importSubcommand: Subcommand = {
   path: ['import'],
-  summary: 'Import data from JSON lines, Redis or another cluster',
+  summary: 'Import data from JSON lines, Redis, Kafka or another cluster',
   group: 'data',
   isWrite: true,
   maySucceedAfterSignal: () => true,
@@ -46,7 +47,7 @@ export const importSubcommand: Subcommand = {
       name: 'source',
       kind: 'optional',
       describe:
-        'A file with JSON lines or a JSON array (default: standard input), a Redis RDB file, redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or roundhouse://HOST:PORT',
+        'A file with JSON lines or a JSON array (default: standard input), a Redis RDB file, redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], kafka://HOST[:PORT], or roundhouse://HOST:PORT',
       offers: 'files',
     },
   ],
@@ -61,6 +62,10 @@ export const importSubcommand: Subcommand = {
       describe: 'Make the running --follow of this source copy the rest, and exit with its result',
       elsewhere: ['switch', 'cutover', 'drain'],
     },
+    'dry-run': {
+      kind: 'boolean',
+      describe: 'Write nothing, and list what an import from Kafka would and would not copy',
+    },
     continue: {
       kind: 'text',
       describe: 'Continue the import of this Redis URL, whose server the source has replaced',
@@ -69,10 +74,11 @@ export const importSubcommand: Subcommand = {
       kind: 'text',
       choices: ['keep', 'delete'],
       describe:
-        'If the source has lost many copied keys at once, keep or delete them here instead of stopping',
+        'If the source has lost many copied keys or topics at once, keep or delete them here instead of stopping',
     },
     ...selectionOptions,
-    exclude: { kind: 'list', describe: 'No keys with this prefix' },
+    prefix: { kind: 'list', describe: 'Only keys or Kafka topics with this prefix' },
+    exclude: { kind: 'list', describe: 'No keys or Kafka topics with this prefix' },
     'exclude-database': { kind: 'list', describe: 'Leave out this database of Redis or an RDB file' },
     as: { kind: 'text', describe: 'New prefix for the keys of one --prefix' },
     compare: {
@@ -99,6 +105,12 @@ export const importSubcommand: Subcommand = {
       kind: 'text',
       describe: 'Resume at this cursor, as printed by an interrupted Redis import',
     },
+    'from-sasl-mechanism': {
+      kind: 'text',
+      choices: mechanisms,
+      describe: 'How to log in to Kafka',
+      elsewhere: ['sasl-mechanism', 'sasl', 'mechanism'],
+    },
     ...sourceTlsOptionSpecs,
     ...outputOption,
     ...connectionOptions,
@@ -114,6 +126,7 @@ export const importSubcommand: Subcommand = {
     ],
     ['import redis://10.0.0.5:6379 --prefix bull: --database 1', 'gives a queue its own database'],
     ['import redis://10.0.0.5:6379 --compare', 'lists the keys that differ'],
+    ['import kafka://10.0.0.5:9092 --follow', 'copies topics and the offsets of groups; kafkas:// uses TLS'],
     [
       'import roundhouse://10.0.0.5:8080 --follow',
       'copies a whole cluster into one with any number of shards',
@@ -137,6 +150,12 @@ export const importSubcommand: Subcommand = {
     const mode = ['follow', 'finish', 'compare'].find(flag => input.options[flag] === true)
     if (input.options.continue !== undefined && (mode === undefined || !isRedisUrl(source)))
       throw new UsageError(['--continue needs a Redis URL and --follow'])
+    // It loads the Kafka protocol, which no other source needs.
+    if (source !== undefined && /^kafkas?:\/\//i.test(source))
+      return await (await import('./import-kafka.ts')).importKafka(source, input, shell)
+    for (const flag of ['dry-run', 'from-sasl-mechanism'])
+      if (input.options[flag] !== undefined)
+        throw new UsageError([`--${flag} needs a Kafka URL, such as kafka://HOST:9092`])
     if (isClusterUrl(source)) rejectExcludedDatabases(input)
     if (isClusterUrl(source)) return await importCluster(source, input, shell)
     if (mode !== undefined) {

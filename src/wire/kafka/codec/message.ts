@@ -13,6 +13,7 @@ import {
   type Decoded,
   type Encodable,
   type Format,
+  nullableString,
   skipTaggedFields,
   writePausing,
 } from './schema.ts'
@@ -101,4 +102,34 @@ export function* encodeResponse<Schema extends ApiSchema>(
   const frame = writer.finishParts()
   frame[0]!.writeInt32BE(sizeOf(frame) - 4)
   return frame
+}
+
+/** For a client. Returns the frame with its size. */
+export function encodeRequest<Schema extends ApiSchema>(
+  schema: Schema,
+  { version, correlationId, clientId }: Omit<RequestHeader, 'key'>,
+  request: Encodable<Schema['request']>,
+): Buffer {
+  const format = formatOf(schema, version)
+  const writer = new KafkaWriter()
+  writer.int32(0)
+  writer.int16(schema.key)
+  writer.int16(version)
+  writer.int32(correlationId)
+  nullableString.codec.write(writer, clientId, { version, isFlexible: false })
+  if (format.isFlexible) writer.unsignedVarint(0)
+  schema.request.codec.write(writer, request, format)
+  const frame = writer.finish()
+  frame.writeInt32BE(frame.length - 4)
+  return frame
+}
+
+/** For a client. Reads what follows the correlation ID. */
+export function readResponse<Schema extends ApiSchema>(
+  reader: KafkaReader,
+  schema: Schema,
+  version: number,
+): Decoded<Schema['response']> {
+  if (hasFlexibleResponseHeader(schema, version)) skipTaggedFields(reader)
+  return schema.response.codec.read(reader, formatOf(schema, version))
 }

@@ -9,9 +9,11 @@ export class KafkaReader {
   /** The number of array elements and tagged fields read so far. */
   elements = 0
   private readonly bytes: Buffer
+  private readonly countMax: number
   private position = 0
 
-  constructor(bytes: Buffer) {
+  constructor(bytes: Buffer, countMax = elementsMax) {
+    this.countMax = countMax
     this.bytes = bytes
   }
 
@@ -68,7 +70,7 @@ export class KafkaReader {
   count(count: number): number {
     if (count > this.remaining) throw new Malformed(`${count} elements do not fit in ${this.remaining} bytes`)
     this.elements += count
-    if (this.elements > elementsMax) throw new Malformed(`it has more than ${elementsMax} elements`)
+    if (this.elements > this.countMax) throw new Malformed(`it has more than ${this.countMax} elements`)
     return count
   }
 

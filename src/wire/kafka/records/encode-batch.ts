@@ -123,7 +123,8 @@ function compressedAt(found: Found, from: number, index: number): Encoded | null
 /**
  * Converts the records from `first` on that can share a batch. It ends at a gap that is too large for an offset delta.
  * Clients give all records of a `LogAppendTime` batch its one timestamp, so each append time needs a batch of its own.
- * Records that have a producer's timestamp keep it, as they do in Kafka if they are older than the config.
+ * Records that have a producer's timestamp keep it, as they do in Kafka if they are older than the config. An import
+ * stores Kafka's time of the append as both, so that the timestamp stays exact even if this cluster's clock is behind.
  */
 function* recordsFrom(
   found: Found,
@@ -133,7 +134,9 @@ function* recordsFrom(
 ): Pausable<Encoded> {
   const { stored } = found
   const appendTimeOf = (index: number) =>
-    usesAppendTime && positions.ofSlice(stored, index).producerTimestampMs < 0 ? positions.timestampMs : null
+    usesAppendTime && timeOf(positions.ofSlice(stored, index)) === positions.timestampMs
+      ? positions.timestampMs
+      : null
   const appendMs = appendTimeOf(first)
   const baseOffset = offsetAt(found, from, first)
   const isJoined = (index: number) =>

@@ -27,6 +27,7 @@ import { hotSpots, loadEstimate } from './hot-spots.ts'
 import { idle } from './idle.ts'
 import { interruptions } from './interruptions.ts'
 import { kafka } from './kafka.ts'
+import { kafkaImport } from './kafka-import.ts'
 import { kafkaTransactions } from './kafka-transactions.ts'
 import { large, largeRows } from './large.ts'
 import { type Part, sectionOf } from './markdown.ts'
@@ -44,6 +45,7 @@ const suites: readonly Suite[] = [
   delay,
   kafka,
   kafkaTransactions,
+  kafkaImport,
   queues,
   etcd,
   interruptions,
@@ -112,6 +114,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
 
 The queues, follow, large, redis and neighbors suites need redis-server in PATH, and the last also
 needs redis-benchmark and kcat.
+The kafka-import suite needs kcat, java and KAFKA_BROKER_CLASSPATH (see .ci/release).
 The etcd and interruptions suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
 (nghttp2-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.

@@ -272,6 +272,24 @@ export interface CopyStreamResponse {
   endOffset: bigint;
 }
 
+export interface CopyBatchesRequest {
+  name: string;
+  partition: number;
+  /** Where the previous copy ended. */
+  offset: bigint;
+  /**
+   * Batches that a Kafka producer may send, each with its base offset, in ascending order. Their records keep the
+   * producer's timestamps, and get the time of this append.
+   */
+  batches: Buffer[];
+  /** Where the copy ends. The offsets before it that no batch has are those of aborted transactions. */
+  endOffset: bigint;
+}
+
+export interface CopyBatchesResponse {
+  endOffset: bigint;
+}
+
 function createBaseStream(): Stream {
   return {
     name: "",
@@ -2427,6 +2445,173 @@ export const CopyStreamResponse: MessageFns<CopyStreamResponse> = {
   },
 };
 
+function createBaseCopyBatchesRequest(): CopyBatchesRequest {
+  return { name: "", partition: 0, offset: 0n, batches: [], endOffset: 0n };
+}
+
+export const CopyBatchesRequest: MessageFns<CopyBatchesRequest> = {
+  encode(message: CopyBatchesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.partition !== 0) {
+      writer.uint32(16).uint32(message.partition);
+    }
+    if (message.offset !== 0n) {
+      if (BigInt.asUintN(64, message.offset) !== message.offset) {
+        throw new globalThis.Error("value provided for field message.offset of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.offset);
+    }
+    for (const v of message.batches) {
+      writer.uint32(34).bytes(v!);
+    }
+    if (message.endOffset !== 0n) {
+      if (BigInt.asUintN(64, message.endOffset) !== message.endOffset) {
+        throw new globalThis.Error("value provided for field message.endOffset of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.endOffset);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CopyBatchesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCopyBatchesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.partition = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.offset = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.batches.push(Buffer.from(reader.bytes()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.endOffset = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CopyBatchesRequest>): CopyBatchesRequest {
+    return CopyBatchesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CopyBatchesRequest>): CopyBatchesRequest {
+    const message = createBaseCopyBatchesRequest();
+    message.name = object.name ?? "";
+    message.partition = object.partition ?? 0;
+    message.offset = (object.offset !== undefined && object.offset !== null) ? BigInt(object.offset) : 0n;
+    message.batches = object.batches?.map((e) => e) || [];
+    message.endOffset = (object.endOffset !== undefined && object.endOffset !== null) ? BigInt(object.endOffset) : 0n;
+    return message;
+  },
+};
+
+function createBaseCopyBatchesResponse(): CopyBatchesResponse {
+  return { endOffset: 0n };
+}
+
+export const CopyBatchesResponse: MessageFns<CopyBatchesResponse> = {
+  encode(message: CopyBatchesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.endOffset !== 0n) {
+      if (BigInt.asUintN(64, message.endOffset) !== message.endOffset) {
+        throw new globalThis.Error("value provided for field message.endOffset of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.endOffset);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CopyBatchesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCopyBatchesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.endOffset = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CopyBatchesResponse>): CopyBatchesResponse {
+    return CopyBatchesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CopyBatchesResponse>): CopyBatchesResponse {
+    const message = createBaseCopyBatchesResponse();
+    message.endOffset = (object.endOffset !== undefined && object.endOffset !== null) ? BigInt(object.endOffset) : 0n;
+    return message;
+  },
+};
+
 /** Manages streams. Use log.v1.Log to produce and consume records. */
 export type StreamsService = typeof StreamsService;
 export const StreamsService = {
@@ -2509,6 +2694,16 @@ export const StreamsService = {
     responseSerialize: (value: CopyStreamResponse): Buffer => Buffer.from(CopyStreamResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CopyStreamResponse => CopyStreamResponse.decode(value),
   },
+  /** Like Copy, for record batches in Kafka's format. It may append only the first few, and returns where it has ended. */
+  copyBatches: {
+    path: "/roundhouse.v1.Streams/CopyBatches" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CopyBatchesRequest): Buffer => Buffer.from(CopyBatchesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CopyBatchesRequest => CopyBatchesRequest.decode(value),
+    responseSerialize: (value: CopyBatchesResponse): Buffer => Buffer.from(CopyBatchesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CopyBatchesResponse => CopyBatchesResponse.decode(value),
+  },
 } as const;
 
 export interface StreamsServer extends UntypedServiceImplementation {
@@ -2528,6 +2723,8 @@ export interface StreamsServer extends UntypedServiceImplementation {
    * concurrent copies append each record only once. An empty partition may start at any offset.
    */
   copy: handleUnaryCall<CopyStreamRequest, CopyStreamResponse>;
+  /** Like Copy, for record batches in Kafka's format. It may append only the first few, and returns where it has ended. */
+  copyBatches: handleUnaryCall<CopyBatchesRequest, CopyBatchesResponse>;
 }
 
 export interface StreamsClient extends Client {
@@ -2644,6 +2841,22 @@ export interface StreamsClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CopyStreamResponse) => void,
+  ): ClientUnaryCall;
+  /** Like Copy, for record batches in Kafka's format. It may append only the first few, and returns where it has ended. */
+  copyBatches(
+    request: CopyBatchesRequest,
+    callback: (error: ServiceError | null, response: CopyBatchesResponse) => void,
+  ): ClientUnaryCall;
+  copyBatches(
+    request: CopyBatchesRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CopyBatchesResponse) => void,
+  ): ClientUnaryCall;
+  copyBatches(
+    request: CopyBatchesRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CopyBatchesResponse) => void,
   ): ClientUnaryCall;
 }
 

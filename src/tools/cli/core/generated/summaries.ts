@@ -47,7 +47,7 @@ export const summaries = [
   {"path":["verify"],"summary":"Compare the replicas of each shard, rebuild any that differ, and find damaged keys"},
   {"path":["backup"],"summary":"Back up the keys, streams and consumer groups of a running cluster"},
   {"path":["export"],"group":"data","summary":"Print all or selected keys and records as JSON lines"},
-  {"path":["import"],"group":"data","summary":"Import data from JSON lines, Redis or another cluster"},
+  {"path":["import"],"group":"data","summary":"Import data from JSON lines, Redis, Kafka or another cluster"},
   {"path":["restore"],"summary":"Restore a backup into a new cluster, or selected keys and streams into any cluster"},
   {"path":["slowlog"],"summary":"List the latest slow calls of all nodes and protocols, and where their time went"},
   {"path":["top"],"summary":"Show the keys, partitions, clients or commands that make the cluster busy"},

@@ -5,16 +5,17 @@ import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { restoreGroup } from '../../restore/restore-group.ts'
 import { batchesOf, offsetsPerCallMax } from '../../restore/streams/restore-streams.ts'
-import type { StreamMirror } from '../streams/stream-mirror.ts'
-import type { Context } from './context.ts'
-import { callsMax, groupsOf, type Offsets, run } from './reads.ts'
+import type { StreamsContext } from './context.ts'
+import type { Offsets } from './ports.ts'
+import { callsMax, groupsOf, run } from './reads.ts'
+import type { StreamMirror } from './stream-mirror.ts'
 
 export class GroupsCopy {
-  private readonly context: Context
+  private readonly context: StreamsContext
   /** The destination's offsets in the copied streams, or null if they must be read. */
   private written: ReadonlyMap<string, Offsets> | null = null
 
-  constructor(context: Context) {
+  constructor(context: StreamsContext) {
     this.context = context
   }
 

@@ -8,12 +8,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import type { PartitionMirror } from '../streams/partition-mirror.ts'
-import { consume, isWritten } from '../streams/reads.ts'
-import { partitionsAtOnce, StreamMirror } from '../streams/stream-mirror.ts'
-import { type Context, namesIn } from './context.ts'
-import { GroupsCopy } from './groups.ts'
-import { callsMax, catalogOf, groupsOf } from './reads.ts'
+import { namesIn, type StreamsContext } from './context.ts'
+import { GroupsCopy } from './groups-copy.ts'
+import type { PartitionMirror } from './partition-mirror.ts'
+import { callsMax, firstRecord, isWritten, readerOf } from './reads.ts'
+import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 
 /** Each truncation is an event of the destination, so those of retention are followed only this often. */
 const retentionMs = 60_000
@@ -37,7 +36,7 @@ const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
 export class StreamsCopy {
-  private readonly context: Context
+  private readonly context: StreamsContext
   private readonly overwrites: boolean
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
@@ -46,27 +45,32 @@ export class StreamsCopy {
   private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
 
-  private constructor(context: Context, overwrites: boolean) {
+  private constructor(context: StreamsContext, overwrites: boolean) {
     this.context = context
     this.overwrites = overwrites
     this.groups = new GroupsCopy(context)
   }
 
-  static async open(context: Context, overwrites: boolean): Promise<StreamsCopy> {
+  static async open(context: StreamsContext, overwrites: boolean): Promise<StreamsCopy> {
     const copy = new StreamsCopy(context, overwrites)
     for (const entry of await namesIn(context.ledger, 'streams')) copy.mirrors.set(String(entry), null)
     return copy
   }
 
+  get parts(): PartitionMirror[] {
+    return [...this.mirrors.values()].flatMap(mirror => mirror?.parts ?? [])
+  }
+
   /** Copies everything that the source had when it was called, and returns the streams that have not failed. */
   async sync(): Promise<readonly Stream[]> {
-    const { source, isCopied, failures } = this.context
-    const streams = (await catalogOf(source)).streams.filter(({ name }) => isCopied(name))
+    const { from, isCopied, failures, beforeDeleting } = this.context
+    const streams = (await from.list()).filter(({ name }) => isCopied(name))
     const entries = new Set(streams.map(streamEntry))
-    for (const entry of this.mirrors.keys())
-      if (!entries.has(entry)) await failures.attempt(`stream ${nameIn(entry)}`, () => this.delete(entry))
+    const gone = [...this.mirrors.keys()].filter(entry => !entries.has(entry))
+    beforeDeleting?.(gone.map(nameIn), this.mirrors.size)
+    for (const entry of gone) await failures.attempt(`stream ${nameIn(entry)}`, () => this.delete(entry))
     // Offsets are read before the ends of the partitions, so that no offset is ahead of the copied records.
-    const groups = await groupsOf(source, streams)
+    const groups = await from.groups(streams)
     const followsRetention = performance.now() - this.truncatedMs >= retentionMs
     if (followsRetention) this.truncatedMs = performance.now()
     const plans = await inParallel(streams, callsMax.wide, async stream =>
@@ -108,6 +112,7 @@ export class StreamsCopy {
 
   /** Copies the settings, and returns the partitions. */
   private async plan(stream: Stream) {
+    this.context.check?.(stream)
     const mirror = this.mirrors.get(streamEntry(stream)) ?? (await this.create(stream))
     await setDeletion(mirror, {})
     const { kafkaConfigs: configs, partitions: count } = stream
@@ -127,9 +132,9 @@ export class StreamsCopy {
 
   /** Whether the copy's own retention will delete its records before the source's start, once it is turned on. */
   private async isRetention({ name, retentionMs, retentionBytes }: Stream, range: StreamPartition) {
-    const last = { stream: name, partition: range.partition, offset: range.startOffset - 1n }
-    const [record] = await consume(this.context.target, last).catch(error =>
-      hasCode(error, 'OFFSET_OUT_OF_RANGE') ? [] : Promise.reject(error),
+    const last = { stream: name, partition: range.partition, offset: Number(range.startOffset) - 1 }
+    const record = await firstRecord(readerOf(this.context.target), last, Number.POSITIVE_INFINITY).catch(
+      error => (hasCode(error, 'OFFSET_OUT_OF_RANGE') ? undefined : Promise.reject(error)),
     )
     if (record === undefined) return false
     return (
@@ -147,8 +152,7 @@ export class StreamsCopy {
   /** Rethrows the error unless the source has deleted the stream meanwhile. The next wave deletes the copy. */
   private async requireDeleted({ id }: Stream, error: unknown): Promise<undefined> {
     const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
-    if (!mayBeDeleted || (await catalogOf(this.context.source)).streams.some(each => each.id === id))
-      throw error
+    if (!mayBeDeleted || (await this.context.from.list()).some(each => each.id === id)) throw error
     return undefined
   }
 

@@ -4,9 +4,8 @@ import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { isWritten } from '../streams/reads.ts'
-import type { Context } from './context.ts'
-import { callsMax, catalogOf } from './reads.ts'
+import type { StreamsContext } from './context.ts'
+import { callsMax, catalogOf, isWritten } from './reads.ts'
 
 /** No stream has this partition. */
 const noPartition = 2 ** 31 - 1
@@ -26,9 +25,9 @@ const denialOf = (probe: Promise<unknown>) =>
  * Logs the rights that the import may need later. `restores` means that the first copy is a restore of everything, which
  * cannot leave a stream out, so this throws IMPORT if one must be replaced and cannot be.
  */
-export async function checkRights(context: Context, restores: boolean, log: (line: string) => void) {
-  const { source, target, isCopied } = context
-  const names = (await catalogOf(source)).streams.map(({ name }) => name).filter(isCopied)
+export async function checkRights(context: StreamsContext, restores: boolean, log: (line: string) => void) {
+  const { from, target, isCopied } = context
+  const names = (await from.list()).map(({ name }) => name).filter(isCopied)
   if (names.length === 0) return
   const denials = await inParallel(names, callsMax.wide, name => {
     const request = { name, partition: noPartition, beforeOffset: 0n }

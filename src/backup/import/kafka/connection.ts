@@ -1,0 +1,205 @@
+import type { Socket } from 'node:net'
+import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { Malformed } from '../../../base/lib/byte-reader.ts'
+import { Fifo } from '../../../base/lib/fifo.ts'
+import { systemReason } from '../../../base/lib/system-reason.ts'
+import { splitAddress } from '../../../base/net/address.ts'
+import { apiVersionsSchema } from '../../../wire/kafka/api-versions.ts'
+import { FrameSplitter } from '../../../wire/kafka/codec/frames.ts'
+import { type ApiSchema, encodeRequest, readResponse } from '../../../wire/kafka/codec/message.ts'
+import { KafkaReader } from '../../../wire/kafka/codec/reader.ts'
+import type { Decoded, Encodable } from '../../../wire/kafka/codec/schema.ts'
+import { errorCodes } from '../../../wire/kafka/errors.ts'
+import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../wire/kafka/sasl.ts'
+import { dial, type SourceTls, tlsFailure } from '../dial.ts'
+import { authenticate, type Login } from './sasl.ts'
+
+export interface KafkaSecurity {
+  readonly tls: SourceTls
+  readonly login: Login | null
+}
+
+/** The timeout for the first response includes the time to connect. */
+const responseMsMax = { first: 10_000, later: 60_000 }
+/** Kafka's own limit for a request, and so for a batch. */
+const responseBytesMax = 100 * 2 ** 20
+/** The metadata of a partition with three replicas has seven elements. */
+const elementsMax = 5_000_000
+
+/** The versions that have the fields which the import needs, and that name topics. Kafka 1.1 has them all. */
+const versionsUsed: Readonly<Record<string, readonly [min: number, max: number]>> = {
+  ApiVersions: [0, 0],
+  SaslHandshake: [1, 1],
+  Metadata: [2, 12],
+  DescribeConfigs: [1, 4],
+  ListOffsets: [2, 7],
+  Fetch: [4, 12],
+  OffsetFetch: [2, 7],
+}
+
+interface Pending {
+  /** Throws Malformed. */
+  take(frame: Buffer): void
+  reject(error: unknown): void
+}
+
+/** A connection to one broker of the source. Requests are pipelined, and a broker responds to them in order. */
+export class KafkaConnection {
+  private readonly address: string
+  private readonly security: KafkaSecurity
+  private readonly socket: Socket
+  private readonly frames = new FrameSplitter()
+  private readonly pending = new Fifo<Pending>()
+  private readonly signal: AbortSignal
+  private readonly onAbort = () => this.fail(this.signal.reason)
+  /** The broker's versions by API key. */
+  private versions = new Map([[apiVersionsSchema.key, { minVersion: 0, maxVersion: 0 }]])
+  /** The timeout for the next response. */
+  private timer: NodeJS.Timeout | undefined
+  private requests = 0
+  private responses = 0
+  private failure: unknown = null
+
+  private constructor(address: string, security: KafkaSecurity, signal: AbortSignal) {
+    const { host, port } = splitAddress(address)
+    this.address = address
+    this.security = security
+    this.signal = signal
+    this.socket = dial(host, port, security.tls)
+    this.socket.on('data', bytes => this.receive(bytes))
+    this.socket.on('error', error => this.fail(this.failureOf(error)))
+    this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
+    signal.addEventListener('abort', this.onAbort, { once: true })
+  }
+
+  /** Logs in. The connection closes when `signal` aborts. Throws UNREACHABLE, TLS, UNAUTHENTICATED or IMPORT. */
+  static async open(address: string, security: KafkaSecurity, signal: AbortSignal): Promise<KafkaConnection> {
+    signal.throwIfAborted()
+    const connection = new KafkaConnection(address, security, signal)
+    try {
+      const { apiKeys } = await connection.call(apiVersionsSchema, {})
+      connection.versions = new Map(apiKeys.map(each => [each.apiKey, each]))
+      if (security.login !== null) await connection.logIn(security.login)
+      return connection
+    } catch (error) {
+      connection.fail(error)
+      throw error
+    }
+  }
+
+  get hasFailed(): boolean {
+    return this.failure !== null
+  }
+
+  /** The caller must check the error codes in the response. */
+  call<Schema extends ApiSchema>(
+    schema: Schema,
+    request: Encodable<Schema['request']>,
+  ): Promise<Decoded<Schema['response']>> {
+    return new Promise((resolve, reject) => {
+      if (this.failure !== null) return reject(this.failure)
+      const version = this.versionOf(schema)
+      const correlationId = ++this.requests | 0
+      this.socket.write(
+        encodeRequest(schema, { version, correlationId, clientId: 'roundhouse-import' }, request),
+      )
+      const take = (frame: Buffer) => {
+        const reader = new KafkaReader(frame, elementsMax)
+        if (reader.int32() !== correlationId) throw new Malformed('it responds to another request')
+        resolve(readResponse(reader, schema, version))
+      }
+      this.pending.push({ take, reject })
+      const ms = this.responses === 0 ? responseMsMax.first : responseMsMax.later
+      this.timer ??= setTimeout(
+        () => this.fail(this.unreachable(`no response within ${ms / 1_000} s${this.hint}`)),
+        ms,
+      )
+    })
+  }
+
+  private versionOf({ name, key, versions }: ApiSchema): number {
+    const [min, max] = versionsUsed[name] ?? versions
+    const { minVersion = 0, maxVersion = -1 } = this.versions.get(key) ?? {}
+    const version = Math.min(max, maxVersion)
+    if (version >= Math.max(min, minVersion)) return version
+    const why = `it supports none of the versions ${min} to ${max} of ${name}; the import needs Kafka 1.1 or later`
+    throw new RoundhouseError('IMPORT', { source: this.address, why })
+  }
+
+  private async logIn(login: Login): Promise<void> {
+    const rejected = (why: string) => new RemoteError('UNAUTHENTICATED', `${this.address} ${why}`)
+    const { errorCode, mechanisms } = await this.call(saslHandshakeSchema, { mechanism: login.mechanism })
+    if (errorCode === errorCodes.UNSUPPORTED_SASL_MECHANISM)
+      throw rejected(
+        `does not offer ${login.mechanism}; set --from-sasl-mechanism to one of ${mechanisms.join(', ')}`,
+      )
+    if (errorCode !== 0)
+      throw rejected('does not use SASL on this port; unset ROUNDHOUSE_FROM_USER, or use another port')
+    await authenticate(login, async message => {
+      const response = await this.call(saslAuthenticateSchema, { authBytes: Buffer.from(message) })
+      if (response.errorCode !== 0) throw rejected(`rejected the user or password: ${response.errorMessage}`)
+      return response.authBytes.toString()
+    })
+  }
+
+  private receive(bytes: Buffer): void {
+    this.timer?.refresh()
+    this.frames.push(bytes)
+    try {
+      for (
+        let frame = this.frames.next(responseBytesMax);
+        frame !== null;
+        frame = this.frames.next(responseBytesMax)
+      ) {
+        if (this.pending.length === 0) throw new Malformed('it responds to no request')
+        this.pending.first!.take(frame)
+        this.responses++
+        this.end()
+      }
+    } catch (error) {
+      if (!(error instanceof Malformed)) throw error
+      const why = `its response is invalid: ${error.message}${this.hint}`
+      this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
+    }
+  }
+
+  /** Suggests causes. Without a login, Kafka responds to ApiVersions and closes the connection at the next request. */
+  private get hint(): string {
+    const { tls, login } = this.security
+    if (this.responses === 1 && login === null)
+      return '; it may require SASL (ROUNDHOUSE_FROM_USER, ROUNDHOUSE_FROM_PASSWORD and --from-sasl-mechanism)'
+    if (this.responses > 0) return ''
+    return tls === null
+      ? '; it may not be Kafka, or may require TLS (kafkas://)'
+      : '; it may not support TLS (kafka://)'
+  }
+
+  private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
+    const why = this.security.tls === null ? null : tlsFailure(error, 'kafka')
+    if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
+    // A host name with several addresses produces one error per address.
+    const reason = systemReason(error.errors?.[0] ?? error)
+    return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
+  }
+
+  private unreachable(why: string): RoundhouseError {
+    return new RoundhouseError('UNREACHABLE', { address: `the Kafka broker ${this.address}`, why })
+  }
+
+  private fail(error: unknown): void {
+    if (this.failure !== null) return
+    this.failure = error
+    this.signal.removeEventListener('abort', this.onAbort)
+    this.socket.destroy()
+    while (this.pending.length > 0) this.end().reject(error)
+  }
+
+  /** Removes the oldest request and returns it. */
+  private end(): Pending {
+    if (this.pending.length === 1) {
+      clearTimeout(this.timer)
+      this.timer = undefined
+    }
+    return this.pending.shift()!
+  }
+}

@@ -1,0 +1,24 @@
+import type { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
+import type { Failures } from '../failures.ts'
+import type { Ledger } from '../follow/ledger.ts'
+import type { StreamSides } from './ports.ts'
+
+/** What the copies of the streams and groups of one subscription share. */
+export interface StreamsContext extends StreamSides {
+  readonly ledger: Ledger
+  readonly failures: Failures
+  /** Whether a stream is selected. The destination's audit stream cannot be copied into, so it must fail this or `check`. */
+  isCopied(stream: string): boolean
+  /** Throws if the stream cannot be copied. It runs before the copy is created or changed. */
+  check?(stream: Stream): void
+  /** Throws to keep the copies of `gone` streams that the source no longer has. */
+  beforeDeleting?(gone: readonly string[], copiedCount: number): void
+  readonly signal: AbortSignal
+}
+
+/** Returns all names of a space of the ledger, which must be small. */
+export async function namesIn(ledger: Ledger, space: string): Promise<Buffer[]> {
+  const names: Buffer[] = []
+  for await (const page of ledger.pages(space)) names.push(...page)
+  return names
+}

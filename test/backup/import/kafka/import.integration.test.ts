@@ -1,0 +1,265 @@
+/** `import kafka://` from the Kafka port of another cluster. broker.soak.test.ts uses Kafka itself. */
+import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { it, type TestContext } from 'node:test'
+import { gzipSync } from 'node:zlib'
+import { StreamsClient } from '../../../../src/base/gen/roundhouse/v1/streams.ts'
+import { connect } from '../../../../src/client/entry.ts'
+import { startCluster } from '../../../../src/testing.ts'
+import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
+import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
+import { offsetCommitSchema, offsetFetchSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
+import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
+import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
+import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
+import { RawProducer } from '../../../wire/kafka/producers/raw-producer.ts'
+import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
+import { batchOf, recordsOf } from '../../../wire/kafka/records/batches.ts'
+import { produceRequest } from '../../../wire/kafka/records/calls.ts'
+import { deadlineMs, start } from '../cluster/pair.ts'
+import { batchAtOffset } from './logs.ts'
+
+async function sideOf(t: TestContext) {
+  const cluster = await startCluster({ nodes: 1, shardCount: 2 })
+  const address = cluster.addresses[0]!
+  const [client, kafka] = await Promise.all([connect(address), RawKafkaClient.connect(address)])
+  t.after(async () => {
+    kafka.close()
+    await client.close()
+    await cluster.stop()
+  })
+  return {
+    address,
+    client,
+    kafka,
+    async create(name: string, configs: Record<string, string> = {}, numPartitions = 1) {
+      const topic = {
+        name,
+        numPartitions,
+        configs: Object.entries(configs).map(([name, value]) => ({ name, value })),
+      }
+      assert.equal((await kafka.call(createTopicsSchema, { topics: [topic] })).topics[0]!.errorCode, 0)
+    },
+    async send(name: string, batch: Buffer, partition = 0) {
+      const { topics } = await kafka.call(produceSchema, produceRequest(name, batch, partition))
+      assert.equal(topics[0]!.partitions[0]!.errorCode, 0)
+    },
+    /** Returns the first response of a partition, without the markers that move a consumer on. */
+    async fetch(name: string, partition = 0) {
+      const fetchOffset = (await client.streams.describe(name)).parts[partition]!.start!
+      const { topics } = await kafka.call(fetchSchema, {
+        topics: [{ name, partitions: [{ partition, fetchOffset }] }],
+      })
+      const { records, highWatermark, logStartOffset } = topics[0]!.partitions[0]!
+      return { records: recordsOf(records), highWatermark, logStartOffset, attributes: records?.[22] }
+    },
+  }
+}
+
+async function pairOf(t: TestContext) {
+  const [source, target] = await Promise.all([sideOf(t), sideOf(t)])
+  const run = (...flags: string[]) =>
+    start(t, { ROUNDHOUSE_NODE: target.address }, 'import', `kafka://${source.address}`, ...flags)
+  const exits = async (status: number, ...flags: string[]) => {
+    const { exit, out, err } = await run(...flags).ended
+    assert.equal(exit, status, out + err)
+    return out + err
+  }
+  const names = async () => (await target.client.streams.list()).map(({ name }) => name).sort()
+  return { source, target, run, exits, names }
+}
+
+it('an import from Kafka keeps records, offsets, gaps, configs and groups, and follows changes', async t => {
+  const { source, target, run, exits, names } = await pairOf(t)
+  await source.create('orders', { 'retention.ms': '3600000', 'segment.ms': '5000' }, 2)
+  await source.create('stamped', { 'message.timestamp.type': 'LogAppendTime' })
+  for (const name of ['paid', 'emptied']) await source.create(name)
+  await source.send(
+    'orders',
+    batchOf([
+      {
+        key: '',
+        value: null,
+        headers: [
+          ['h', null],
+          ['h', ''],
+        ],
+      },
+      { key: '\xff', value: '', timestampMs: 0 },
+    ]),
+  )
+  await source.send('orders', batchOf(['a'.repeat(500), 'b'], { attributes: 1, compress: gzipSync }), 1)
+  for (const name of ['stamped', 'emptied']) await source.send(name, batchOf(['a', 'b']))
+  await source.client.streams.truncate('emptied', { partition: 0, before: 2 })
+  const producer = new RawProducer(source.kafka, 'paid')
+  await producer.init()
+  for (const [i, outcome] of (['commit', 'abort', 'commit', 'abort'] as const).entries())
+    assert.deepEqual([await producer.fill(i), await producer.end(outcome)], ['NONE', 'NONE'])
+  const partitions = [
+    { partitionIndex: 1, committedOffset: 1, committedMetadata: 'note', committedLeaderEpoch: 7 },
+  ]
+  await source.kafka.call(
+    offsetCommitSchema,
+    { groupId: 'büro', topics: [{ name: 'orders', partitions }] },
+    8,
+  )
+
+  assert.match(
+    await exits(0, '--dry-run'),
+    /^topic orders: 2 partitions, up to 4 records$.*^would copy 4 topics with up to 10 records, and 2 groups$/ms,
+  )
+  const ledgers = await connect({ addresses: [target.address], database: 15 })
+  assert.deepEqual([await names(), await ledgers.dbsize().finally(() => ledgers.close())], [[], 0])
+
+  const following = run('--follow')
+  await following.prints(/^following: .* 0 records waiting, 8 written/m)
+  await source.create('late')
+  await source.send('late', batchOf(['new']))
+  await source.client.streams.change('orders', { partitions: 3 })
+  await source.send('orders', batchOf(['added']), 2)
+  assert.match(await exits(0, '--finish'), /^up to date after 10 records/)
+  assert.equal((await following.ended).exit, 0)
+
+  for (const [name, partition] of [
+    ['orders', 0],
+    ['orders', 1],
+    ['orders', 2],
+    ['stamped', 0],
+    ['paid', 0],
+    ['emptied', 0],
+    ['late', 0],
+  ] as const)
+    assert.deepEqual(
+      await target.fetch(name, partition),
+      await source.fetch(name, partition),
+      `${name}/${partition}`,
+    )
+  assert.deepEqual(
+    (await target.fetch('paid')).records.slice(0, 2).map(({ offset }) => offset),
+    [0, 2],
+  )
+  const { retentionMs, partitioner } = await target.client.streams.describe('orders')
+  assert.deepEqual([retentionMs, partitioner], [3_600_000, 'murmur2'])
+  const { topics } = await target.kafka.call(offsetFetchSchema, { groupId: 'büro' }, 7)
+  assert.deepEqual(topics[0]!.partitions, [
+    { partitionIndex: 1, committedOffset: 1, committedLeaderEpoch: -1, metadata: 'note', errorCode: 0 },
+  ])
+  assert.match(await exits(0, '--compare'), /^compared 10 records: no differences/)
+
+  await source.send('late', batchOf([{ value: 'same', timestampMs: 1 }]))
+  await target.send('late', batchOf([{ value: 'same', timestampMs: 2 }]))
+  assert.match(await exits(1, '--compare'), /^different stream "?late"?: record 1 of partition 0$/m)
+  assert.match(await exits(1), /this import was completed/)
+  assert.match(await exits(1, '--overwrite'), /^not imported: stream late: .*record 1 differs/m)
+})
+
+it('an import from Kafka copies its selection, and fails at an open transaction or if most topics vanish', async t => {
+  const { source, target, run, exits, names } = await pairOf(t)
+  for (const name of ['a1', 'a2', 'b', 'c']) await source.create(name)
+  await target.client.streams.create('unrelated')
+  await target.client.produce('unrelated', 'ours')
+  const producer = new RawProducer(source.kafka, 'b')
+  await producer.init()
+  await producer.fill(1)
+  const selection = ['--prefix', 'a', '--exclude', 'a2', '--stream', 'b']
+  assert.match(await exits(1, ...selection), /^not imported: stream b: .*open Kafka transaction/m)
+  assert.deepEqual(await names(), ['a1', 'b', 'unrelated'])
+  await producer.end('commit')
+  await exits(0, ...selection, '--overwrite')
+  await exits(0, ...selection, '--compare')
+
+  const following = run('--stream', 'c', '--follow')
+  await source.send('c', batchOf(['only copy']))
+  await following.prints(/^following/m)
+  await eventually('the copy', deadlineMs, async () => (await target.fetch('c')).highWatermark === 1)
+  await source.client.streams.delete('c')
+  const { exit, err } = await following.ended
+  assert.match(`${exit} ${err}`, /^1 .*1 of the 1 copied topic vanished/s)
+  await exits(0, '--stream', 'c', '--vanished', 'keep')
+  assert.equal((await target.fetch('c')).records[0]!.value, 'only copy')
+  const same = await start(t, { ROUNDHOUSE_NODE: source.address }, 'import', `kafka://${source.address}`)
+    .ended
+  assert.match(same.err, /the source is the destination/)
+})
+
+it('an import from Kafka copies batches that are too large to pass on whole', async t => {
+  const { source, exits } = await pairOf(t)
+  await source.create('many')
+  await source.send('many', batchOf(['first']))
+  await source.send(
+    'many',
+    batchOf(new Array<string>(25_000).fill('x'), { attributes: 1, compress: gzipSync }),
+  )
+  await source.send('many', batchOf(['last']))
+  assert.match(await exits(0), /after 25,?002 records/)
+  assert.match(await exits(0, '--compare'), /compared 25,?002 records/)
+})
+
+it('an import from Kafka logs in over TLS, and names a wrong setting', async t => {
+  const files = new CertificateDirectory('node1', 'admin:root')
+  const ca = files.file('ca.crt')
+  writeFileSync(files.file('users'), lineFor('ada', 'secret'), { mode: 0o600 })
+  writeFileSync(files.file('policy.csv'), 'p, ada, stream:*, consume\n')
+  const settings = { users_file: files.file('users'), acl_policy_file: files.file('policy.csv') }
+  const tls = { ca, node: files.of('node1'), admin: files.of('root') }
+  const [source, target] = await Promise.all([
+    startCluster({ nodes: 1, shardCount: 1, tls, settings }),
+    sideOf(t),
+  ])
+  t.after(() => source.stop())
+  const run = async (scheme: string, password: string, ...flags: string[]) => {
+    const env = {
+      ROUNDHOUSE_NODE: target.address,
+      ROUNDHOUSE_FROM_USER: 'ada',
+      ROUNDHOUSE_FROM_PASSWORD: password,
+    }
+    const { exit, err } = await start(
+      t,
+      env,
+      'import',
+      `${scheme}://${source.addresses[0]}`,
+      '--dry-run',
+      ...flags,
+    ).ended
+    return `${exit === 0 ? 'done' : 'failed'}: ${err}`
+  }
+  const [trusting, plain] = [
+    ['--from-tls-ca-path', ca],
+    ['--from-sasl-mechanism', 'PLAIN'],
+  ] as const
+  assert.match(await run('kafkas', 'secret', ...trusting, ...plain), /^done/)
+  assert.match(await run('kafkas', 'wrong', ...trusting, ...plain), /^failed.*rejected the user or password/s)
+  assert.match(
+    await run('kafkas', 'secret', ...trusting, plain[0], 'SCRAM-SHA-512'),
+    /^failed.*does not offer SCRAM-SHA-512.* PLAIN/s,
+  )
+  assert.match(await run('kafkas', 'secret', ...trusting), /^failed.*--from-sasl-mechanism/s)
+  assert.match(await run('kafkas', 'secret', ...plain), /^failed.*unknown CA/s)
+  assert.match(await run('kafka', 'secret', ...plain), /^failed.*may require TLS/s)
+})
+
+it('CopyBatches appends each batch once, at its offset, and nothing of an invalid request', async t => {
+  const target = await sideOf(t)
+  const nodes = new Nodes([target.address], deadlineMs, new AbortController().signal)
+  t.after(() => nodes.close())
+  await target.create('t')
+  const copy = async (from: number, to: number, ...batches: Buffer[]) => {
+    const request = { name: 't', partition: 0, offset: BigInt(from), endOffset: BigInt(to), batches }
+    return Number((await nodes.call('write', StreamsClient, each => each.copyBatches, request)).endOffset)
+  }
+  const [first, second] = [batchAtOffset(11, ['a', 'b']), batchAtOffset(14, ['c'])]
+  for (const batches of [
+    [second, first],
+    [first, first],
+    [first, Buffer.of(1)],
+    [batchAtOffset(9, ['a'])],
+    [batchAtOffset(16, ['a'])],
+  ])
+    await assert.rejects(copy(10, 16, ...batches), { code: 'INVALID_ARGUMENT' })
+  assert.equal(await copy(10, 16, first, second), 16)
+  await assert.rejects(copy(10, 16, first, second), { code: 'OFFSET_OUT_OF_RANGE' })
+  const { records, highWatermark } = await target.fetch('t')
+  assert.deepEqual([records.slice(0, 3).map(({ offset }) => offset), highWatermark], [[11, 12, 14], 16])
+})
