@@ -58,14 +58,16 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
   })
 }
 
-/** A pause for one waiter at a time, which `wake` ends early. Without a `clock`, it keeps the process alive. */
+/** A pause for one waiter at a time, which `wake` ends early. Without a `clock`, a finite one keeps the process alive. */
 export class Pause {
   private end: (() => void) | null = null
 
   wait(msMax: number, clock?: Clock): Promise<void> {
     return new Promise(resolve => {
-      const timer = clock === undefined ? setTimeout(resolve, msMax) : undefined
-      const cancel = clock?.after(msMax, resolve)
+      // Node.js would fire a timer of infinite length after 1 ms.
+      const isTimed = Number.isFinite(msMax)
+      const timer = isTimed && clock === undefined ? setTimeout(resolve, msMax) : undefined
+      const cancel = isTimed ? clock?.after(msMax, resolve) : undefined
       this.end = () => {
         this.end = null
         clearTimeout(timer)

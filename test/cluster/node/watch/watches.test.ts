@@ -485,6 +485,7 @@ describe('watches of a node', () => {
     const own = await bench.open(0, 'settings')
     own.close()
 
+    assert.equal(clock.pending, 1, 'only the periodic check has a timer')
     counted.length = 0
     const timers = t.mock.method(clock, 'after')
     await clock.pass(60_000)
