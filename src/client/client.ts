@@ -176,6 +176,8 @@ const retryOptions = {
   maxPause: duration(1, 1, 60_000),
 }
 const scanOptions = { match: any<Input>(), count: any<Input>() }
+/** Redis's default of 10 would cost a request for every ten entries. Nodes also limit the bytes of a page. */
+const scanCountDefault = 1_000
 
 /** The stream state that all views of one engine share. */
 interface Log {
@@ -557,6 +559,7 @@ class Base<Data> extends PubSubMethods<Data> {
   ): AsyncGenerator<Page<Data>['items'], void, void> {
     const { signal, ...requested } = options
     const words = wordsOf([requested], { ...scanOptions, ...more }, command)
+    if (!words.some((word, i) => i % 2 === 0 && word === 'COUNT')) words.push('COUNT', scanCountDefault)
     const view = signal === undefined ? this : this.with({ signal })
     let cursor = '0'
     do {

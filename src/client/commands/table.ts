@@ -31,7 +31,7 @@ export type ZrangeOptions = AnyCase<{
 export type ScanOptions = AnyCase<{
   /** A pattern such as `user:*`. */
   readonly match?: string | undefined
-  /** A hint for how many entries each request examines. */
+  /** A hint for how many entries each request examines. The default is 1,000. */
   readonly count?: number | undefined
 }> & { readonly signal?: AbortSignal | undefined }
 
