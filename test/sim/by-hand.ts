@@ -38,9 +38,14 @@ export async function call(
 }
 
 /** Starts a cluster with one shard, in which `key` is set. A forced recovery breaks the invariants, so it needs `isWatched` off. */
-export async function boot(count: number, replicationFactor: number, isWatched = true): Promise<SimCluster> {
+export async function boot(
+  count: number,
+  replicationFactor: number,
+  isWatched = true,
+  featureLevelMax = Number.POSITIVE_INFINITY,
+): Promise<SimCluster> {
   const cluster = new SimCluster(1, { shardCount: 1, replicationFactor, isWatched })
-  assert.ok(await cluster.boot(count))
+  assert.ok(await cluster.boot(count, machine => Object.assign(machine, { featureLevelMax })))
   await wait(cluster, 1_000)
   await call(cluster, cluster.machines[0]!, 'SET', 'key', 'precious')
   return cluster

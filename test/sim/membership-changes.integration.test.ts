@@ -172,7 +172,8 @@ describe('a replica that was removed by a move that did not close', () => {
 
 describe('a node that an open operation of the meta shard has promoted', () => {
   it('leaves only after it has lost its vote', async () => {
-    const cluster = await boot(2, 1)
+    // At this level, the second node has no vote until a third joins.
+    const cluster = await boot(2, 1, true, 13)
     const first = cluster.machines[0]!
     const seeds = [first.address]
     const meta = () => first.node!.host.group(metaGroup)!

@@ -5,9 +5,10 @@
  * - Every shard has exactly the voters and learners of the factor, and the meta shard has its own.
  * - Every pin holds, and none names a node that has left.
  */
+
+import { votersFor } from '../../src/base/api/voters.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
-import { votersFor } from '../../src/core/ring/placement.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import type { Sometimes } from './sometimes.ts'
 import type { Fault, FaultKind } from './swarm.ts'
@@ -108,13 +109,13 @@ export class PlacementOperator {
   private wrong(): string | null {
     for (const { nodeId, node } of this.cluster.machines) {
       if (node === null) continue
-      const { shards, meta, nodes, pins = [], replicationFactor: factor = 0 } = node.status()
+      const { shards, meta, nodes, pins = [], replicationFactor: factor = 0, level } = node.status()
       const replicas = Math.min(factor, nodes.length)
-      const wanted = votersFor(factor, nodes.length)
+      const wanted = votersFor(factor, nodes.length, level)
       for (const { shardId, voters, learners } of shards)
         if (voters.length !== wanted || learners.length !== replicas - wanted)
           return `${nodeId}: at factor ${factor}, shard ${shardId} has voters ${voters} and learners ${learners}`
-      if (meta.voters.length !== votersFor(Math.max(5, factor), nodes.length))
+      if (meta.voters.length !== votersFor(Math.max(5, factor), nodes.length, level))
         return `${nodeId}: at factor ${factor}, the meta shard has voters ${meta.voters}`
       for (const { shard, nodeId: pinned, role, state } of pins) {
         const { leader, voters, learners } = shards[shard]!

@@ -1,4 +1,5 @@
 import xxhash from 'xxhash-wasm'
+import { votersFor } from '../../src/base/api/voters.ts'
 import { assert } from '../../src/base/lib/assert.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
 import type { Logger } from '../../src/base/lib/logger.ts'
@@ -907,8 +908,7 @@ export class SimCluster {
     const running = this.machines.filter(machine => machine.node !== null)
     const status = running[0]?.node?.status()
     if (status === undefined || status.shards.length === 0) return false
-    const voters = Math.min(status.replicationFactor!, members)
-    const voterCount = voters - ((voters + 1) % 2)
+    const voterCount = votersFor(status.replicationFactor!, members, status.level)
     return (
       status.nodes.length === members &&
       status.nodes.every(node => node.state === 'alive') &&

@@ -5,19 +5,18 @@
 import type { NodeStatus, StatusResponse } from '../gen/roundhouse/v1/admin.ts'
 import { amount } from '../lib/plural.ts'
 import { isDown } from './health/availability.ts'
-import { votersOnMachines } from './voters.ts'
+import { votersFor, votersOnMachines } from './voters.ts'
 
 const replicationFactorDefault = 3
 
-/** The replicas of each shard in a cluster of `nodes` members. The number of voters is odd; the rest are learners. */
-export function expectedReplicas(nodes: number, factor = replicationFactorDefault) {
-  const replicas = Math.min(factor, nodes)
-  return { replicas, voters: replicas % 2 === 1 ? replicas : Math.max(0, replicas - 1) }
+/** The replicas of each shard in a cluster of `nodes` members. Those that do not vote are learners. */
+export function expectedReplicas(nodes: number, factor = replicationFactorDefault, level?: number) {
+  return { replicas: Math.min(factor, nodes), voters: votersFor(factor, nodes, level) }
 }
 
 /** Like `expectedReplicas`, for members whose machines are known. */
-export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor?: number) {
-  const { replicas, voters } = expectedReplicas(nodes.length, factor)
+export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor?: number, level?: number) {
+  const { replicas, voters } = expectedReplicas(nodes.length, factor, level)
   const machines = nodes.map(({ machine = '' }) => machine)
   return { replicas, voters: votersOnMachines(machines, voters) }
 }
@@ -29,7 +28,7 @@ export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor
 export function missingVoters({ nodes, shards, meta, replicationFactor }: StatusResponse): string | null {
   const up = nodes.filter(node => node.state === 'alive' && !isDown(node))
   const votersOn = (some: typeof nodes) => expectedOn(some, replicationFactor).voters
-  const promised = Math.floor(Math.min(votersOn(up), votersOn(nodes)) / 2)
+  const promised = Math.floor(Math.max(0, Math.min(votersOn(up), votersOn(nodes)) - 1) / 2)
   // A node of an earlier release reports only the voters.
   const isShort = (
     { voters, failuresTolerated = Math.floor((voters.length - 1) / 2) }: Shard,
@@ -48,7 +47,7 @@ export function missingVoters({ nodes, shards, meta, replicationFactor }: Status
 
 /** Returns null if the `running` nodes have joined and every shard has its replicas and a leader among them. */
 export function notReadyReason(status: StatusResponse, running: readonly string[]): string | null {
-  const { nodes, shards, meta, replicationFactor } = status
+  const { nodes, shards, meta, replicationFactor, featureLevel } = status
   const absent = running.find(id => !nodes.some(({ nodeId, state }) => nodeId === id && state === 'alive'))
   if (absent !== undefined) return `${absent} has not joined`
   if (shards.length === 0) return 'the cluster has no shards yet'
@@ -56,8 +55,10 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
     ({ leader }) => !running.includes(leader),
   )
   if (leaderless !== undefined) return `shard ${leaderless.shardId} has no leader`
-  const { replicas, voters } = expectedOn(nodes, replicationFactor)
-  const short = shards.find(each => each.voters.length < voters || replicaCount(each) < replicas)
+  const { replicas, voters } = expectedOn(nodes, replicationFactor, featureLevel)
+  const short =
+    shards.find(each => each.voters.length < voters || replicaCount(each) < replicas) ??
+    (voters === 2 && meta?.voters.length === 1 ? meta : undefined)
   return short === undefined ? missingVoters(status) : describe(short)
 }
 
@@ -76,7 +77,7 @@ export function unsettledReason(status: StatusResponse, running: readonly string
 export function movingReplicasReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
-  const { replicas, voters } = expectedOn(status.nodes, status.replicationFactor)
+  const { replicas, voters } = expectedOn(status.nodes, status.replicationFactor, status.featureLevel)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)
   if (moving !== undefined) return describe(moving)
   const lag = status.lagging.find(({ nodeId }) => running.includes(nodeId))

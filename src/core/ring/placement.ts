@@ -20,6 +20,7 @@
 
 import type { PlacementLoads } from '../../base/api/loads.ts'
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
+import { votersFor } from '../../base/api/voters.ts'
 import { assert } from '../../base/lib/assert.ts'
 import { chooseLeaders } from './leaders.ts'
 import { NodeLoads } from './loads.ts'
@@ -61,6 +62,8 @@ export interface PlacementInput {
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
   readonly replicationFactor: number
+  /** The cluster's feature level. The default is that of this release. */
+  readonly level?: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
   /** If a shard's pins conflict, its first leader pin takes priority, and then the earlier ones. */
@@ -75,12 +78,6 @@ export interface PlacementInput {
 }
 
 export const membersMax = 1000
-
-/** The largest odd number ≤ min(replicationFactor, members). One more voter would add no fault tolerance. */
-export function votersFor(replicationFactor: number, members: number): number {
-  const replicas = Math.min(replicationFactor, members)
-  return replicas === 0 ? 0 : replicas - ((replicas + 1) % 2)
-}
 
 /** Returns the target placement, or the current one if no member is eligible. */
 export function computePlacement(input: PlacementInput): Placement {
@@ -101,7 +98,10 @@ export function computePlacement(input: PlacementInput): Placement {
     nodes.every((node, i) => i === 0 || nodes[i - 1]!.nodeId !== node.nodeId),
     'duplicate node id among the members',
   )
-  const { domains, zones, voterCount } = layoutOf(nodes, votersFor(replicationFactor, nodes.length))
+  const { domains, zones, voterCount } = layoutOf(
+    nodes,
+    votersFor(replicationFactor, nodes.length, input.level),
+  )
   const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)
   if (nodes.length === 0) return { voterCount, shards: shardsToday }
 
@@ -117,8 +117,7 @@ export function computePlacement(input: PlacementInput): Placement {
   const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
   assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
 
-  // A second node stays a learner until a third joins. Making it the sole voter of some shards would add no safety,
-  // and would cost a configuration change per shard that the third node makes redundant.
+  // Below feature level 14, a second node is a learner. Making it the sole voter of some shards would add no safety.
   const keepsVoters = voterCount === 1 && nodes.length < replicationFactor
   const nodeLoads =
     input.loads === undefined || keepsVoters

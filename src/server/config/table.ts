@@ -259,7 +259,7 @@ export const table = {
     'replication_factor',
     integer(1, 7),
     3,
-    'Number of replicas per shard. The number of voters is the largest odd number that this value and the node count allow. Set when the cluster is created; `roundhouse replication-factor` changes it.',
+    'Number of replicas per shard. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow. Set when the cluster is created; `roundhouse replication-factor` changes it.',
   ),
   vNodeCount: setting(
     'v_node_count',

@@ -100,7 +100,7 @@ export function checkRoutes({
   ]
 }
 
-/** Callers wait for this check, and a shard with a single voter would keep them waiting forever. */
+/** Callers wait for this check, and a shard with fewer than three voters would keep them waiting forever. */
 async function peersCheck(service: NodeView): Promise<Check> {
   const blockers = (await service.checkStop(service.nodeId)).filter(({ reason }) => reason !== 'only_voter')
   return { name: 'peers', reason: blockers.length === 0 ? null : stopText(blockers.map(blockerMessage)) }

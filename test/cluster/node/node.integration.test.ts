@@ -259,14 +259,14 @@ describe('a bootstrapping node', () => {
 
 describe('a joining node', () => {
   it('joins while a member is down', async () => {
-    const created = await cluster(5, 2)
+    const created = await cluster(5, 3)
     const [first, second] = created.machines as [SimMachine, SimMachine]
     second.crash()
     await run(created, 30_000)
-    const third = created.add()
-    start(third, { seeds: [first.address] })
-    await until(created, 'it does not join', () => third.node?.isServing() === true)
-    assert.equal(stateOf(first, 'node3'), 'member')
+    const fourth = created.add()
+    start(fourth, { seeds: [first.address] })
+    await until(created, 'it does not join', () => fourth.node?.isServing() === true)
+    assert.equal(stateOf(first, 'node4'), 'member')
   })
 
   it('joins while another node that died is still joining', async () => {
@@ -432,6 +432,38 @@ describe('a node that lost its volume', () => {
     await until(created, 'it does not come in', () => created.isSettled(3))
     const { nodes } = first.node!.controller.metadata!
     assert.equal(nodes.find(({ nodeId }) => nodeId === 'node2')!.storeId, 'another-node2')
+  })
+})
+
+describe('a cluster of two nodes', () => {
+  it('acknowledges no write that only one disk has', async () => {
+    for (const stopped of [0, 1]) {
+      const created = await cluster(9, 2, 1)
+      const [down, up] = [created.machines[stopped]!, created.machines[1 - stopped]!]
+      await execute(created, up, call('SET', 'k', 'both'))
+      down.crash()
+      await assert.rejects(execute(created, up, call('SET', 'other', 'one')))
+      start(down, {})
+      await until(created, 'it does not serve again', () => down.node!.isServing() && created.isSettled(2))
+      assert.equal(text(await execute(created, down, call('GET', 'k'))), 'both')
+    }
+  })
+
+  it('gets its second voters only once the feature level allows it', async () => {
+    const created = new SimCluster(9, { shardCount: 2 })
+    assert.ok(await created.boot(2, machine => Object.assign(machine, { featureLevelMax: 13 })))
+    const voterCounts = () => {
+      const { shards, meta } = created.machines[0]!.node!.status()
+      return [...shards, meta].map(({ voters }) => voters.length).join()
+    }
+    await run(created, 10_000)
+    assert.equal(voterCounts(), '1,1,1')
+    for (const machine of created.machines) {
+      machine.crash()
+      machine.featureLevelMax = Number.POSITIVE_INFINITY
+      start(machine, {})
+    }
+    await until(created, 'a shard keeps one voter', () => voterCounts() === '2,2,2')
   })
 })
 

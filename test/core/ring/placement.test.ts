@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { votersFor } from '../../../src/base/api/voters.ts'
 import { boundsFor } from '../../../src/core/ring/bounds.ts'
 import {
   computePlacement,
   type Placement,
   type PlacementMember,
   type ShardPlacement,
-  votersFor,
 } from '../../../src/core/ring/placement.ts'
 import { Ring, vNodeCountDefault } from '../../../src/core/ring/ring.ts'
 import { votersAcrossZones, votersPerZoneMax } from '../../../src/core/ring/zones.ts'
@@ -17,6 +17,7 @@ interface Cluster {
   members: PlacementMember[]
   readonly shardCount: number
   readonly replicationFactor: number
+  readonly level?: number
 }
 
 function checkedPlacement(cluster: Cluster, today: readonly ShardPlacement[] = []): Placement {
@@ -275,9 +276,12 @@ describe('place', () => {
     assert.equal(inOneZone, 64 - replicasOn(placement.shards, 'c'))
   })
 
-  it('keeps the sole voter in place until there are three nodes, and then spreads the leaders', () => {
+  it('below feature level 14, keeps the sole voter in place until there are three nodes, and then spreads the leaders', () => {
     const one = checkedPlacement({ members: members(1), shardCount: 64, replicationFactor: 3 })
-    const two = checkedPlacement({ members: members(2), shardCount: 64, replicationFactor: 3 }, one.shards)
+    const two = checkedPlacement(
+      { members: members(2), shardCount: 64, replicationFactor: 3, level: 13 },
+      one.shards,
+    )
     assert.equal(two.voterCount, 1)
     assert.ok(two.shards.every(each => each.replicas.join() === 'node1,node2' && each.leader === 'node1'))
     const three = checkedPlacement({ members: members(3), shardCount: 64, replicationFactor: 3 }, two.shards)
@@ -327,16 +331,17 @@ function grown(cluster: Cluster): Placement {
 }
 
 describe('votersFor', () => {
-  it('is the largest odd number that replication factor and members allow', () => {
+  it('is the largest odd number that replication factor and members allow, or two', () => {
     const table = [1, 2, 3, 4, 5, 6].map(count => [1, 2, 3, 4, 5].map(factor => votersFor(factor, count)))
     assert.deepEqual(table, [
       [1, 1, 1, 1, 1],
-      [1, 1, 1, 1, 1],
-      [1, 1, 3, 3, 3],
-      [1, 1, 3, 3, 3],
-      [1, 1, 3, 3, 5],
-      [1, 1, 3, 3, 5],
+      [1, 2, 2, 2, 2],
+      [1, 2, 3, 3, 3],
+      [1, 2, 3, 3, 3],
+      [1, 2, 3, 3, 5],
+      [1, 2, 3, 3, 5],
     ])
+    assert.equal(votersFor(3, 2, 13), 1)
     assert.equal(votersFor(3, 0), 0)
   })
 })

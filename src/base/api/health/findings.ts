@@ -381,8 +381,8 @@ function duplicates({ nodes }: StatusResponse): Finding[] {
 /** The rebalancer spreads voters over zones and machines. This reports the groups for which it cannot, or not yet. */
 function majorities(status: StatusResponse): Finding[] {
   if (status.rebalance?.state === 'running') return []
-  // A single voter is normal in a cluster of two nodes, but not in one that spans three zones.
-  const votersMin = new Set(status.nodes.map(({ zone }) => zone)).size > 2 ? 1 : 2
+  // Fewer than three voters are normal in a cluster of two nodes, but not in one that spans three zones.
+  const votersMin = new Set(status.nodes.map(({ zone }) => zone)).size > 2 ? 1 : 3
   const ofZones = majorityHolders(status, ({ zone }) => zone, votersMin).map(
     ([zone, groups]): Finding => ({
       code: 'zone_majority',

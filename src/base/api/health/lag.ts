@@ -67,7 +67,7 @@ export function stopText(blockers: readonly StopBlocker[]): string {
   const subject = (reason: string) => amount(blockers.filter(each => each.reason === reason).length, 'shard')
   const lagging = lagByNode(blockers.flatMap(blocker => blocker.lagging)).map(lagText)
   const texts: Readonly<Record<string, string>> = {
-    only_voter: `it is the only voter of ${subject('only_voter')}`,
+    only_voter: `it is one of fewer than three voters in ${subject('only_voter')}`,
     no_leader: `a leader is being elected in ${subject('no_leader')}`,
     changing_voters: `the voters of ${subject('changing_voters')} are changing`,
     out_of_reach: `it may serve ${subject('out_of_reach')} with voters that the queried node cannot reach`,

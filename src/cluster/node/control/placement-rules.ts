@@ -1,11 +1,10 @@
 /** The rules that every plan and every change of the placement is checked against. */
 import type { BrokenRule, PlacementRule, RebalancePlan } from '../../../base/api/placement.ts'
-import { machinesMin } from '../../../base/api/voters.ts'
+import { machinesMin, votersFor } from '../../../base/api/voters.ts'
 import { amount, listText } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import { pinnedNodes, pinsOf } from '../../../core/metadata/placement.ts'
-import { votersFor } from '../../../core/ring/placement.ts'
 import { useMax } from '../../../core/ring/sizes.ts'
 import { votersPerZoneMax } from '../../../core/ring/zones.ts'
 import type { Survey } from './next-sizes.ts'
@@ -70,7 +69,8 @@ function replicationFactor({ before, after }: PlannedChange): string[] {
   const { replicationFactor: factorBefore } = before.settings
   const wasMet = membersIn(before).length >= factorBefore
   // Below the factor, a further loss matters once it costs voters.
-  const losesVoters = votersFor(factor, members) < votersFor(factor, membersIn(before).length)
+  const losesVoters =
+    votersFor(factor, members, after.level) < votersFor(factor, membersIn(before).length, before.level)
   if (members >= factor || !(wasMet || losesVoters || factor > factorBefore)) return []
   return factor > factorBefore
     ? [`the cluster has ${amount(members, 'member')} for a replication factor of ${factor}`]
@@ -99,7 +99,7 @@ function zones({ before, after, isDown }: PlannedChange): string[] {
   const protecting = membersIn(before).filter(
     ({ nodeId }) => !isDown(nodeId) || remaining.some(node => node.nodeId === nodeId),
   )
-  // A single voter is a matter of the replication factor.
+  // Fewer than three voters are a matter of the replication factor.
   if (voterCount(after, remaining.length) < 3) return []
   const broken = (what: string) => [
     `one ${what} would hold a majority of the voters, so shards would not survive its loss`,

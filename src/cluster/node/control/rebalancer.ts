@@ -1,3 +1,4 @@
+import { votersFor } from '../../../base/api/voters.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import {
@@ -10,12 +11,7 @@ import {
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import { machinesOf } from '../../../core/ring/machines.ts'
-import {
-  computePlacement,
-  type PlacementMember,
-  type ShardPlacement,
-  votersFor,
-} from '../../../core/ring/placement.ts'
+import { computePlacement, type PlacementMember, type ShardPlacement } from '../../../core/ring/placement.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
 import { dependsOnMachines, layoutOf, votersAcrossZones } from '../../../core/ring/zones.ts'
 import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
@@ -127,8 +123,8 @@ export function targetPlacement(
   const { shardCount, replicationFactor, vNodeCount } = metadata.settings
   const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata, leaders)
-  const { pins = [], sizes, loads } = metadata
-  const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
+  const { pins = [], sizes, loads, level } = metadata
+  const input = { members, shardCount, replicationFactor, level, today, pins, hash64, vNodeCount }
   return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 
@@ -201,7 +197,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             shard,
             record,
             { ...wanted, replicas: interim },
-            Math.min(voterCount, votersFor(replicationFactor, interim.length)),
+            Math.min(voterCount, votersFor(replicationFactor, interim.length, metadata.level)),
             domainOf,
           )
     if (request === null) continue
@@ -332,7 +328,8 @@ function planMeta(
   if (record === undefined) return null
   const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
-  const voterCount = votersFor(Math.max(metaVotersUsual, metadata.settings.replicationFactor), mayVote.length)
+  const votersMax = Math.max(metaVotersUsual, metadata.settings.replicationFactor)
+  const voterCount = votersFor(votersMax, mayVote.length, metadata.level)
   const votes = new Set(record.voters.map(member => member.node))
   const ranked = [...mayVote].sort(
     (a, b) =>

@@ -133,7 +133,8 @@ export function stopBlockers(
       if (own !== undefined && !own.following.includes(shard)) return null
       return { shard, reason: 'out_of_reach', lagging: [] }
     }
-    if (quorums.every(quorum => quorum.length === 1)) return { shard, reason: 'only_voter', lagging: [] }
+    // One or two voters can spare none, however long the caller waits.
+    if (quorums.every(quorum => quorum.length <= 2)) return { shard, reason: 'only_voter', lagging: [] }
     if (known === undefined) return { shard, reason: 'no_leader', lagging: [] }
     // A leader notices only after seconds that a follower has stopped, so each voter must also have responded here.
     const isUp = (voter: string) => reports.get(voter)?.isStopping === false
@@ -154,7 +155,7 @@ export function stopBlockers(
             isThrottled: false,
           },
       )
-    // Without lagging voters, the node is the only voter of one half of a joint configuration, which ends by itself.
+    // Without lagging voters, one half of a joint configuration cannot spare the node, which ends by itself.
     return { shard, reason: lagging.length === 0 ? 'changing_voters' : 'not_in_sync', lagging }
   }
   return [...shards, meta].flatMap(shard => blockerOf(shard) ?? [])

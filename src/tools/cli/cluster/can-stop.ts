@@ -22,7 +22,7 @@ export const canStopSubcommand: Subcommand = {
   },
   examples: [['can-stop node2 --wait', 'before stopping node2 in a rolling restart']],
   notes:
-    'The check reserves nothing, so check and stop one node at a time. It does not wait for a node that is the only voter of a shard. A node that reaches no majority gives no verdict about others.',
+    'The check reserves nothing, so check and stop one node at a time. It does not wait for a node that is one of fewer than three voters of a shard. A node that reaches no majority gives no verdict about others.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!

@@ -67,10 +67,11 @@ export const replicationFactorSubcommand: Subcommand = {
     }),
 }
 
-function expectedOf({ nodes }: StatusResponse, factor: number) {
+function expectedOf({ nodes, featureLevel }: StatusResponse, factor: number) {
   return expectedOn(
     nodes.filter(({ state }) => state !== 'joining' && state !== 'leaving'),
     factor,
+    featureLevel,
   )
 }
 
@@ -86,7 +87,7 @@ function progressOf(status: StatusResponse, factor: number) {
 
 function factorText(status: StatusResponse, factor: number): string {
   const { replicas, voters } = expectedOf(status, factor)
-  const failures = Math.floor(voters / 2)
+  const failures = Math.floor((voters - 1) / 2)
   const limit = replicas < factor ? ' until more nodes join' : ''
   const tolerance = failures === 0 ? 'no node failure' : amount(failures, 'node failure')
   return `replication factor ${factor}: each shard has ${amount(replicas, 'replica')}${limit}, and tolerates ${tolerance}`

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { votersFor } from '../../../../src/base/api/voters.ts'
 import { levelMin } from '../../../../src/base/feature-levels.ts'
 import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
-import { votersFor } from '../../../../src/core/ring/placement.ts'
 import { PlannedCluster, zoneOf } from './planned-cluster.ts'
 
 describe('a change of the replication factor', () => {
@@ -14,7 +14,7 @@ describe('a change of the replication factor', () => {
       cluster.setFactor(factor).settle()
       for (const shard of cluster.shards) {
         assert.equal(cluster.nodesOf(shard).length, factor)
-        assert.equal(cluster.votersOf(shard).length, votersFor(factor, 7))
+        assert.equal(cluster.votersOf(shard).length, votersFor(factor, 7, cluster.meta.metadata.level))
       }
       const missing = Math.max(0, factor - before) * cluster.shards.length
       // The bounds on a node's load can require a few more.
