@@ -49,7 +49,7 @@ export class SilentLeaders {
     this.options = options
   }
 
-  elected({ group, silent, silentMs }: ElectionNotice): void {
+  elected({ group, silent, silentMs, silentTerm }: ElectionNotice): void {
     const { node, leadsOf } = this.options
     const nowMs = node.clock.now()
     const sinceMs = nowMs - silentMs
@@ -66,8 +66,8 @@ export class SilentLeaders {
       terms: new Map(leads.map(({ shard, term }) => [shard, term])),
     }
     this.silences.set(silent, silence)
-    // Gossip may not have told yet that the node leads this shard.
-    if (!silence.terms.has(group)) silence.terms.set(group, this.termOf(group) - 1)
+    // Gossip may lack this shard, or have an earlier term of it. The term is part of the key, so all winners must agree on it.
+    silence.terms.set(group, silentTerm)
   }
 
   private termOf(shard: number): number {

@@ -541,6 +541,7 @@ export class Host implements Loop {
       if (message.from === replica.raft.lead && !electionKinds.has(message.kind)) {
         replica.lastLeader = from
         replica.lastLeaderTick = this.ticks
+        replica.lastLeaderTerm = replica.raft.term
       } else if (from === replica.lastLeader && electionKinds.has(message.kind)) replica.lastLeader = null
       if (isIdleHeartbeat(message)) this.takeNow(replica)
       else this.dirty.add(replica)
@@ -623,7 +624,13 @@ export class Host implements Loop {
     replica.lastLeader = null
     if (silent !== null) {
       const silentMs = (this.ticks - replica.lastLeaderTick) * this.options.tickMs
-      this.options.onNotice?.({ kind: 'election', group, silent, silentMs })
+      this.options.onNotice?.({
+        kind: 'election',
+        group,
+        silent,
+        silentMs,
+        silentTerm: replica.lastLeaderTerm,
+      })
     }
     this.options.log.info('became leader', {
       group: replica.group,

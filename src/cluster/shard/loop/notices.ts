@@ -25,6 +25,8 @@ export interface ElectionNotice {
   readonly group: number
   readonly silent: string
   readonly silentMs: number
+  /** The term in which that node led. The election may have taken several more. */
+  readonly silentTerm: number
 }
 
 export type OnNotice = (notice: ReplicaNotice | ElectionNotice) => void

@@ -111,9 +111,10 @@ export class Replica {
   unwritten: HardState | null = null
   /** The host's last tick at which this replica was dirty or had a waiting request. */
   activeTick = 0
-  /** The node that this replica last followed, unless it has given up the leadership, and the tick of its last message. */
+  /** The node that this replica last followed, unless it has given up the leadership, and the tick and term of its last message. */
   lastLeader: string | null = null
   lastLeaderTick = 0
+  lastLeaderTerm = 0
   /** The known leader as the host last saw it, and whether there has been one since this replica was opened. */
   noticedLead = 0
   /** The term whose leader has lost its vote by the latest configuration change, and so has stepped down. Otherwise null. */
