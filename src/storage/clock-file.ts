@@ -2,10 +2,10 @@
  * Preserves the cluster time across a process restart. The file `clock` in the data directory holds the cluster time at
  * which the machine's monotonic clock was zero. It is valid until the machine reboots.
  *
- *     { "boot": the kernel's boot id, "originMs": Unix time in ms, "sleptMs": ms }
+ *     { "boot": the kernel's boot id, "originMs": Unix time in ms, "sleptMs": ms, "lastMs": Unix time in ms }
  *
- * The monotonic clock stops during suspend, so `sleptMs` records the total suspended time at the moment of writing. The
- * file is only a hint. It is not synced, since a power loss invalidates it anyway, and I/O errors are ignored.
+ * The monotonic clock stops during suspend, so `sleptMs` records the total suspended time at the moment of writing. `lastMs`
+ * is the cluster time at that moment, which still tells after a reboot how long the node was down. The file is only a hint. It is not synced, and I/O errors are ignored.
  */
 
 import { renameSync, writeFileSync } from 'node:fs'
@@ -20,11 +20,14 @@ const bootIdPath = '/proc/sys/kernel/random/boot_id'
 /** Smaller differences are noise, because some systems report uptime in whole seconds. */
 const noiseMs = 2_000
 const writePauseMs = 10_000
+const refreshMs = 3_600_000
 
 interface Saved {
   readonly boot: string
   readonly originMs: number
   readonly sleptMs: number
+  /** Absent in the files of earlier releases. */
+  readonly lastMs: number | undefined
 }
 
 export interface MachineClock {
@@ -42,6 +45,7 @@ export const machineClock = (): MachineClock => ({
 })
 
 export class ClockFile implements ClockMemory {
+  readonly lastMs: number | undefined
   private readonly path: string
   private readonly machine: MachineClock
   private saved: Saved | null
@@ -54,6 +58,7 @@ export class ClockFile implements ClockMemory {
     const found = parse(tryReadText(this.path))
     this.saved = found !== null && found.boot === machine.boot ? found : null
     this.written = this.saved
+    this.lastMs = found?.lastMs
   }
 
   load(): number | null {
@@ -65,12 +70,18 @@ export class ClockFile implements ClockMemory {
 
   keep(clusterMs: number): void {
     const awakeMs = this.machine.awakeMs()
-    this.saved = { boot: this.machine.boot ?? '', originMs: clusterMs - awakeMs, sleptMs: this.sleptMs }
+    this.saved = {
+      boot: this.machine.boot ?? '',
+      originMs: clusterMs - awakeMs,
+      sleptMs: this.sleptMs,
+      lastMs: clusterMs,
+    }
     if (this.machine.boot === null || awakeMs < this.writtenAtMs + writePauseMs) return
     const { written, saved } = this
     const isNear = (a: number, b: number) => Math.abs(a - b) < noiseMs
     if (
       written !== null &&
+      clusterMs < (written.lastMs ?? 0) + refreshMs &&
       isNear(written.originMs, saved.originMs) &&
       isNear(written.sleptMs, saved.sleptMs)
     )
@@ -91,7 +102,9 @@ export class ClockFile implements ClockMemory {
 }
 
 function parse(text: string | null): Saved | null {
-  const { boot, originMs, sleptMs } = (tryJson(text ?? '') ?? {}) as Partial<Saved>
+  const { boot, originMs, sleptMs, lastMs } = (tryJson(text ?? '') ?? {}) as Partial<Saved>
   const isWhole = typeof boot === 'string' && Number.isFinite(originMs) && Number.isFinite(sleptMs)
-  return isWhole ? { boot, originMs: originMs!, sleptMs: sleptMs! } : null
+  return isWhole
+    ? { boot, originMs: originMs!, sleptMs: sleptMs!, lastMs: Number.isFinite(lastMs) ? lastMs : undefined }
+    : null
 }

@@ -59,7 +59,15 @@ describe('the cluster time of a process that exited', () => {
     }
   })
 
-  it('is rewritten only after a correction', () => {
+  it('tells after a reboot when the process last ran, within an hour', () => {
+    const file = open()
+    machine.awake += 50 * hourMs
+    file.keep(nowMs + 50 * hourMs)
+    machine.boot = 'second'
+    assert.deepEqual([open().load(), open().lastMs], [null, nowMs + 50 * hourMs])
+  })
+
+  it('is rewritten within an hour only after a correction', () => {
     const file = open()
     const before = readFileSync(path, 'utf8')
     machine.awake += 60_000

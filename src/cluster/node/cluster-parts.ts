@@ -122,6 +122,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     clock,
     log,
     stampedMs: () => later().host.stampedMs,
+    jumpMsMax: options.clockJumpMsMax,
     hasOthers: () => nodes.others.length > 0,
     ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
   })

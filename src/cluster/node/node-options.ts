@@ -81,6 +81,8 @@ export interface NodeOptions {
   readonly rebalanceMovesMax: number
   /** A node that is dead for longer counts as lost, and its replicas are moved. 0 disables this. */
   readonly nodeDownAfterMs: number
+  /** The largest step forward of the wall clocks that the cluster time follows. 0 or absent: any. */
+  readonly clockJumpMsMax?: number
   /** Interval between consistency checks of a shard's replicas. With 0, they run only on request. */
   readonly verifyIntervalMs: number
   readonly rebalanceBytesPerSecond: number

@@ -386,6 +386,12 @@ export const table = {
     15 * 60_000,
     'How long a node may be down before its replicas are rebuilt on other nodes, if there are enough nodes.',
   ),
+  clockJumpMsMax: setting(
+    'clock_jump_max',
+    duration('1h', '87600h', 'no limit'),
+    30 * 86_400_000,
+    'How far the clocks may be ahead of the last time that the cluster knew. Beyond that, they would expire data if they are wrong, so a starting cluster serves no data and a running one keeps its own time.',
+  ),
   featureLevelMax: setting(
     'feature_level_max',
     integer(levelMin, 255),

@@ -27,6 +27,7 @@ async function assertPopped({ address }: NodeProcess, name: 'data' | 'archive'):
 it('a shard that is stuck in release 0.9.0 continues, and pops what that release would have', async () => {
   const node = new NodeProcess('node1', await freePort(), join(directory, 'data'), [
     '--bootstrap',
+    '--clock-jump-max=0',
     '--shard-count',
     '4',
     ...fastFlags,

@@ -16,6 +16,9 @@ import type { ClockMemory } from './ports.ts'
  *
  * A starting node takes the time from the running nodes, whatever its own clock shows. Wall clocks decide only when no
  * node is running, and the result is never earlier than the latest timestamp in the node's logs.
+ *
+ * The time never jumps further than `jumpMsMax`. A node cannot tell a downtime of that length from clocks that are all wrong, and
+ * either guess gives wrong results, so a starting cluster then has no time until the operator decides.
  */
 export const clockLimits = {
   /** NTP keeps clocks closer than this, so a larger difference means that a clock was set. */
@@ -36,6 +39,7 @@ export const clockLimits = {
 const ownClockToleranceMs = 500
 /** How long a resumed process ignores heartbeats. The old ones in its sockets would set its time back. */
 const resumeGraceMs = 3_000
+const ticksBetweenReports = 60
 
 export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log'> {
   /** The latest timestamp in this node's logs, in ms since 1970, or 0 if there is none. */
@@ -43,6 +47,8 @@ export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock
   /** Whether this node knows of other members, running or not. */
   readonly hasOthers: () => boolean
   readonly memory?: ClockMemory
+  /** The largest step forward that is followed. 0 or absent: any. */
+  readonly jumpMsMax?: number | undefined
 }
 
 /** Another node's clocks, each expressed as its value when this node's monotonic clock reads 0. */
@@ -68,6 +74,9 @@ export class ClusterClock {
   /** The current step of the wall clocks: when it started, and their value when the monotonic clock reads 0. */
   private step: { readonly sinceMs: number; walls: number; speed: number } | null = null
   private wasOff = false
+  /** The jump that is being rejected, or 0. */
+  private rejectedMs = 0
+  private rejectedTicks = 0
 
   constructor(options: ClusterClockOptions) {
     this.options = options
@@ -107,7 +116,7 @@ export class ClusterClock {
       if (isEarly && this.readings.size === 0 && this.options.hasOthers()) return Number.NaN
       this.initialize()
     }
-    return this.options.clock.now() + this.origin!
+    return this.options.clock.now() + (this.origin ?? Number.NaN)
   }
 
   /** The cluster time in ms since 1970, or 0 if it is not known. */
@@ -136,6 +145,7 @@ export class ClusterClock {
     if (running.length > 0) this.origin = this.preferOwn(median(running, running[0]!))
     else {
       this.origin = this.fromWallClocks(nowMs)
+      if (this.origin === null) return
       this.settledAtMs = nowMs + clockLimits.settleMs
       this.settledCount = this.readings.size
     }
@@ -147,6 +157,7 @@ export class ClusterClock {
     const passedMs = nowMs - this.tickedAtMs
     this.tickedAtMs = nowMs
     if (passedMs > clockLimits.stepMs) this.steersFromMs = nowMs + resumeGraceMs
+    this.reportRejection()
     if (this.origin === null) {
       if (this.running(nowMs).length === 0) return
       this.initialize()
@@ -165,7 +176,7 @@ export class ClusterClock {
       this.origin = this.preferOwn(median(running, running[0]!))
       this.settledAtMs = nowMs
     } else if (this.readings.size > this.settledCount) {
-      this.origin = this.fromWallClocks(nowMs)
+      this.origin = this.fromWallClocks(nowMs) ?? this.origin
       this.settledCount = this.readings.size
     }
   }
@@ -189,7 +200,7 @@ export class ClusterClock {
     if (this.step === null || Math.abs(walls - this.step.walls) > stepMs)
       this.step = { sinceMs: nowMs, walls, speed: 0 }
     this.step.walls = walls
-    if (nowMs - this.step.sinceMs < holdMs) return
+    if (this.rejects(gap) || nowMs - this.step.sinceMs < holdMs) return
     if (gap > chaseMsMax) this.origin = walls
     else if (gap > 0) {
       this.step.speed = Math.max(this.step.speed, gap / catchUpMs, 0.1)
@@ -199,13 +210,35 @@ export class ClusterClock {
 
   /**
    * Estimates the time from wall clocks alone. A clock that is behind a timestamp in the log is wrong. Given two middle
-   * values, the earlier one is used, so that nothing expires too soon.
+   * values, the earlier one is used, so that nothing expires too soon. Returns null if the jump would be too far.
    */
-  private fromWallClocks(nowMs: number): number {
-    const stamped = this.options.stampedMs() - nowMs
+  private fromWallClocks(nowMs: number): number | null {
+    const stampedMs = this.options.stampedMs()
+    const stamped = stampedMs - nowMs
     const possible = [this.ownWall, ...this.walls(nowMs)].filter(wall => wall > stamped - clockLimits.stepMs)
     if (possible.length === 0) return stamped
-    return Math.max(stamped, this.preferOwn(median(possible, Number.NEGATIVE_INFINITY)))
+    const origin = Math.max(stamped, this.preferOwn(median(possible, Number.NEGATIVE_INFINITY)))
+    // An idle cluster writes no timestamps, and a new one has none.
+    const knownMs = Math.max(stampedMs, this.options.memory?.lastMs ?? 0)
+    return knownMs > 0 && this.rejects(nowMs + origin - knownMs) ? null : origin
+  }
+
+  private rejects(jumpMs: number): boolean {
+    const { jumpMsMax = 0 } = this.options
+    const isTooFar = jumpMsMax > 0 && jumpMs > jumpMsMax
+    if (isTooFar) this.rejectedMs = jumpMs
+    return isTooFar
+  }
+
+  private reportRejection(): void {
+    const { rejectedMs, origin } = this
+    this.rejectedMs = 0
+    if (rejectedMs === 0 || this.rejectedTicks++ % ticksBetweenReports !== 0) return
+    const effect = origin === null ? 'this node serves no data' : 'the cluster time does not follow them'
+    this.options.log.error(
+      `the clocks are further ahead of the last known time than clock_jump_max, so ${effect}; correct them, or if they are right, restart the nodes with --clock-jump-max 0`,
+      { aheadDays: Math.floor(rejectedMs / 86_400_000) },
+    )
   }
 
   private walls(nowMs: number): number[] {

@@ -150,6 +150,8 @@ export interface ClockMemory {
   /** Returns the saved time plus the time elapsed since, in ms since 1970, or null if unknown. */
   load(): number | null
   keep(clusterMs: number): void
+  /** A time that an earlier process has kept, within an hour of its end. It also survives a reboot. */
+  readonly lastMs?: number | undefined
 }
 
 /** Durably stores the address of a member of the node's former cluster (former-cluster.ts). */

@@ -427,7 +427,7 @@ export class Replica {
   }
 
   clockUnknown(): RoundhouseError {
-    const why = `it has not yet received the clocks of the voters of shard ${this.group}`
+    const why = `it has not yet received the clocks of the voters of shard ${this.group}, or they are further ahead than clock_jump_max`
     return new RoundhouseError('NOT_READY', { why })
   }
 

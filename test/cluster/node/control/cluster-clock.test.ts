@@ -24,6 +24,9 @@ class Machines {
   passedMs = 0
   /** The latest timestamp in the log that all nodes share. */
   stampedMs = 0
+  /** For the nodes that start from now on. */
+  jumpMsMax = 0
+  readonly errors: string[] = []
   readonly all: Machine[]
 
   constructor(offsMs: readonly number[]) {
@@ -46,9 +49,16 @@ class Machines {
   private started(node: string, memory?: ClockMemory): ClusterClock {
     const wall = () => this.trueMs + this.all.find(each => each.node === node)!.offMs
     const clock = { now: () => this.passedMs, wall, after: () => () => {} }
-    const log = silentLogger
+    const log = { ...silentLogger, error: (message: string) => void this.errors.push(message) }
     const hasOthers = () => this.all.length > 1
-    const facts = { nodeId: node, clock, log, stampedMs: () => this.stampedMs, hasOthers }
+    const facts = {
+      nodeId: node,
+      clock,
+      log,
+      stampedMs: () => this.stampedMs,
+      hasOthers,
+      jumpMsMax: this.jumpMsMax,
+    }
     return new ClusterClock({ ...facts, ...(memory === undefined ? {} : { memory }) })
   }
 
@@ -236,6 +246,43 @@ describe('the cluster time', () => {
     machines.restart(1)
     machines.greet()
     assert.deepEqual([machines.aheadMs(0), machines.aheadMs(1)], [0, 0])
+  })
+
+  /** Three nodes that boot with this error of all clocks, when their last write is this old. */
+  function rebooted(offMs: number, writtenAgoMs: number, lastMs?: number): Machines {
+    const machines = new Machines([offMs, offMs, offMs])
+    machines.stampedMs = machines.trueMs - writtenAgoMs
+    machines.jumpMsMax = 30 * dayMs
+    for (let i = 0; i < 3; i++) machines.restart(i, { load: () => null, keep: () => {}, lastMs })
+    machines.greet()
+    return machines
+  }
+
+  it('is unknown while all clocks are too far ahead at a start, and known once they are corrected', () => {
+    const machines = rebooted(yearMs, minuteMs)
+    for (let i = 0; i < 3; i++) {
+      assert.ok(Number.isNaN(machines.aheadMs(i)))
+      machines.pass(hourMs)
+    }
+    assert.match(machines.errors[0]!, /serves no data.*--clock-jump-max 0/)
+    machines.set(0)
+    machines.pass(1_000)
+    assert.deepEqual([machines.aheadMs(0), machines.aheadMs(1)], [0, 0])
+  })
+
+  it('follows the clocks after a downtime within the limit, however long the cluster had been idle', () => {
+    assert.equal(rebooted(0, 29 * dayMs).aheadMs(), 0)
+    assert.equal(rebooted(0, yearMs, startMs - dayMs).aheadMs(), 0)
+  })
+
+  it('never follows a step beyond the limit', () => {
+    const machines = rebooted(0, minuteMs)
+    machines.aheadMs()
+    machines.pass(minuteMs)
+    machines.set(yearMs)
+    machines.pass(hourMs)
+    near(machines.aheadMs(), 0, 1)
+    assert.match(machines.errors[0]!, /does not follow/)
   })
 
   it('is corrected at once by the third clock if only two were known at startup', () => {
