@@ -172,6 +172,7 @@ function serviceOf(
           location: settings.backupDir,
           source: archiveSourceOf(node),
           isResponsible: mayArchive,
+          mayTakeOver: settings.backupTakeOver,
           storage: rounds,
         }
       : null,

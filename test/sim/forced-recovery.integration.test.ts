@@ -84,6 +84,7 @@ async function follow(cluster: SimCluster, { node, clock }: SimMachine, storage:
     random: new Prng(Math.floor(cluster.world.nowMs)),
     log: silentLogger,
     isResponsible: () => true,
+    mayTakeOver: true,
     onRun: () => {},
   })
   archiver.start()

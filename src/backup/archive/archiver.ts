@@ -15,7 +15,7 @@ import { ImageCopies } from './image-copies.ts'
 import { paceOf } from './pace.ts'
 import type { ArchiveSource, ArchiveWriterId } from './ports.ts'
 import { Overtaken, Tail, type TailOptions } from './tail.ts'
-import { hasLiveWriter, isOriginal, type LastStored, secondCluster } from './takeover.ts'
+import { hasLiveWriter, isOriginal, type LastStored, otherHistory, secondCluster } from './takeover.ts'
 
 export interface ArchiverOptions extends Pick<TailOptions, 'storage' | 'compresses' | 'onStored'> {
   readonly id: string
@@ -27,6 +27,8 @@ export interface ArchiverOptions extends Pick<TailOptions, 'storage' | 'compress
   readonly log: Logger
   /** Whether this process should write the archive now. */
   readonly isResponsible: () => boolean
+  /** The operator has confirmed that this cluster replaces the one whose history the archive has (takeover.ts). */
+  readonly mayTakeOver?: boolean
   /** Called when `run` has become known. */
   readonly onRun: () => void
   /** Called when another writer has taken over, or another cluster responds. Unless it stops this one, the archive is taken back. */
@@ -62,7 +64,7 @@ export class Archiver {
   private writer: (ArchiveWriterId & { readonly nonce: number }) | null = null
   private tail: Tail | null = null
   private lastStored: LastStored | null = null
-  /** Set for good once another cluster was seen writing. If that one is lost, its archive is needed all the more. */
+  /** Set for good once the archive is known to be another cluster's. If that one is lost, its archive is needed all the more. */
   private rejection: Error | null = null
   private isProbed = false
   private isOvertaken = false
@@ -221,7 +223,10 @@ export class Archiver {
     // This also confirms that no other writer of this cluster has taken over.
     await this.noteGap(why)
     if (tail.sequence > 0) log.error('the archive has a gap', { location, why })
-    if (!tail.isOwn && !takesBack) await this.requireSilence(tail)
+    if (!tail.isOwn && !takesBack) {
+      if (gap.isFork && this.options.mayTakeOver !== true) this.reject(otherHistory)
+      await this.requireSilence(tail)
+    }
     const positions = Array.from({ length: source.shardCount + 1 }, () => unknownPosition)
     while (positions.includes(unknownPosition)) {
       if (!this.isWanted) return false
@@ -237,7 +242,7 @@ export class Archiver {
 
   /** Throws BACKUP if another cluster is writing to the archive (takeover.ts). */
   private async requireSilence(tail: Tail): Promise<void> {
-    const { storage, location, clock } = this.options
+    const { storage, clock } = this.options
     const wait = async (ms: number) => {
       for (const untilMs = clock.now() + ms; this.isWanted && clock.now() < untilMs; )
         await this.rest(untilMs - clock.now())
@@ -247,8 +252,12 @@ export class Archiver {
     if (!(await hasLiveWriter(storage, tail, wait))) return
     // A successor in this cluster would add files too.
     await this.noteGap(secondCluster)
-    const why = `${secondCluster}; give the clone another place for its backups, and restart this process`
-    this.rejection = new RoundhouseError('BACKUP', { directory: location.slice(-100), why })
+    this.reject(`${secondCluster}; give the clone another place for its backups, and restart this process`)
+  }
+
+  private reject(why: string): never {
+    this.isContested = true
+    this.rejection = new RoundhouseError('BACKUP', { directory: this.options.location.slice(-100), why })
     throw this.rejection
   }
 

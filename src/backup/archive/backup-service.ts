@@ -12,7 +12,7 @@ export interface BackupServiceOptions extends Omit<ScheduleOptions, 'archive' | 
   readonly clusterId: string
   /** Null for scheduled backups alone. */
   readonly continuous:
-    | (Pick<ArchiverOptions, 'id' | 'location' | 'source' | 'isResponsible' | 'onTaken'> & {
+    | (Pick<ArchiverOptions, 'id' | 'location' | 'source' | 'isResponsible' | 'mayTakeOver' | 'onTaken'> & {
         /** The same place as `storage`, with a thread of its own, so that the rounds do not wait for a backup or a deletion. */
         readonly storage: Storage
       })

@@ -2,8 +2,8 @@
  * Decides whether a writer may start a new run behind the files of another.
  *
  * A cluster fences its own writers, but not those of a clone, which has the same ID. To a writer whose cluster lacks the archive's
- * last entries, a return to an old volume looks just like being such a clone. Only the storage can tell them apart, because an
- * original that is alive keeps adding files.
+ * last entries, a return to an old volume looks just like being such a clone. An original that is alive keeps adding files, but
+ * one that is down does not. A writer with another history therefore needs both: the operator's consent, and silent storage.
  */
 import type { Storage } from '../objects/storage.ts'
 import { filesIn } from './names.ts'
@@ -17,6 +17,9 @@ export interface LastStored {
 }
 
 export const secondCluster = 'another cluster with the same ID, such as a clone of this one, writes to it'
+
+export const otherHistory =
+  'its archive has another history; give a clone another place for its backups, or if this cluster replaces the original, restart once with --backup-take-over'
 
 const pollsPerSilence = 10
 

@@ -495,6 +495,12 @@ export const table = {
     false,
     'Also archive every write in backup_dir, so that "restore --at" can return to any moment. Set it on all nodes.',
   ),
+  backupTakeOver: setting(
+    'backup_take_over',
+    boolean,
+    false,
+    'Continue an archive that has another history, as after "recover --unsafe" or a return to old volumes. Never set it in a clone.',
+  ),
   backupIntervalMs: setting(
     'backup_interval',
     duration('1m', '720h'),

@@ -5,7 +5,23 @@ import { deferred } from '../../../src/base/lib/deferred.ts'
 import { setUp } from './writers.ts'
 
 describe('an archive whose cluster has another history', () => {
-  it('starts a new run once its last writer is silent, and marks the fork', async () => {
+  it('is not written by a clone while the original is down, which then continues without a gap', async () => {
+    const { logs, archiver, startArchiver, write, found, taken, names } = await setUp()
+    const [{ run }, clone] = [archiver, logs.clone()]
+    await write(5)
+    await archiver.stop()
+    const before = names()
+    const second = startArchiver(clone)
+    await write(60, 10_000, [clone])
+    assert.deepEqual([second.run, second.isContested, names()], [null, true, before])
+    assert.match(taken[0]!.message, /another history.*--backup-take-over/)
+    assert.match(clone.reported!.error, /--backup-take-over/)
+    const returned = startArchiver()
+    await write(5)
+    assert.deepEqual([returned.run, (await found()).forksMs], [run, []])
+  })
+
+  it('starts a new run with consent once its last writer is silent, and marks the fork', async () => {
     const { logs, archiver, startArchiver, write, found, backUp } = await setUp()
     const base = backUp()
     const snapshot = logs.clone()
@@ -13,7 +29,7 @@ describe('an archive whose cluster has another history', () => {
     await archiver.stop()
     const { throughMs } = (await found()).chains[0]!
     for (let i = 0; i < 9; i++) snapshot.write(0)
-    const next = startArchiver(snapshot)
+    const next = startArchiver(snapshot, true)
     await write(10, 1_000, [snapshot])
     assert.match(snapshot.gaps.at(-1)!, /shard 0 has another history/)
     assert.deepEqual([next.run, next.isContested], [null, true])
@@ -26,11 +42,11 @@ describe('an archive whose cluster has another history', () => {
     )
   })
 
-  it('is never written by a clone that has seen the original alive', async () => {
+  it('is never written by a clone that has seen the original alive, even with consent', async () => {
     const { logs, archiver, startArchiver, write, found, clock, taken, names } = await setUp()
     const [{ run }, clone] = [archiver, logs.clone()]
     await write(3)
-    const second = startArchiver(clone)
+    const second = startArchiver(clone, true)
     assert.deepEqual([archiver.isUndecided, second.isUndecided], [false, true], 'no backup starts meanwhile')
     await write(6, 1_000, [logs, clone])
     assert.match(

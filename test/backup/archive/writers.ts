@@ -40,7 +40,7 @@ export async function setUp({
   const taken: Error[] = []
   const merger = new Merger({ storage, clusterId, compresses: false, limits: { ...mergeLimits, countMax } })
   const observer: Pick<Merger, 'noteStored'> = { noteStored: (...stored) => merger.noteStored(...stored) }
-  const startArchiver = (source = logs) => {
+  const startArchiver = (source = logs, mayTakeOver = false) => {
     const archiver: Archiver = new Archiver({
       id: 'a',
       location: 'here',
@@ -51,6 +51,7 @@ export async function setUp({
       random,
       log: silentLogger,
       isResponsible: () => true,
+      mayTakeOver,
       onRun: () => {},
       onStored: (...stored) => observer.noteStored(...stored),
       onTaken: error => {

@@ -155,6 +155,8 @@ export class SimArchive {
       log: cluster.logOf(machine.nodeId),
       compresses: false,
       onStored: (...stored) => merger.noteStored(...stored),
+      // Accidents give the cluster another history.
+      mayTakeOver: true,
       isResponsible: () => isChosen() && node.isHealthy(),
       onRun: () => {
         this.runs.add(archiver.run!)

@@ -200,7 +200,8 @@ export class ClusterClock {
     if (this.step === null || Math.abs(walls - this.step.walls) > stepMs)
       this.step = { sinceMs: nowMs, walls, speed: 0 }
     this.step.walls = walls
-    if (this.rejects(gap) || nowMs - this.step.sinceMs < holdMs) return
+    if (this.rejects(gap)) return
+    if (nowMs - this.step.sinceMs < holdMs) return
     if (gap > chaseMsMax) this.origin = walls
     else if (gap > 0) {
       this.step.speed = Math.max(this.step.speed, gap / catchUpMs, 0.1)

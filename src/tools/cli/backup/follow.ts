@@ -32,19 +32,27 @@ export const followOptions: Readonly<Record<string, OptionSpec>> = {
     kind: 'text',
     describe: 'With --follow: the number of intervals for which a backup is retained (default: 7)',
   },
+  'backup-take-over': {
+    kind: 'boolean',
+    describe: 'With --follow: continue an archive that has another history, as after "recover --unsafe"',
+  },
 }
 
 /** How long the last entries may take after a signal. */
 const drainMs = 10_000
 
-function scheduleOf(directory: string, { options }: Input): BackupPlan {
+interface Schedule extends BackupPlan {
+  readonly mayTakeOver: boolean
+}
+
+function scheduleOf(directory: string, { options }: Input): Schedule {
   const [intervalMs, keep] = [
     parseDuration(String(options.interval ?? '24h')) ?? 0,
     Number(options.keep ?? 7),
   ]
   const others = ['since', 'barrier', 'full-speed'].filter(name => options[name])
   const problems = [
-    options.follow !== true && '--interval and --keep require --follow',
+    options.follow !== true && '--interval, --keep and --backup-take-over require --follow',
     directory === '-' && '--follow needs a directory, not standard output',
     options.format === 'jsonl' && '--follow takes physical backups only',
     ...others.map(name => `--follow and --${name} exclude each other`),
@@ -53,7 +61,7 @@ function scheduleOf(directory: string, { options }: Input): BackupPlan {
       `--keep: ${JSON.stringify(options.keep)} is not a positive integer`,
   ].filter(problem => problem !== false)
   if (problems.length > 0) throw new UsageError(problems)
-  return { intervalMs, keep }
+  return { intervalMs, keep, mayTakeOver: options['backup-take-over'] === true }
 }
 
 export async function follow(directory: string, input: Input, shell: Shell, stepMs: number): Promise<number> {
@@ -100,7 +108,7 @@ export async function follow(directory: string, input: Input, shell: Shell, step
 
 async function serviceOf(
   storage: Storage,
-  schedule: BackupPlan,
+  { mayTakeOver, ...schedule }: Schedule,
   nodes: Nodes,
   source: BackupSource,
   output: Output,
@@ -150,6 +158,7 @@ async function serviceOf(
       location: locationText(directory),
       source: archiveSourceOf(nodes, source),
       isResponsible: () => true,
+      mayTakeOver,
       onTaken,
       storage,
     },
