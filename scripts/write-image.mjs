@@ -6,8 +6,17 @@ import { join, resolve } from 'node:path'
 
 const root = resolve(import.meta.dirname, '..')
 const target = join(root, 'src/base/gen/image.ts')
+const buf = join(root, 'node_modules/.bin/buf')
+// This is the first step of the build. With --global, npm runs it for a git URL without installing the development dependencies.
+if (!existsSync(buf)) {
+  console.error(
+    'Roundhouse cannot be built without its development dependencies. In a checkout, run "npm ci" without --omit=dev.\n' +
+      'To install a git URL globally, pack it first: npm install --global "./$(npm pack --silent URL)"',
+  )
+  process.exit(1)
+}
 const image = execFileSync(
-  join(root, 'node_modules/.bin/buf'),
+  buf,
   [
     'build',
     '--as-file-descriptor-set',
