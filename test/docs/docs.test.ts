@@ -103,10 +103,10 @@ describe('the documentation', () => {
     )
   })
 
-  it('shows npx only where the reader is in a project, because it would otherwise run another package', () => {
+  it('never runs the program with npx, which outside a project would run another package', () => {
     assert.deepEqual(
-      pages.filter(page => page.startsWith('docs/') && read(page).includes('npx roundhouse')),
-      ['docs/getting-started/installation.md'],
+      pages.filter(page => page !== 'CHANGELOG.md' && read(page).includes('npx roundhouse')),
+      [],
     )
   })
 
@@ -155,7 +155,7 @@ describe('the documentation', () => {
     assert.ok(subcommands.length > 20)
     const words = new Set(subcommands.flatMap(subcommand => [subcommand, subcommand.split(' ')[0]!]))
     const unknown = pages.flatMap(page => [
-      ...[...read(page).matchAll(/(?:^|npx |`|\()roundhouse ([a-z][a-z-]*)/gm)]
+      ...[...read(page).matchAll(/(?:^|\.\/|`|\()roundhouse ([a-z][a-z-]*)/gm)]
         .filter(([, word]) => !words.has(word!))
         .map(([text]) => `${page}: ${text}`),
       ...[...read(page).matchAll(/npm run (?:-s |--silent )?([a-z][\w:-]*)/g)]

@@ -1,6 +1,6 @@
 /**
  * Runs the README's examples in their order on one cluster, in an empty directory, as a reader without Docker would. Only the
- * ports differ, and `npm start` and `npx` run the program under test.
+ * ports differ, and `npm start` and `./roundhouse` run the program under test.
  */
 import assert from 'node:assert/strict'
 import { execFile, spawnSync } from 'node:child_process'
@@ -44,7 +44,7 @@ function examplesIn(readme: string): { commands: string[]; files: Map<string, st
   const files = new Map<string, string>()
   let name: string | undefined
   let withDocker: string[] = []
-  const pattern = /^```(\w*)\n(.*?)\n```$|save\sthis\sas\s`(.+?)`|`((?:npx|node) .+?)`/gims
+  const pattern = /^```(\w*)\n(.*?)\n```$|save\sthis\sas\s`(.+?)`|`((?:npx|node|\.\/roundhouse) .+?)`/gims
   for (const [, language, block = '', savedAs, inline] of readme.matchAll(pattern)) {
     const lines = block.replaceAll('\\\n', '').split('\n')
     if (savedAs !== undefined) name = savedAs
@@ -98,7 +98,7 @@ it('the examples of the README work in their order on one cluster', { skip }, as
     SHARD_COUNT: `${scale(4, 64)}`,
   }
   const inBash = (line: string) => {
-    const script = line.replaceAll('npx roundhouse', `node '${programPath()}'`).replaceAll('npx ', '')
+    const script = line.replaceAll('./roundhouse', `node '${programPath()}'`).replaceAll('npx ', '')
     return ['--norc', '-o', 'pipefail', '-c', script]
   }
   const run = async (line: string) => {
@@ -129,7 +129,7 @@ it('the examples of the README work in their order on one cluster', { skip }, as
     const [, expected = /^/] = Object.entries(outputs).find(([part]) => command.includes(part)) ?? []
     if (command.endsWith('npm start')) {
       await stopAll()
-      await start(command.replace('npm start', `npx roundhouse dev start --base-port ${port}`), /Ready/)
+      await start(command.replace('npm start', `./roundhouse dev start --base-port ${port}`), /Ready/)
     } else if (command === 'node queue.mjs') await start(command, expected)
     else if (shown === undefined) assert.match(await run(command), expected)
     else {

@@ -2,11 +2,11 @@ import { shellWords } from '../../base/lib/shell-words.ts'
 
 /**
  * A command line for the user's terminal. In a checkout, the CLI finds the cluster of `npm start` by default. Elsewhere the
- * command is installed and needs `--node`; npx would download an unrelated package with the same name.
+ * command is installed and needs `--node`.
  */
 export function commandLine(words: readonly string[], host: string): string {
   const line = shellWords(words)
-  if (isCheckoutHost(host)) return `npx roundhouse ${line}`
+  if (isCheckoutHost(host)) return `./roundhouse ${line}`
   return `roundhouse ${line}${words.includes('--help') ? '' : ` --node ${host}`}`
 }
 

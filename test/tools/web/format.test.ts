@@ -24,12 +24,12 @@ describe('formatted numbers', () => {
 
 describe('a command line', () => {
   it('names the cluster and quotes user-chosen names', () => {
-    assert.equal(commandLine(['leave', 'node2'], '127.0.0.1:8082'), 'npx roundhouse leave node2')
+    assert.equal(commandLine(['leave', 'node2'], '127.0.0.1:8082'), './roundhouse leave node2')
     assert.equal(commandLine(['leave', 'n2'], 'db:1'), 'roundhouse leave n2 --node db:1')
     assert.equal(commandLine(['recover', '--help'], 'db:1'), 'roundhouse recover --help')
     assert.equal(
       commandLine(['consume', "$(rm -rf ~)'"], 'localhost:8081'),
-      "npx roundhouse consume '$(rm -rf ~)'\\'''",
+      "./roundhouse consume '$(rm -rf ~)'\\'''",
     )
   })
 })

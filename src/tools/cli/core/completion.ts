@@ -26,7 +26,7 @@ export function completionSubcommand(subcommands: () => readonly Subcommand[]): 
       ['completion fish > ~/.config/fish/completions/roundhouse.fish', 'takes effect immediately'],
     ],
     notes:
-      'The scripts complete the command "roundhouse". If you use npx, first run: alias roundhouse="npx roundhouse".',
+      'The scripts complete the command "roundhouse". In a checkout, first run: alias roundhouse="$PWD/roundhouse".',
     async run(input, shell) {
       shell.stdout.write(completionScript(input.positionals[0] as ShellName, subcommands()))
       return exitCodes.done

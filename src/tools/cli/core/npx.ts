@@ -7,9 +7,10 @@ import { readFileSync } from 'node:fs'
 
 const pollMs = 100
 
-/** The command that a hint should show. npx is safe only in a project that has the package, as one has if npm started this process. */
+/** The command that a hint should show. It is never npx, which in another directory would download an unrelated package. */
 export function programName(env: Readonly<Record<string, string | undefined>>): string {
-  return env.npm_lifecycle_event === undefined ? 'roundhouse' : 'npx roundhouse'
+  if (env.npm_package_name === 'roundhouse' || env._ === './roundhouse') return './roundhouse'
+  return env.npm_lifecycle_event === undefined ? 'roundhouse' : 'node_modules/.bin/roundhouse'
 }
 
 /** What `launchers` returns if another process has adopted this one or its shell. */

@@ -3,9 +3,13 @@ import { describe, it } from 'node:test'
 import { launchers, programName, whenNpxEnds } from '../../../../src/tools/cli/core/npx.ts'
 
 describe('a hint', () => {
-  it('suggests npx only if npm has started the program', () => {
-    const envs = [{}, { npm_lifecycle_event: 'npx' }, { npm_lifecycle_event: 'start' }]
-    assert.deepEqual(envs.map(programName), ['roundhouse', 'npx roundhouse', 'npx roundhouse'])
+  it('names the program where it is installed, and never by npx', () => {
+    const envs = [
+      {},
+      { npm_lifecycle_event: 'npx' },
+      { npm_lifecycle_event: 'start', npm_package_name: 'roundhouse' },
+    ]
+    assert.deepEqual(envs.map(programName), ['roundhouse', 'node_modules/.bin/roundhouse', './roundhouse'])
   })
 })
 
