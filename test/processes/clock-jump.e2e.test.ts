@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { it } from 'node:test'
+import { connect } from '../../src/client/entry.ts'
+import { Cluster } from '../support/cluster-harness.ts'
+import { logged } from './observe.ts'
+
+const yearMs = 365 * 86_400_000
+
+it('a node that boots with its clock a year ahead expires nothing, unless the operator lifts the limit', () =>
+  Cluster.with({ nodes: 1, shardCount: 1 }, async cluster => {
+    const node = cluster.node(1)
+    const run = async (command: string, ...args: string[]) => {
+      const client = await connect({ addresses: [node.address], timeout: '1m' })
+      return await client.run(command, ...args).finally(() => client.destroy())
+    }
+    const reboot = async (aheadMs: number, awaited: RegExp) => {
+      await node.stop()
+      // After a reboot, this file no longer tells the time.
+      rmSync(join(node.dataDir, 'clock'), { force: true })
+      const source = `const { now } = Date; Date.now = () => now() + ${aheadMs}`
+      node.runtime = ['--import', `data:text/javascript,${encodeURIComponent(source)}`]
+      const { length } = node.output
+      await logged(node.start(), awaited, length)
+    }
+    await run('SET', 'session', 'open', 'EX', '86400')
+    await reboot(yearMs, /further ahead .* than clock_jump_max, so this node serves no data/)
+    await reboot(0, /"ready"/)
+    assert.equal(await run('GET', 'session'), 'open')
+    node.flags = [...node.flags, '--clock-jump-max', '0']
+    await reboot(yearMs, /"ready"/)
+    assert.equal(await run('GET', 'session'), null)
+  }))
