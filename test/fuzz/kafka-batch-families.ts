@@ -125,6 +125,13 @@ const pages: Family = {
   rejects: 'MIRROR',
   share: 0.2,
   open: async () => {
+    // The memory of the zstd library grows once, by the limit of a batch.
+    const zstd = pageOf(batchAtOffset(0, ['a'], { attributes: 4 }), [], {
+      stream: 't',
+      partition: 0,
+      offset: 0,
+    })
+    assert.throws(() => [...zstd.records()], { code: 'MIRROR' })
     const mutator = new Mutator([
       batchAtOffset(1, ['a', { key: 'k', headers: [['h', null]] }]),
       compacted(batchAtOffset(4, ['a', 'b'], { attributes: 2, compress: snappy }), 2),

@@ -7,7 +7,7 @@ import type { CopiedRun, RunsCopy } from '../../core/commands/streams/stream-fil
 import { limits } from '../../core/keyspace/limits.ts'
 import { producerTimestampMsMax } from '../../core/keyspace/streams/record-positions.ts'
 import { errorCodes, KafkaError } from '../kafka/errors.ts'
-import { batchAt } from '../kafka/records/batch-format.ts'
+import { appendTimeOf, batchAt } from '../kafka/records/batch-format.ts'
 import { decodeBatch, type RecordRules } from '../kafka/records/decode-batch.ts'
 
 /** A run takes three arguments of the entry. The bytes leave space for the numbers among them. */
@@ -34,7 +34,7 @@ interface Request {
 /** Takes as many batches as fit in one entry. Throws INVALID_ARGUMENT, and TOO_LARGE if the first does not fit. */
 export function* runsOf(streams: StreamService, { name, from, to, batches }: Request): Pausable<RunsCopy> {
   const keepsCompression = streams.keepsCompression(name)
-  const runs: { offset: number; count: number; parts: Bytes[] }[] = []
+  const runs: { offset: number; count: number; timeMs: number; parts: Bytes[] }[] = []
   let bytes = 0
   let end = to
   for (const batch of batches) {
@@ -58,22 +58,23 @@ export function* runsOf(streams: StreamService, { name, from, to, batches }: Req
       end = last.offset + last.count
       break
     }
+    const timeMs = Math.max(0, appendTimeOf(batch) ?? appendMs)
     // Small batches share a run, because each run costs a write to the log.
     if (
-      last !== undefined &&
+      last?.timeMs === timeMs &&
       last.offset + last.count === offset &&
       last.count + records.count <= copyLimits.runRecordsMax
     ) {
       last.count += records.count
       last.parts.push(records.bytes)
-    } else runs.push({ offset, count: records.count, parts: [records.bytes] })
+    } else runs.push({ offset, count: records.count, timeMs, parts: [records.bytes] })
     yield
   }
   const joined = runs.map(
-    ({ offset, count, parts }): CopiedRun => ({
+    ({ offset, count, timeMs, parts }): CopiedRun => ({
       offset,
       count,
-      timeMs: appendMs,
+      timeMs,
       packed: Buffer.concat(parts),
     }),
   )
@@ -83,7 +84,7 @@ export function* runsOf(streams: StreamService, { name, from, to, batches }: Req
 /** Returns null if the batch or one of its records is too large. */
 function* decode(batch: Buffer, offset: number, keepsCompression: boolean) {
   try {
-    return (yield* decodeBatch(batch, { rules, keepsCompression })).records
+    return (yield* decodeBatch(batch, { rules, keepsCompression, keepsAppendTime: true })).records
   } catch (error) {
     if (!(error instanceof KafkaError)) throw error
     if (error.errorCode === errorCodes.MESSAGE_TOO_LARGE) return null

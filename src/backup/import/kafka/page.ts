@@ -12,7 +12,12 @@ import { codecOf, decompress } from '../../../base/lib/compression/codecs.ts'
 import { BatchWalk } from '../../../core/keyspace/streams/batch-records.ts'
 import { decodeRecord } from '../../../core/keyspace/streams/record.ts'
 import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
-import { batchAt, batchAttributes, batchMagic } from '../../../wire/kafka/records/batch-format.ts'
+import {
+  appendTimeOf,
+  batchAt,
+  batchAttributes,
+  batchMagic,
+} from '../../../wire/kafka/records/batch-format.ts'
 import type { KafkaBatch, Page, Position } from '../streams/ports.ts'
 
 export interface AbortedTransaction {
@@ -55,9 +60,7 @@ export function pageOf(fetched: Buffer, aborted: readonly AbortedTransaction[], 
     next = to
     if (isControl || (has(bytes, batchAttributes.transactional) && aborting.has(producer))) continue
     committed.push(batch)
-    // A node would replace the timestamps of a batch that has the time of its append.
-    isPassable &&=
-      from >= at.offset && bytes.length <= passedBytesMax && !has(bytes, batchAttributes.appendTime)
+    isPassable &&= from >= at.offset && bytes.length <= passedBytesMax
   }
   return {
     next,
@@ -109,9 +112,7 @@ const bufferOf = ({ buffer, byteOffset, length }: Bytes) => Buffer.from(buffer, 
 const isText = (bytes: Bytes, from: number, to: number) => isUtf8(bytes.subarray(from, to))
 
 function* recordsIn({ bytes, from, to }: KafkaBatch, at: Position): Generator<Record> {
-  const appendMs = has(bytes, batchAttributes.appendTime)
-    ? Number(bytes.readBigInt64BE(batchAt.maxTimestamp))
-    : null
+  const appendMs = appendTimeOf(bytes)
   const baseMs = Number(bytes.readBigInt64BE(batchAt.baseTimestamp))
   const count = countOf(bytes)
   if (count === 0) return

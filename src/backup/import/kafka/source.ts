@@ -38,6 +38,9 @@ const noKeys: KeyReader = {
   close() {},
 }
 
+/** This keeps the process within 256 MiB. */
+const partitionsAtOnce = 8
+
 const alwaysOmitted = 'users, ACLs, quotas, and the state of idempotent and transactional producers'
 
 export class KafkaSource implements Source {
@@ -164,6 +167,7 @@ export class KafkaSource implements Source {
       failures,
       signal,
       ledger: ledgerOf(source),
+      partitionsAtOnce,
       isCopied: isSelected,
       check({ name, partitions }) {
         const { error = null } = from.topics.get(name) ?? {}

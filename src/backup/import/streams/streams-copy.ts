@@ -76,13 +76,17 @@ export class StreamsCopy {
     const plans = await inParallel(streams, callsMax.wide, async stream =>
       ((await this.attempt(stream, () => this.plan(stream))) ?? []).map(each => ({ ...each, stream })),
     )
-    await inParallel(plans.flat(), partitionsAtOnce, async ({ stream, part, ranges }) => {
-      const range = ranges.source!
-      if (!(await this.attempt(stream, () => part.run(ranges).then(() => true)))) return
-      // A consumer's offset can be at the end of an empty partition, so that end must not wait.
-      if (followsRetention || !hasRetention(stream) || range.startOffset === range.endOffset)
-        await this.attempt(stream, () => this.followStart(stream, part, range), 'the truncation of stream')
-    })
+    await inParallel(
+      plans.flat(),
+      this.context.partitionsAtOnce ?? partitionsAtOnce,
+      async ({ stream, part, ranges }) => {
+        const range = ranges.source!
+        if (!(await this.attempt(stream, () => part.run(ranges).then(() => true)))) return
+        // A consumer's offset can be at the end of an empty partition, so that end must not wait.
+        if (followsRetention || !hasRetention(stream) || range.startOffset === range.endOffset)
+          await this.attempt(stream, () => this.followStart(stream, part, range), 'the truncation of stream')
+      },
+    )
     this.context.signal.throwIfAborted()
     const copied = streams.filter(({ name }) => !failures.current.has(`stream ${name}`))
     const mirrors = copied.flatMap(stream => this.mirrors.get(streamEntry(stream)) ?? [])

@@ -493,6 +493,7 @@ export class Streams implements StreamService {
     return this.fill(location, await decode())
   }
 
+  /** The runs must have been encoded or validated by this node. */
   private async fill(location: PartitionLocation, copy: RunsCopy): Promise<number> {
     const { router, timeoutMsMax } = this.options
     const { visibleEnd, stable } = await this.info(location)
@@ -501,7 +502,10 @@ export class Streams implements StreamService {
       visibleEnd <= copy.from && copy.from < stable && stable <= (copy.runs[0]?.offset ?? copy.to)
     try {
       for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy))
-        await router.execute(plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax))
+        await router.execute({
+          isChecked: true,
+          ...plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax),
+        })
     } catch (error) {
       throw await this.withRange(error, location, copy.from)
     }

@@ -40,6 +40,8 @@ export class BatchWalk {
   size = 0
   /** Whether a number so far had more bytes than it needs. */
   isPadded = false
+  /** Set it to give every record the base timestamp, as a batch with LogAppendTime does. */
+  ignoresDeltas = false
   private readonly input: Bytes
   private readonly baseMs: number | null
   private readonly isText: IsText | undefined
@@ -69,6 +71,7 @@ export class BatchWalk {
     // The attributes are unused.
     this.at++
     this.timestampDelta = this.varint()
+    if (this.ignoresDeltas) this.timestampDelta = 0
     this.timestampMs = this.baseMs === null ? -1 : this.baseMs + this.timestampDelta
     this.offsetDelta = this.varint()
     this.keyBytes = this.length(-1)

@@ -119,7 +119,7 @@ export async function followOrCompare(
       if (choice.hasKeys && filter.hasAllKeys && (await source.hasGeoObjects?.().catch(() => true)))
         choice.matches.skipKeys()
       const text = source.whyEmpty?.() ?? null
-      return text === null ? choice.matches.unmatched() : [{ text, isError: false }]
+      return text === null ? choice.matches.unmatched(source.records && 'topic') : [{ text, isError: false }]
     }
     const selection = { filter, unmatched, skipKeys: () => choice.matches.skipKeys() }
     if (isComparing) return await compare(source, selection, nodes, input, shell, log)

@@ -95,14 +95,15 @@ export class Matches {
     for (const each of [this.prefixes, this.exclusions, this.databases]) each.clear()
   }
 
-  unmatched(): Unmatched[] {
+  /** `item` is what the prefixes select. */
+  unmatched(item = 'key'): Unmatched[] {
     const of = (flag: string, text: string, what: string, why: string): Unmatched => ({
       text: `--${flag} ${JSON.stringify(text)} matches no ${what}: ${why}`,
       isError: text.includes('*'),
     })
     const ofPrefix = (flag: string, prefix: Buffer, why: string | null = null) => {
       const text = String(prefix)
-      return of(flag, text, 'key', why ?? spellingOf(text, flag) ?? 'check its spelling and case')
+      return of(flag, text, item, why ?? spellingOf(text, flag) ?? 'check its spelling and case')
     }
     const used = [...this.usedDatabases].sort((a, b) => a - b).join(', ')
     const warning = (text: string) => ({ text, isError: false })
@@ -115,7 +116,7 @@ export class Matches {
       ),
       ...[...this.prefixes].flatMap(([prefix, why]) => {
         if (this.selection.prefixes.length > 0) return [ofPrefix('prefix', prefix, why)]
-        return why === null ? [] : [warning('--exclude leaves no key')]
+        return why === null ? [] : [warning(`--exclude leaves no ${item}`)]
       }),
       ...Array.from(this.hasKey ? this.exclusions : [], prefix => ofPrefix('exclude', prefix)),
       ...Array.from(this.streams, name =>

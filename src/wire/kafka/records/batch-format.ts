@@ -31,6 +31,12 @@ export const batchAt = {
 export const batchMagic = 2
 export const batchAttributes = { compression: 7, appendTime: 8, transactional: 16, control: 32 } as const
 
+/** Returns the timestamp of all records of a batch with LogAppendTime, and null for any other batch. */
+export const appendTimeOf = (batch: Buffer): number | null =>
+  (batch.readInt16BE(batchAt.attributes) & batchAttributes.appendTime) === 0
+    ? null
+    : Number(batch.readBigInt64BE(batchAt.maxTimestamp))
+
 /** What is converted without a pause. */
 export const incrementRecords = 2_048
 export const incrementBytes = 256 * 1024

@@ -17,7 +17,7 @@ import { type CompressedBatch, packCompressed } from '../../../core/keyspace/str
 import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
 import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
 import { InvalidRecords, KafkaError, type RecordError } from '../errors.ts'
-import { batchAt, batchAttributes, batchMagic, recordsPerIncrement } from './batch-format.ts'
+import { appendTimeOf, batchAt, batchAttributes, batchMagic, recordsPerIncrement } from './batch-format.ts'
 
 export type DecodedBatch = Pick<EncodedBatch, 'records' | 'hasKeys' | 'sequence'>
 
@@ -47,6 +47,8 @@ export interface DecodeOptions {
   readonly rules?: RecordRules
   /** Whether the partition may store the batch compressed. */
   readonly keepsCompression?: boolean
+  /** Whether the batch comes from a broker, whose LogAppendTime then becomes the timestamp of each record. */
+  readonly keepsAppendTime?: boolean
 }
 
 /** The uncompressed records of a batch. */
@@ -55,6 +57,7 @@ interface Contents {
   readonly count: number
   /** Null if the producer left the timestamps to the server. */
   readonly baseMs: number | null
+  readonly ignoresDeltas: boolean
   readonly rules: RecordRules
 }
 
@@ -76,7 +79,7 @@ export function isTransactional(batch: Buffer): boolean {
 
 /** Throws KafkaError. */
 export function* decodeBatch(batch: Buffer, options: DecodeOptions = {}): Pausable<DecodedBatch> {
-  const { rules = defaultRules, keepsCompression = false } = options
+  const { rules = defaultRules, keepsCompression = false, keepsAppendTime = false } = options
   checkFrame(batch)
   const attributes = batch.readInt16BE(batchAt.attributes)
   if ((attributes & batchAttributes.control) !== 0) throw invalid('a producer may not send a control batch')
@@ -96,12 +99,14 @@ export function* decodeBatch(batch: Buffer, options: DecodeOptions = {}): Pausab
   const inspected = codec && (yield* decompressed(codec, compressed))
   const input = inspected?.output ?? compressed
   if (count * batchRecordBytesMin > input.length) throw invalid(`the batch is too short for ${count} records`)
-  const hasTimes = (attributes & batchAttributes.appendTime) === 0
-  const baseMs = hasTimes ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : null
-  const contents = { input, count, baseMs, rules }
+  const appendMs = appendTimeOf(batch)
+  const ignoresDeltas = keepsAppendTime && appendMs !== null
+  const baseMs =
+    appendMs === null ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : ignoresDeltas ? appendMs : null
+  const contents = { input, count, baseMs, ignoresDeltas, rules }
   const isSmaller = codec !== null && compressed.length < input.length
   const portable = inspected?.portable ?? null
-  if (keepsCompression && isSmaller && portable !== null) {
+  if (keepsCompression && !ignoresDeltas && isSmaller && portable !== null) {
     const { hasKeys, isRegular, times } = yield* walkAll(contents, null)
     if (isRegular)
       return { records: packCompressed({ count, codec, times, compressed: portable }), hasKeys, sequence }
@@ -172,8 +177,12 @@ interface Summary extends Pick<CompressedBatch, 'times'> {
 }
 
 /** Validates every record, and packs them into `out` if there is one. */
-function* walkAll({ input, count, baseMs, rules }: Contents, out: Uint8Array | null): Pausable<Summary> {
+function* walkAll(
+  { input, count, baseMs, ignoresDeltas, rules }: Contents,
+  out: Uint8Array | null,
+): Pausable<Summary> {
   const walk = new BatchWalk(input, baseMs, isText)
+  walk.ignoresDeltas = ignoresDeltas
   let bytes = 0
   let timed = 0
   let highestMs = 0

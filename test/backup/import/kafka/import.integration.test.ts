@@ -9,6 +9,7 @@ import { startCluster } from '../../../../src/testing.ts'
 import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
 import { offsetCommitSchema, offsetFetchSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { batchAt, batchAttributes } from '../../../../src/wire/kafka/records/batch-format.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
@@ -16,7 +17,7 @@ import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
 import { RawProducer } from '../../../wire/kafka/producers/raw-producer.ts'
 import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
-import { batchOf, recordsOf } from '../../../wire/kafka/records/batches.ts'
+import { batchOf, recordsOf, sealed } from '../../../wire/kafka/records/batches.ts'
 import { produceRequest } from '../../../wire/kafka/records/calls.ts'
 import { deadlineMs, start } from '../cluster/pair.ts'
 import { batchAtOffset } from './logs.ts'
@@ -166,6 +167,7 @@ it('an import from Kafka copies its selection, and fails at an open transaction 
   const selection = ['--prefix', 'a', '--exclude', 'a2', '--stream', 'b']
   assert.match(await exits(1, ...selection), /^not imported: stream b: .*open Kafka transaction/m)
   assert.deepEqual(await names(), ['a1', 'b', 'unrelated'])
+  assert.match(await exits(1, '--prefix', 'c*', '--dry-run'), /--prefix "c\*" matches no topic/)
   await producer.end('commit')
   await exits(0, ...selection, '--overwrite')
   await exits(0, ...selection, '--compare')
@@ -262,4 +264,34 @@ it('CopyBatches appends each batch once, at its offset, and nothing of an invali
   await assert.rejects(copy(10, 16, first, second), { code: 'OFFSET_OUT_OF_RANGE' })
   const { records, highWatermark } = await target.fetch('t')
   assert.deepEqual([records.slice(0, 3).map(({ offset }) => offset), highWatermark], [[11, 12, 14], 16])
+})
+
+it('CopyBatches keeps a LogAppendTime exactly, even if it is ahead of the clock or decreases', async t => {
+  const target = await sideOf(t)
+  const nodes = new Nodes([target.address], deadlineMs, new AbortController().signal)
+  t.after(() => nodes.close())
+  await target.create('t', { 'message.timestamp.type': 'LogAppendTime' })
+  const timesMs = [5_000, 4_000, 2 ** 45]
+  const batches = timesMs.map((timeMs, i) => {
+    const records = [{ value: 'a'.repeat(200) }, { timestampMs: 7 }]
+    const batch = batchAtOffset(2 * i, records, {
+      attributes: batchAttributes.appendTime | 1,
+      compress: gzipSync,
+    })
+    batch.writeBigInt64BE(BigInt(timeMs), batchAt.maxTimestamp)
+    return sealed(batch)
+  })
+  await nodes.call('write', StreamsClient, each => each.copyBatches, {
+    name: 't',
+    partition: 0,
+    offset: 0n,
+    endOffset: 6n,
+    batches,
+  })
+  const { records, attributes } = await target.fetch('t')
+  assert.deepEqual(
+    records.map(({ timestampMs }) => timestampMs),
+    timesMs.flatMap(each => [each, each]),
+  )
+  assert.equal(attributes, batchAttributes.appendTime)
 })

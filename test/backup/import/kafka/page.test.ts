@@ -65,7 +65,7 @@ describe('a page of a Kafka partition', () => {
     batch.writeBigInt64BE(77n, batchAt.maxTimestamp)
     const page = read(0, [sealed(batch)])
     const [record] = page.records()
-    assert.deepEqual([page.batches, record!.timestampMs, record!.producerTimestampMs], [undefined, 77n, 77n])
+    assert.deepEqual([record!.timestampMs, record!.producerTimestampMs], [77n, 77n])
   })
 
   it('names the batch that cannot be copied', () => {

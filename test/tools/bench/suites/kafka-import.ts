@@ -8,14 +8,15 @@ import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-top
 import { Importer } from '../../../backup/import/follow/importer.ts'
 import { Broker, noBroker } from '../../../backup/import/kafka/broker.ts'
 import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
-import { nodesCpuS, shape } from './kafka.ts'
+import { nodesCpuS } from './kafka.ts'
 import { memoryOfProcess } from './memory.ts'
 import { type Cell, type Suite, withCluster } from './suite.ts'
 
 const cases = [
-  { records: 400_000, valueBytes: 1_024, codec: 'none' },
-  { records: 3_000_000, valueBytes: 100, codec: 'none' },
-  { records: 3_000_000, valueBytes: 100, codec: 'lz4' },
+  { records: 400_000, valueBytes: 1_024, codec: 'none', partitions: 64, time: 'CreateTime' },
+  { records: 3_000_000, valueBytes: 100, codec: 'none', partitions: 8, time: 'CreateTime' },
+  { records: 3_000_000, valueBytes: 100, codec: 'lz4', partitions: 8, time: 'CreateTime' },
+  { records: 1_000_000, valueBytes: 100, codec: 'lz4', partitions: 64, time: 'LogAppendTime' },
 ]
 const sampleMs = 50
 
@@ -29,9 +30,17 @@ export const kafkaImport: Suite = {
     const directory = temporaryDirectory()
     const file = join(directory, 'records')
     const rows: Cell[][] = []
-    const produce = async (address: string, name: string, codec: string) => {
+    const produce = async (
+      address: string,
+      name: string,
+      { codec, partitions, time }: (typeof cases)[number],
+    ) => {
       const admin = await RawKafkaClient.connect(address)
-      await admin.call(createTopicsSchema, { topics: [{ name, numPartitions: shape.partitions }] })
+      await admin.call(createTopicsSchema, {
+        topics: [
+          { name, numPartitions: partitions, configs: [{ name: 'message.timestamp.type', value: time }] },
+        ],
+      })
       admin.close()
       const command = [
         'kcat',
@@ -50,7 +59,8 @@ export const kafkaImport: Suite = {
       return new OwnProcess({ name: 'kcat', command, env: { PATH: process.env.PATH }, isSupervised: false })
     }
     try {
-      for (const [i, { records, valueBytes, codec }] of cases.entries()) {
+      for (const [i, topic] of cases.entries()) {
+        const { records, valueBytes, codec, partitions, time } = topic
         // Half of each value is random, so that it compresses.
         const lines = Array.from(
           { length: 10_000 },
@@ -63,17 +73,23 @@ export const kafkaImport: Suite = {
           file,
           Buffer.concat(new Array(records / lines.length).fill(Buffer.from(lines.join('')))),
         )
-        await watch(await produce(broker.address, `copied${i}`, codec))
+        await watch(await produce(broker.address, `copied${i}`, topic))
         await withCluster(context, {}, async cluster => {
           const { address } = cluster.nodes[0]!
           const measure = async (client: string, start: () => OwnProcess | Promise<OwnProcess>) => {
             const before = await nodesCpuS(cluster)
             const { seconds, cpuS, peakMib } = await watch(await start())
             const cpuUs = [(await nodesCpuS(cluster)) - before, cpuS].map(each => (each * 1e6) / records)
-            rows.push([`${valueBytes} bytes, ${codec}`, client, records / seconds, ...cpuUs, peakMib])
+            rows.push([
+              `${valueBytes} bytes, ${codec}, ${partitions} partitions, ${time}`,
+              client,
+              records / seconds,
+              ...cpuUs,
+              peakMib,
+            ])
             context.print(rows.at(-1)!.join(' '))
           }
-          await measure('librdkafka', () => produce(address, 'produced', codec))
+          await measure('librdkafka', () => produce(address, 'produced', topic))
           await measure(
             'import',
             () =>
@@ -87,7 +103,7 @@ export const kafkaImport: Suite = {
     }
     const head = ['records', 'client', 'records/s', 'nodes’ CPU µs/record', 'client’s', 'its peak MiB']
     return {
-      tables: [{ caption: `3 nodes, 64 shards, ${shape.partitions} partitions`, head, rows }],
+      tables: [{ caption: '3 nodes, 64 shards', head, rows }],
       charts: [],
       notes: ['Each rate covers the whole process, from its start to its exit.'],
       data: rows,

@@ -279,7 +279,7 @@ export interface CopyBatchesRequest {
   offset: bigint;
   /**
    * Batches that a Kafka producer may send, each with its base offset, in ascending order. Their records keep the
-   * producer's timestamps, and get the time of this append.
+   * producer's timestamps, and get the time of this append. A batch's LogAppendTime stands for both.
    */
   batches: Buffer[];
   /** Where the copy ends. The offsets before it that no batch has are those of aborted transactions. */
