@@ -17,6 +17,7 @@ import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { checkMixedBatches } from './effects/mixed-batches.ts'
 import { checkEffects } from './effects/races.ts'
+import { missFlush } from './erasures/unswept-flush.ts'
 import { wrongEventLog } from './event-log.ts'
 import { runEviction } from './eviction/eviction.ts'
 import { runExactlyOnce } from './exactly-once/exactly-once.ts'
@@ -56,8 +57,12 @@ import {
 import { CoordinatorFaults } from './transactions/coordinators.ts'
 import { runOutage } from './transactions/outage.ts'
 import { checkRaces } from './transactions/races.ts'
+import { retryGuarded } from './transactions/retried-guard.ts'
 import { timeLimits } from './transactions/transactions.ts'
 import { Workload } from './workload.ts'
+
+/** The scenario writes hundreds of keys, so only one in this many seeds has it. */
+const seedsPerMissedFlush = 3
 
 /** The result of one seed. */
 export interface RunResult {
@@ -469,7 +474,9 @@ async function run(
       race ??
       (await checkEffects(cluster, new Prng(seed))) ??
       (await checkMixedBatches(cluster, new Prng(seed))) ??
-      (await checkRetries(cluster, new Prng(seed)))
+      (await checkRetries(cluster, new Prng(seed))) ??
+      (swarm.transactions === null ? null : await retryGuarded(cluster, new Prng(~seed))) ??
+      (seed % seedsPerMissedFlush === 0 ? await missFlush(cluster) : null)
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('retries')

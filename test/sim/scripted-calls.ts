@@ -14,6 +14,8 @@ export interface Sent {
   outcome: 'pending' | 'done' | 'rejected' | 'unknown'
   reply: Reply | null
   text: string
+  /** The code of its error. */
+  code?: string | undefined
 }
 
 export function callOf(command: string, ...args: readonly string[]): Call {
@@ -24,8 +26,11 @@ export function send({ node }: SimMachine, call: Call): Sent {
   const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', reply: null, text: '' }
   node?.execute(call).then(
     ({ reply }) => Object.assign(sent, { outcome: 'done', reply, text: textOf(reply) ?? '' }),
-    (error: Error) =>
-      Object.assign(sent, { outcome: failureOf(error).status === 'unknown' ? 'unknown' : 'rejected' }),
+    (error: Error & { readonly code?: string }) =>
+      Object.assign(sent, {
+        outcome: failureOf(error).status === 'unknown' ? 'unknown' : 'rejected',
+        code: error.code,
+      }),
   )
   return sent
 }

@@ -18,6 +18,7 @@ export const sometimes = {
   leaderTransferred: 'leadership was transferred',
   loadRecorded: 'an uneven load was recorded for balancing',
   leaderReturned: 'a leader of five voters that had been partitioned with one follower was re-elected',
+  flushInSnapshot: 'a follower installed a snapshot with an unfinished flush',
   leftBehind: 'a lagging former leader installed a snapshot from its successor',
   leaderSteppedDown: 'a leader without a quorum stepped down',
   clockHandOver: 'a node with a large clock offset was the leader',
