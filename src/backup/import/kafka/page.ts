@@ -29,6 +29,8 @@ export interface AbortedTransaction {
 const batchBytesMax = 64 * 2 ** 20
 /** A longer batch would not fit in a request to the destination. */
 const passedBytesMax = 7 * 2 ** 20
+/** The decoded records of one append. More would outlive the young generation, and grow the heap. */
+const decodedRecordsMax = 1_000
 const noTimestamp = -1
 
 const rejection = ({ stream, partition }: Position, offset: number, why: string) =>
@@ -65,6 +67,7 @@ export function pageOf(fetched: Buffer, aborted: readonly AbortedTransaction[], 
   return {
     next,
     areGapsAborted,
+    recordsMax: decodedRecordsMax,
     ...(areGapsAborted && isPassable && { batches: committed }),
     *records(skipTo = 0) {
       for (const batch of committed)

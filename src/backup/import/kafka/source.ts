@@ -7,6 +7,8 @@ import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { amount } from '../../../base/lib/plural.ts'
+import { bytesText } from '../../../base/lib/units.ts'
+import { limits } from '../../../core/keyspace/limits.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
@@ -201,6 +203,10 @@ export class KafkaSource implements Source {
       failures.attempt(`stream ${stream.name}`, async () => {
         const { name, partitions, kafkaConfigs: configs } = stream
         context.check!(stream)
+        if (Number(configs['max.message.bytes']) > limits.callBytesMax)
+          this.options.log(
+            `warning: ${name} allows records of more than ${bytesText(limits.callBytesMax)}, which cannot be copied`,
+          )
         const ranges = (await from.describe(name)).partitions.map(rangeOf)
         for (const [partition, { start, end }] of ranges.entries())
           await firstRecord(from, { stream: name, partition, offset: start }, Math.min(end, start + 1)).catch(

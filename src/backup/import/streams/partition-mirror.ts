@@ -270,7 +270,7 @@ export class PartitionMirror {
     const { progress } = this
     const fills = (page.areGapsAborted ?? this.areGapsAborted) && from - progress.next <= filledGapMax
     if (fills && page.batches !== undefined && (await this.appendBatches(page.batches, page.next))) return
-    for (const some of inAppends(page.records(progress.next))) await this.append(some, fills)
+    for (const some of inAppends(page.records(progress.next), page.recordsMax)) await this.append(some, fills)
   }
 
   /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that is too large for that. */
@@ -372,12 +372,12 @@ export class PartitionMirror {
 const isRange = (error: unknown) => hasCode(error, 'OFFSET_OUT_OF_RANGE')
 
 /** Splits records into the largest batches that one append accepts, in order. */
-function* inAppends(records: Iterable<Record>): Generator<readonly Record[]> {
+function* inAppends(records: Iterable<Record>, countMax = recordsMax): Generator<readonly Record[]> {
   let some: Record[] = []
   let bytes = 0
   for (const record of records) {
     const more = bytesOf(record)
-    if (some.length > 0 && (some.length >= recordsMax || bytes + more > appendBytesMax)) {
+    if (some.length > 0 && (some.length >= countMax || bytes + more > appendBytesMax)) {
       yield some
       some = []
       bytes = 0

@@ -52,6 +52,8 @@ export interface Page {
   readonly areGapsAborted?: boolean
   /** The same records, if a node can store them without their being decoded here. */
   readonly batches?: readonly KafkaBatch[]
+  /** Lowers the number of records in one append, for a page that decodes them only as they are needed. */
+  readonly recordsMax?: number
   /** Yields the records. Those of `batches` that end at or before `skipTo` are left out. */
   records(skipTo?: number): Iterable<Record>
 }

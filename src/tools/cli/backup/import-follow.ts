@@ -401,6 +401,7 @@ async function compare(
   const closed = new AbortController()
   const signal = AbortSignal.any([shell.signal, closed.signal])
   const counts = { keys: 0, differences: 0 }
+  const timer = setInterval(keepHeapSmall, statusEveryMs.terminal)
   const print = async (differences: AsyncIterable<Difference> | readonly Difference[]) => {
     for await (const { name, ...difference } of differences) {
       counts.differences++
@@ -437,6 +438,7 @@ async function compare(
     await print(source.otherDifferences?.() ?? [])
     from.close()
   } finally {
+    clearInterval(timer)
     closed.abort()
   }
   const failures = source.remarks?.().failures ?? []

@@ -188,14 +188,14 @@ it('an import from Kafka copies its selection, and fails at an open transaction 
 
 it('an import from Kafka copies batches that are too large to pass on whole', async t => {
   const { source, exits } = await pairOf(t)
-  await source.create('many')
+  await source.create('many', { 'max.message.bytes': '20000000' })
   await source.send('many', batchOf(['first']))
   await source.send(
     'many',
     batchOf(new Array<string>(25_000).fill('x'), { attributes: 1, compress: gzipSync }),
   )
   await source.send('many', batchOf(['last']))
-  assert.match(await exits(0), /after 25,?002 records/)
+  assert.match(await exits(0), /after 25,002 records.*^warning: many allows records of more than 8/ms)
   assert.match(await exits(0, '--compare'), /compared 25,?002 records/)
 })
 
