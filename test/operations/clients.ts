@@ -159,7 +159,8 @@ export class Clients {
       await this.set({ kind, id }, `${latitude} ${longitude}`, save)
     } else if (name !== undefined && stream !== undefined) {
       const partition = dice.below(stream.partitions.length)
-      const offset = String(dice.below(stream.partitions[partition]!.end + 1))
+      const { start, end } = stream.partitions[partition]!
+      const offset = String(start + dice.below(end - start + 1))
       const commit = () => client.run('GROUP.RESET', 'live', stream.id, partition, offset)
       await this.set({ kind, group: 'live', stream: name, partition }, offset, commit)
     }

@@ -55,7 +55,7 @@ export class Consumer {
     for await (const next of follow(reading, location, offset)) {
       if (next.kind === 'gap') {
         // Retention may have run since the start was looked up. Any other gap is the client's to handle.
-        if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue
+        if (this.sent === 0 && position.kind === 'earliest') continue
         throw next.error
       }
       const stored = next.found.stored.views(recordsMax - this.sent)

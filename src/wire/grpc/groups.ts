@@ -19,10 +19,11 @@ import {
   LeaveGroupRequest,
   LeaveGroupResponse,
 } from '../../base/gen/roundhouse/v1/groups.ts'
-import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import { plainCall } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
+import { parseCall } from '../../core/commands/table.ts'
 import { limits } from '../../core/keyspace/limits.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
@@ -76,6 +77,7 @@ function checkCount({ length }: readonly unknown[]): void {
   if (length < 1 || length > max) throw invalid(`number of streams ${length}`, `1 to ${max}`)
 }
 
+type Arguments = readonly (string | number | bigint)[]
 type Items = readonly (readonly [key: string, value: string])[]
 
 /** One group, as one caller may use it. */
@@ -105,11 +107,13 @@ class Group {
       const { name, id, partitions } = await this.service.streams.current(given)
       streams.push({ name, id: BigInt(id), partitions })
     }
-    for (const stream of streams) await this.offsets(stream, from === 'latest')
     const id = memberId || randomUUID()
     const reads = streams.flatMap(each => [each.id, each.partitions])
-    const joined = await this.run('JOIN', [id, timeoutMs || silentMsDefault, assign || 'sticky', ...reads])
-    return await this.membership(id, streams, joined)
+    const args = [id, timeoutMs || silentMsDefault, assign || 'sticky', ...reads]
+    // An invalid request must not decide where the group starts.
+    parseCall('GROUP.JOIN', this.bytesOf(args))
+    for (const stream of streams) await this.offsets(stream, from === 'latest')
+    return await this.membership(id, streams, await this.run('JOIN', args))
   }
 
   async heartbeat({ id, generation, streams: known }: GroupMember): Promise<GroupMembership> {
@@ -134,10 +138,15 @@ class Group {
     if (args.length > 0) await this.run('COMMIT', [id, generation, ...args])
   }
 
-  async run(command: string, args: readonly (string | number | bigint)[]): Promise<Items> {
-    const bytes = [this.name, ...args].map(each => fromUtf8(String(each)))
-    const { reply } = await this.service.execute(plainCall(`GROUP.${command}`, bytes, this.timeoutMs))
+  async run(command: string, args: Arguments): Promise<Items> {
+    const { reply } = await this.service.execute(
+      plainCall(`GROUP.${command}`, this.bytesOf(args), this.timeoutMs),
+    )
     return reply.kind === 'list' ? reply.items.map(({ key, value }) => [toUtf8(key!), toUtf8(value!)]) : []
+  }
+
+  private bytesOf(args: Arguments): Bytes[] {
+    return [this.name, ...args].map(each => fromUtf8(String(each)))
   }
 
   private async membership(id: string, streams: GroupStream[], reply: Items): Promise<GroupMembership> {

@@ -29,10 +29,9 @@ export async function startOf(
       return (await streams.rangeOf(location)).visibleEnd
     case 'time':
       return streams.seek(location, position.timestampMs)
-    case 'committed': {
-      const { start } = await streams.rangeOf(location)
-      return Math.max(start, (await position.offsetOf(location)) ?? start)
-    }
+    // An offset that retention has overtaken is returned as it is, so that the reader learns of the gap.
+    case 'committed':
+      return (await position.offsetOf(location)) ?? (await streams.rangeOf(location)).start
   }
 }
 

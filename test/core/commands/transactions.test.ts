@@ -130,6 +130,38 @@ describe('a prepared piece', () => {
     assert.deepEqual(shard.prepare('GET read; SET free 1', shard.otherId).replies, [null, true])
   })
 
+  it('keeps a group as it is until its offsets have moved, even if the member times out', () => {
+    for (const [verdict, offset] of [['commit', '5'] as const, ['abort', '2'] as const]) {
+      const shard = Object.assign(new Participant(), { level: 14 })
+      shard.call('GROUP.JOIN', 'g', 'm', '1000', 'sticky', '1', '1')
+      shard.call('GROUP.COMMIT', 'g', 'm', '1', '1', '0', '2')
+      assert.throws(() => shard.prepare('GROUP.MOVE g m 1 1 0 1 5'), rejection('CONDITION_NOT_MET'))
+      assert.throws(() => shard.prepare('GROUP.MOVE g m 1 1 1 2 5'), rejection('STALE_GENERATION'))
+      const { revision } = shard.prepare('GROUP.MOVE g m 1 1 0 2 5')
+      for (const line of [
+        'OFFSETS g',
+        'LEAVE g m',
+        'JOIN g n 1000 sticky 1 1',
+        'RESET g FORCE 1 0 0',
+        'DELETE g FORCE',
+      ]) {
+        const [name, ...args] = line.split(' ')
+        assert.throws(() => shard.call(`GROUP.${name}`, ...args), locked, line)
+      }
+      const timeOut = () => {
+        for (let i = 0; i < 3; i++) {
+          shard.nowMs += 5_000
+          shard.sweep(undefined, 14)
+        }
+      }
+      timeOut()
+      shard.finish(verdict, revision)
+      timeOut()
+      const { members, offsets } = JSON.parse(String(shard.call('GROUP.DESCRIBE', 'g')))
+      assert.deepEqual([members, String(offsets[0].offset)], [[], offset])
+    }
+  })
+
   it('stops an entry that reaches a locked key without naming it', () => {
     const shard = new Participant()
     shard.call('RPUSH', '{t}list', 'a')

@@ -195,7 +195,7 @@ export const streamOperations: Readonly<Record<string, Operation>> = {
       const [stream, group, to] = [
         world.someStream(dice),
         dice.pick(groupNames),
-        dice.pick(['earliest', 'latest', 'latest', 'none', 5]),
+        dice.pick(['earliest', 'latest', 'latest', 'none', '3650d']),
       ]
       if (stream === undefined) return
       await world.run(`stream groups ${stream.name} --group ${group} --reset ${to}`, {
@@ -203,8 +203,7 @@ export const streamOperations: Readonly<Record<string, Operation>> = {
       })
       // The command has read each partition's range at some time between the last check and now.
       const { parts } = await (await world.site.native()).streams.describe(stream.name)
-      const target = (start: number, end: number) =>
-        to === 'earliest' ? start : to === 'latest' ? end : Math.min(Math.max(5, start), end)
+      const target = (start: number, end: number) => (to === 'latest' ? end : start)
       for (const [partition, { start, end }] of stream.partitions.entries()) {
         const [least, most] = [
           target(start, end),

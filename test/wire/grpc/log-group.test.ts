@@ -62,9 +62,9 @@ describe('a consumer that names its group', () => {
     assert.equal(await read({ from: From.EARLIEST }), 'r0 r1 r2')
   })
 
-  it('starts at the first retained record if the committed offset was deleted', async () => {
+  it('fails if the record at the committed offset was deleted', async () => {
     committed = '0'
     await h.service.streams.truncate('orders', 0, 2)
-    assert.equal(await read(), 'r2')
+    await assert.rejects(read(), { details: /offset out of range: 0/ })
   })
 })

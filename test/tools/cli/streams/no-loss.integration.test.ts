@@ -103,6 +103,9 @@ describe('a reset of a group', () => {
       [[999, 0, 0], 'NO_SUCH_STREAM'],
     ] as const)
       await assert.rejects(client.run('GROUP.RESET', 'billing', ...args), { code })
+    await assert.rejects(client.atomic([['GROUP.RESET', 'billing', id, 0, 4]]), {
+      code: 'OFFSET_OUT_OF_RANGE',
+    })
     assert.equal(await offsets(), before)
     await client.run('GROUP.RESET', 'billing', 'UNCHECKED', id, 0, 77)
     assert.match(await offsets(), /77/)
