@@ -126,7 +126,7 @@ describe('arbitrary bytes', () => {
   }
   async function recordsIn(client: Client<Buffer>, stream: string) {
     const found = []
-    for await (const { timestampMs, ...each } of client.consume(stream, { from: 'earliest' }))
+    for await (const { stream: _, timestampMs, ...each } of client.consume(stream, { from: 'earliest' }))
       if (found.push(each) === records.length) break
     return found
   }

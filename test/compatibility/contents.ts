@@ -30,8 +30,13 @@ async function streamsOf(client: Client) {
   return await Promise.all(
     streams.map(async ({ name, partitions, retentionMs, retentionBytes, compactAfterMs }) => {
       const records = []
-      for await (const { partition, offset, key, value, headers, timestampMs } of client.consume(name))
+      for await (const { partition, offset, key, value, headers: read, timestampMs } of client.consume(
+        name,
+      )) {
+        // The clients up to 0.13.0 recorded a null value as empty. `kafkaContentsOf` compares the nulls.
+        const headers = read.map(([header, text]) => [header, text ?? ''])
         records.push({ partition, offset, key, value, headers, timestampMs })
+      }
       records.sort((a, b) => a.partition - b.partition || a.offset - b.offset)
       return { name, partitions, retentionMs, retentionBytes, compactAfterMs, records }
     }),

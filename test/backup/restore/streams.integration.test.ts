@@ -103,7 +103,7 @@ describe('a restore of streams', () => {
     await source.produce('gaps', 'in the log')
     await source.streams.truncate('gaps', { partition: 0, before: 2 })
     await source.streams.change('orders', { retentionBytes: 2 ** 30 })
-    await source.run('GROUP.RESET', 'ahead', (await source.streams.describe('gaps')).id, 0, 50)
+    await source.run('GROUP.RESET', 'ahead', 'UNCHECKED', (await source.streams.describe('gaps')).id, 0, 50)
     await run(from, 'backup', directory, '--full-speed')
     manifest = await manifestIn(directory)
     saved = linesOf((await run(from, 'export', '--from', directory)).replace('"offset":50', '"offset":11'))
