@@ -152,7 +152,7 @@ async function bind(startup: Startup, close: () => Promise<void>): Promise<Local
     const alive = setInterval(() => {}, graceMs)
     try {
       await server.balancerPort.close()
-      await node.stop(() => server.drain(graceMs), server.redirectClients)
+      await node.stop(() => server.drain(graceMs).then(security.access.flushAudit), server.redirectClients)
       await close()
     } finally {
       clearInterval(alive)

@@ -1,17 +1,23 @@
 /**
  * Writes logins, rejections, administrative calls and rule changes to the stream named by `--audit-stream`. No call
  * waits for it or fails because of it. Events are queued while the stream is unavailable. A full queue drops the newest
- * ones and later reports how many.
+ * ones and later reports how many. A node that stops writes its queue first, and logs what it cannot write in time.
  */
 import { sessionId } from '../../base/api/sessions.ts'
 import { hasCode } from '../../base/errors.ts'
-import { type Clock, sleep } from '../../base/lib/clock.ts'
+import { type Clock, resultOr, sleep } from '../../base/lib/clock.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import type { Session } from '../../cluster/node/ports.ts'
 import type { StreamService } from '../../cluster/node/streams/ports.ts'
 
-export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, timeoutMs: 5_000 } as const
+export const auditLimits = {
+  queueMax: 10_000,
+  batchMax: 500,
+  retryMs: 1_000,
+  timeoutMs: 5_000,
+  flushMs: 1_000,
+} as const
 
 /** A session is replaced at this age, because shards reject old sessions that they do not know. */
 const sessionMsMax = 40 * 60_000
@@ -37,6 +43,7 @@ export class AuditTrail {
   private streams: StreamService | null = null
   private clusterMs: () => number = () => 0
   private isWriting = false
+  private written = Promise.resolve()
   private isClosed = false
 
   constructor(options: AuditOptions) {
@@ -47,7 +54,7 @@ export class AuditTrail {
   open(streams: StreamService, clusterMs: () => number): void {
     this.clusterMs = clusterMs
     this.streams = streams
-    void this.write()
+    this.startWriting()
   }
 
   note(event: AccessEvent): void {
@@ -60,19 +67,29 @@ export class AuditTrail {
     const lost = this.lost === 0 ? {} : { lost_before: this.lost }
     this.lost = 0
     this.queue.push(Buffer.from(JSON.stringify({ at, node: nodeId, ...event, ...lost })))
-    void this.write()
+    this.startWriting()
+  }
+
+  /** Waits until the queued events are written, for at most `flushMs`. */
+  flush(): Promise<void> {
+    return resultOr(this.written, undefined, this.options.clock, auditLimits.flushMs)
   }
 
   close(): void {
     this.isClosed = true
+    for (const event of this.queue.splice(0))
+      this.options.log.error('the audit stream may lack this event', { event: Buffer.from(event).toString() })
   }
 
-  private async write(): Promise<void> {
-    if (this.isWriting || this.streams === null) return
+  private startWriting(): void {
+    if (!this.isWriting && this.streams !== null) this.written = this.write(this.streams)
+  }
+
+  private async write(streams: StreamService): Promise<void> {
     this.isWriting = true
     while (this.queue.length > 0 && !this.isClosed) {
       const batch = this.queue.slice(0, auditLimits.batchMax)
-      await this.append(this.streams, batch)
+      await this.append(streams, batch)
       this.queue.splice(0, batch.length)
     }
     this.isWriting = false

@@ -42,6 +42,8 @@ export interface Access {
   auditFailure(): string | null
   /** Starts writing the audit stream. Called once the node is running. */
   open(streams: StreamService, clusterMs: () => number): void
+  /** See `AuditTrail.flush`. Called after the last calls, while the node can still write. */
+  flushAudit(): Promise<void>
   close(): void
 }
 
@@ -101,6 +103,7 @@ export async function openAccess(options: Options): Promise<Access> {
       failedReloads: () => [],
       auditFailure: () => null,
       open: () => {},
+      flushAudit: async () => {},
       close: () => {},
     }
 
@@ -155,7 +158,17 @@ export async function openAccess(options: Options): Promise<Access> {
   const open: Access['open'] = (streams, clusterMs) => audit?.open(streams, clusterMs)
   const peerProofs = () => proofs?.sent ?? certificateProofs
   const auditFailure = () => audit?.failure ?? null
-  return { control, peerProofs, digest: () => digest, failedReloads: watch.failed, auditFailure, open, close }
+  const flushAudit = async () => audit?.flush()
+  return {
+    control,
+    peerProofs,
+    digest: () => digest,
+    failedReloads: watch.failed,
+    auditFailure,
+    open,
+    flushAudit,
+    close,
+  }
 }
 
 /** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */

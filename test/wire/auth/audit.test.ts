@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import type { Clock } from '../../../src/base/lib/clock.ts'
-import { silentLogger } from '../../../src/base/lib/logger.ts'
+import { loggerTo, silentLogger } from '../../../src/base/lib/logger.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Batch, StreamService } from '../../../src/cluster/node/streams/ports.ts'
 import { AuditTrail, auditLimits } from '../../../src/wire/auth/audit.ts'
@@ -75,6 +75,27 @@ describe('the audit trail', () => {
     audit.note(event('last'))
     await until('the last is written', () => target.records.at(-1)!.what === 'last')
     assert.equal(target.records.at(-1)!.lost_before, 5)
+  })
+
+  it('writes its queue before a stop, and logs the events that it cannot write in time', async () => {
+    const target = new Target()
+    const logged: string[] = []
+    const log = loggerTo('error', line => logged.push(JSON.parse(JSON.parse(line).event).what))
+    const audit = new AuditTrail({ stream: 'audit', nodeId: 'n1', clock, random: new Prng(1), log })
+    audit.open(target.streams, clock.wall)
+    audit.note(event('one'))
+    audit.note(event('two'))
+    await audit.flush()
+    assert.deepEqual(
+      target.records.map(({ what }) => what),
+      ['one', 'two'],
+    )
+
+    target.failure = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'for the test' })
+    audit.note(event('three'))
+    await audit.flush()
+    audit.close()
+    assert.deepEqual(logged, ['three'])
   })
 })
 

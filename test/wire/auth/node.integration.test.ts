@@ -11,6 +11,7 @@ import { watchLimits } from '../../../src/base/net/tls/certificate-watch.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { startCluster } from '../../../src/testing.ts'
 import { lineFor } from '../../../src/tools/cli/server/user-add.ts'
+import { auditLimits } from '../../../src/wire/auth/audit.ts'
 import { until } from '../grpc/harness.ts'
 
 const rules = `
@@ -174,6 +175,20 @@ describe('a real node with users and rules', () => {
       found.push(JSON.parse(value) as Record<string, string>)
       if (isRecorded()) break
     }
+  })
+
+  it('writes the events that are still queued when it stops', async t => {
+    // One event per append keeps the queue behind the calls.
+    const limits = { ...auditLimits }
+    t.after(() => Object.assign(auditLimits, limits))
+    Object.assign(auditLimits, { batchMax: 1, flushMs: changeMsMax })
+    const calls = 300
+    await Promise.all(Array.from({ length: calls }, () => as('ops').placement.unpin(1)))
+    await cluster.nodes[0]!.stop()
+    await cluster.nodes[0]!.start()
+    let found = 0
+    for await (const { value } of as('auditor').consume('audit')) if (/"unpin shard 1"/.test(value)) found++
+    assert.equal(found, calls)
   })
 })
 
