@@ -55,9 +55,16 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
     (cells.length > names.length && (!isPadded || cells.slice(names.length).some(isFilled))) ||
     // A spreadsheet pads the header to the longest row, so the last number of a shifted row has no column name.
     degreesOf(cells[width], Number.POSITIVE_INFINITY) !== undefined
+  // A short row usually lacks its last cells. If it may lack earlier ones instead, it has two positions.
+  const leading = Math.min(lat, lon) - (id < Math.min(lat, lon) ? 1 : 0)
+  const hasTwoPositions = (cells: readonly string[]) =>
+    cells.length > Math.max(lat, lon) &&
+    Array.from({ length: Math.min(leading, width - cells.length) }, (_, i) => i + 1).some(missing =>
+      isPosition(cells[lat - missing], cells[lon - missing]),
+    )
   const looksLikeRow = (line: string) => {
     const cells = line.split(header.options.delimiter)
-    return degreesOf(cells[lat], 90) !== undefined && degreesOf(cells[lon], 180) !== undefined
+    return isPosition(cells[lat], cells[lon])
   }
   for (const { line, cells } of records) {
     const where = `line ${line}`
@@ -65,8 +72,12 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
       cells.some((cell, i) => i !== id && cell.includes('\n') && cell.split('\n').slice(1).some(looksLikeRow))
     )
       throw new UnknownFormat(`${where}: a quoted cell contains the following rows; close its quote`)
-    if (hasShifted(cells)) {
-      const fix = `put quotes around cells that contain ${JSON.stringify(header.options.delimiter)}`
+    if (hasShifted(cells) || hasTwoPositions(cells)) {
+      const delimiter = JSON.stringify(header.options.delimiter)
+      const fix =
+        cells.length < width
+          ? `add a ${delimiter} for each empty cell`
+          : `put quotes around cells that contain ${delimiter}`
       yield { where, error: `the row has ${cells.length} cells but the header has ${width}; ${fix}` }
       continue
     }
@@ -81,7 +92,9 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
       others,
     }
   }
-  const short = records.filter(({ cells }) => cells.length < width && cells.length > Math.max(id, lat, lon))
+  const short = records.filter(
+    ({ cells }) => cells.length < width && cells.length > Math.max(id, lat, lon) && !hasTwoPositions(cells),
+  )
   if (short.length > 0)
     warnings.push(
       `rows with fewer cells than the header: ${short.length}, first on line ${short[0]!.line}; the missing cells were assumed to be the last ones`,
@@ -89,6 +102,9 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
 }
 
 const isFilled = (cell: string) => cell.trim() !== ''
+
+const isPosition = (latitude: string | undefined, longitude: string | undefined) =>
+  degreesOf(latitude, 90) !== undefined && degreesOf(longitude, 180) !== undefined
 
 /** Removes the apostrophe that `geo export` puts before a formula. */
 const unguarded = (cell = '') => (cell.startsWith("'") && isFormula(cell) ? cell.slice(1) : cell)

@@ -72,6 +72,16 @@ describe('a CSV file of positions', () => {
     )
   })
 
+  it('never guesses which cell a short row lacks if that changes its position', () => {
+    assert.deepEqual(read('id,name,lat,lon,height\na,50,10,30\nb,Gate,1,2\nc,7,3,4,'), [
+      'b 1 2',
+      'c 3 4',
+      'line 2: the row has 4 cells but the header has 5; add a "," for each empty cell',
+    ])
+    assert.match(read('id,name,town,lat,lon,x1,x2\na,50,10,x,y').join(), /^line 2: the row has 5 cells/)
+    assert.deepEqual(read('id,lat,lon,height\n5,1,2'), ['5 1 2'])
+  })
+
   it('is rejected at the line of an unclosed quote, even if a later quote closes it', () => {
     for (const last of ['x', '"x"', '5"'])
       assert.throws(
