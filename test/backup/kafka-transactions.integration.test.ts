@@ -129,7 +129,7 @@ describe('copies of a topic with aborted and open transactions', () => {
     const mirror = ['mirror', '--from', source.addresses[0]!, '--once']
     const whole = ['import', `roundhouse://${source.addresses[0]}`]
     for (const [target, args, expected] of [
-      [mirrored, mirror, 0],
+      [mirrored, mirror, 75],
       [imported, whole, 1],
     ] as const) {
       const { status, stderr } = await start(target, ...args).ended

@@ -44,6 +44,8 @@ interface RedisImport {
   readonly leftOut: ReadonlyMap<string, LeftOut>
   /** Key counts of the source's other databases. */
   readonly others: ReadonlyMap<number, number>
+  /** Why the source may lack some of its data, or null. */
+  readonly doubt: string | null
 }
 
 /** The import of one database of the source. */
@@ -189,7 +191,10 @@ export async function importServer(
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
   for (const database of skipped.keys())
     shell.stderr.write(`To accept leaving out database ${database}, add --exclude-database ${database}.\n`)
-  const status = isComplete && skipped.size === 0 ? exitCodes.done : exitCodes.failed
+  // It may be the last copy of a lost master's data, so it is copied before it is reported.
+  if (first.doubt !== null)
+    shell.stderr.write(`The keys may be outdated or incomplete, because the source ${first.doubt}.\n`)
+  const status = isComplete && skipped.size === 0 && first.doubt === null ? exitCodes.done : exitCodes.failed
   return reportMatches(choice.matches, shell.stderr, status)
 }
 
@@ -244,15 +249,12 @@ async function importDatabase(
     destination.keys.close()
   }
   progress.stop()
-  // It may be the last copy of a lost master's data, so it is not rejected.
-  const doubt = cursorPrefix === '' ? doubtIn(source.servers[0]!.info) : null
-  if (doubt !== null)
-    shell.stderr.write(`warning: the keys may be outdated or incomplete, because the source ${doubt}\n`)
   const { written: keys, kept, expired } = follower.progress
   return {
     counts: { keys, kept, expired },
     leftOut: follower.leftOutByReason(),
     others: source.servers[0]!.others,
+    doubt: doubtIn(source.servers[0]!.info),
   }
 }
 

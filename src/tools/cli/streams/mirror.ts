@@ -129,10 +129,12 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     progress.stop()
   }
   report(mirror, input, shell)
-  for (const { name, heldBack } of partsOf(mirror))
-    if (heldBack !== null) shell.stderr.write(`warning: ${name}: ${heldBack}\n`)
+  const waiting = partsOf(mirror).filter(({ heldBack }) => heldBack !== null)
+  for (const { name, heldBack } of waiting) shell.stderr.write(`not mirrored yet: ${name}: ${heldBack}\n`)
   for (const text of mirror.failures.texts) shell.stderr.write(`not mirrored: ${text}\n`)
-  return mirror.failures.current.size === 0 ? exitCodes.done : exitCodes.failed
+  if (mirror.failures.current.size > 0) return exitCodes.failed
+  // Committed records can be behind an open transaction, so the copy is not complete.
+  return once && waiting.length > 0 ? exitCodes.tryAgain : exitCodes.done
 }
 
 const partsOf = ({ streams }: Mirror) => [...streams.values()].flatMap(({ parts }) => parts)

@@ -129,6 +129,17 @@ describe('an import from a Redis in trouble', { skip }, () => {
     return exit
   }
 
+  it('copies a replica without a link once, but does not report success', async t => {
+    const replica = await serverOf(t, (await RealRedis.start(...flags))!)
+    await replica.call('SET stale:k 1')
+    await replica.call(`REPLICAOF 127.0.0.1 ${await freePort()}`)
+    const url = `redis://127.0.0.1:${replica.redis.port}`
+    const args = ['import', url, '--prefix', 'stale:', '--node', cluster.addresses[0]!]
+    const { exit, err } = await start(t, {}, ...args).ended
+    assert.match(`${exit} ${err}`, /^1 .*may be outdated or incomplete.*replica without a link/s)
+    assert.equal(String(await target.call(['GETDEL', 'stale:k'])), '1')
+  })
+
   for (let seed = 1; seed <= scale(2, 20); seed++) {
     it(`ends equal or fails while a server restarts, fails over and rejects commands (seed ${seed})`, async t => {
       const random = new Prng(seed)
