@@ -8,7 +8,7 @@
  */
 import type { Transaction } from '../../../core/keyspace/producers/rows.ts'
 import type { ClientConnection } from '../api.ts'
-import { KafkaError } from '../errors.ts'
+import { KafkaError, type KafkaErrorName } from '../errors.ts'
 
 /** A connection that has forgotten an ID only has to repeat a request. */
 const rememberedIdsMax = 100
@@ -51,7 +51,7 @@ export async function rejectIfClosed(connection: ClientConnection): Promise<void
 /** Like `confirmClient`, before transaction `number` ends. */
 export async function confirmEnd(connection: ClientConnection, id: string, number: number): Promise<void> {
   await confirmClient(connection)
-  requirePart(partOf(connection, id), number)
+  requirePart(partOf(connection, id), number, 'COORDINATOR_LOAD_IN_PROGRESS')
 }
 
 /**
@@ -63,16 +63,18 @@ export async function confirmOffsets(
   connection: ClientConnection,
   id: string,
   { number, priorNumber }: Transaction,
+  repeatError: KafkaErrorName,
 ): Promise<void> {
   await confirmClient(connection)
   const part = partOf(connection, id)
-  if (part.staged === null || part.staged !== (priorNumber ?? part.staged)) requirePart(part, number)
+  if (part.staged === null || part.staged !== (priorNumber ?? part.staged))
+    requirePart(part, number, repeatError)
   part.responded = number
   part.staged = number
 }
 
-function requirePart(part: Part, number: number): void {
+function requirePart(part: Part, number: number, repeatError: KafkaErrorName): void {
   if (part.responded === number) return
   part.responded = number
-  throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', 'the request may belong to an earlier transaction')
+  throw new KafkaError(repeatError, 'the request may belong to an earlier transaction')
 }

@@ -9,13 +9,7 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import {
-  confirmClient,
-  confirmEnd,
-  confirmOffsets,
-  noteTransaction,
-  rejectIfClosed,
-} from './late-requests.ts'
+import { confirmEnd, confirmOffsets, noteTransaction, rejectIfClosed } from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -85,8 +79,9 @@ export const addOffsetsToTxn = defineApi(addOffsetsToTxnSchema, {
   reject: (_, failure, context) => ({ errorCode: codeOf(failure, context) }),
 })
 
-/** kafkajs sends an earlier version of TxnOffsetCommit and does not repeat it, so its first one on a connection would always fail. */
-const repeatingVersion = 2
+/** kafkajs sends version 1, and repeats it after no other error than UNKNOWN_TOPIC_OR_PARTITION, which all clients retry. */
+const repeatErrorOf = (version: number) =>
+  version < 2 ? 'UNKNOWN_TOPIC_OR_PARTITION' : 'COORDINATOR_LOAD_IN_PROGRESS'
 
 export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
   resource: 'transaction',
@@ -102,9 +97,7 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
     const valid = topics.flatMap(({ partitions }) => partitions).filter(({ offset }) => offset !== undefined)
     const offsets = valid.map(({ offset }) => offset!)
     const confirm = (transaction: Transaction) =>
-      context.version < repeatingVersion
-        ? confirmClient(context.connection)
-        : confirmOffsets(context.connection, producer.id, transaction)
+      confirmOffsets(context.connection, producer.id, transaction, repeatErrorOf(context.version))
     try {
       if (offsets.length > 0)
         accepted(
