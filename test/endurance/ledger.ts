@@ -33,8 +33,7 @@ export async function ledger(traffic: Traffic): Promise<Workload> {
 
   const transact = async (value: string, end: 'commit' | 'abort'): Promise<void> => {
     const transaction = await producer!.transaction()
-    // In a failover, kafkajs can drop a part of a `send` to several partitions (see kafkajs-failover.e2e.test.ts).
-    for (const partition of partitions) await transaction.send({ topic, messages: [{ partition, value }] })
+    await transaction.send({ topic, messages: partitions.map(partition => ({ partition, value })) })
     const offsets = [{ partition: 0, offset: String(committed + 1) }]
     await transaction.sendOffsets({ consumerGroupId: groupId, topics: [{ topic, partitions: offsets }] })
     await transaction[end]()
