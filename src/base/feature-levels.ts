@@ -179,7 +179,7 @@ export const featureLevels = {
   groupAges: 14,
   /** A full shard evicts only groups without offsets. */
   keptOffsets: 14,
-  /** A Kafka transaction has the number of the one before it, by which a node recognizes a late TxnOffsetCommit. */
+  /** A Kafka transaction has the number of the one before it, by which a node recognizes a request that may be late. */
   priorTransactions: 14,
   /** GROUP.MOVE, with which a transaction across shards locks a group, and UNCHECKED of GROUP.RESET. */
   groupMoves: 14,

@@ -130,7 +130,7 @@ export class ProducerCoordinator implements ProducerService {
   async end(
     producer: Producer,
     outcome: 'commit' | 'abort',
-    confirm?: (number: number) => Promise<void>,
+    confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<void> {
     const key = fromUtf8(producer.id)
     const ended = await this.decide(key, producer, outcome === 'commit', confirm)
@@ -196,7 +196,7 @@ export class ProducerCoordinator implements ProducerService {
     key: Bytes,
     producer: Producer,
     isCommit: boolean,
-    confirm?: (number: number) => Promise<void>,
+    confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<Transaction> {
     let number: number | undefined
     let unknown: Error | null = null
@@ -212,7 +212,7 @@ export class ProducerCoordinator implements ProducerService {
         if (state !== 'Ongoing') throw invalidState(producer, `its state is ${state}`)
         if (isCommit) await this.abortIfRestoredOver(producer, transaction)
         // Any attempt can be the first whose read has succeeded, and what it has read may be the producer's next transaction.
-        await confirm?.(transaction.number)
+        await confirm?.(transaction)
         if (await tryEnd(this.calls, key, row, isCommit)) return transaction
       } catch (error) {
         // One more attempt hides an election. Its errors must not suggest that the first had no effect.

@@ -57,11 +57,11 @@ export interface ProducerService {
     request: CommitRequest,
     confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<Outcome>
-  /** Resolves once every partition and group shows the outcome. `confirm` is as for `init`, and gets the transaction's number. */
+  /** Resolves once every partition and group shows the outcome. `confirm` is as for `init`, and gets the open transaction. */
   end(
     producer: Producer,
     outcome: 'commit' | 'abort',
-    confirm?: (number: number) => Promise<void>,
+    confirm?: (transaction: Transaction) => Promise<void>,
   ): Promise<void>
   /** Aborts the open transaction for an operator, and fences its producer. Returns false if there is none, or another than `only`. */
   abort(id: string, only?: Pick<TransactionRef, 'producer' | 'number'>): Promise<boolean>

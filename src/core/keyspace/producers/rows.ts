@@ -61,8 +61,11 @@ export interface TransactionRef {
 export type AddedPartition = readonly [stream: number, partition: number, slot: number]
 
 export interface Transaction extends TransactionRef {
-  /** The number of the ID's transaction before this one. Absent if there was none, or below `featureLevels.priorTransactions`. */
-  readonly priorNumber?: number
+  /**
+   * The number of the ID's transaction before this one. Null if the ID was `Empty`, in which case no EndTxn of this epoch has
+   * succeeded. Absent below `featureLevels.priorTransactions`.
+   */
+  readonly priorNumber?: number | null
   readonly startedMs: number
   readonly partitions: readonly AddedPartition[]
   readonly groups: readonly string[]

@@ -139,14 +139,15 @@ export class TransactionalIds {
     return { listings, next: null }
   }
 
-  private nextTransaction({ producerId, transaction, timeoutMs }: TransactionalId): Transaction {
+  private nextTransaction({ producerId, state, transaction, timeoutMs }: TransactionalId): Transaction {
     const { logNowMs, level } = this.keys
     return {
       producer: producerId,
       // With the time, a shard that has lost entries does not repeat a number that its participants have seen.
       number: Math.max((transaction?.number ?? 0) + 1, logNowMs),
-      ...(transaction !== null &&
-        level >= featureLevels.priorTransactions && { priorNumber: transaction.number }),
+      ...(level >= featureLevels.priorTransactions && {
+        priorNumber: state === 'Empty' ? null : transaction!.number,
+      }),
       startedMs: logNowMs,
       deadlineMs: logNowMs + timeoutMs,
       partitions: [],

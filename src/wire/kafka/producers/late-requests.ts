@@ -4,7 +4,8 @@
  *
  * A client sends these requests one after the other. So a request cannot belong to an earlier transaction if its connection has had a
  * response during the open one. Any other connection gets a retriable error, which is such a response: a client that still uses the
- * connection repeats the request, and one that has moved on does not.
+ * connection repeats the request, and one that has moved on does not. The first transaction of an epoch needs no such check, because
+ * every request of an earlier one is fenced.
  */
 import type { Transaction } from '../../../core/keyspace/producers/rows.ts'
 import type { ClientConnection } from '../api.ts'
@@ -48,10 +49,14 @@ export async function rejectIfClosed(connection: ClientConnection): Promise<void
   if (connection.interruptSignal.aborted) throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
 }
 
-/** Like `confirmClient`, before transaction `number` ends. */
-export async function confirmEnd(connection: ClientConnection, id: string, number: number): Promise<void> {
+/** Like `confirmClient`, before the transaction ends. */
+export async function confirmEnd(
+  connection: ClientConnection,
+  id: string,
+  transaction: Transaction,
+): Promise<void> {
   await confirmClient(connection)
-  requirePart(partOf(connection, id), number, 'COORDINATOR_LOAD_IN_PROGRESS')
+  requirePart(partOf(connection, id), transaction, 'COORDINATOR_LOAD_IN_PROGRESS')
 }
 
 /**
@@ -62,19 +67,20 @@ export async function confirmEnd(connection: ClientConnection, id: string, numbe
 export async function confirmOffsets(
   connection: ClientConnection,
   id: string,
-  { number, priorNumber }: Transaction,
+  transaction: Transaction,
   repeatError: KafkaErrorName,
 ): Promise<void> {
   await confirmClient(connection)
+  const { number, priorNumber } = transaction
   const part = partOf(connection, id)
   if (part.staged === null || part.staged !== (priorNumber ?? part.staged))
-    requirePart(part, number, repeatError)
+    requirePart(part, transaction, repeatError)
   part.responded = number
   part.staged = number
 }
 
-function requirePart(part: Part, number: number, repeatError: KafkaErrorName): void {
-  if (part.responded === number) return
+function requirePart(part: Part, { number, priorNumber }: Transaction, repeatError: KafkaErrorName): void {
+  if (priorNumber === null || part.responded === number) return
   part.responded = number
   throw new KafkaError(repeatError, 'the request may belong to an earlier transaction')
 }

@@ -122,7 +122,7 @@ export const endTxn = defineApi(endTxnSchema, {
   async handle(request, context) {
     const { service, connection } = context
     const producer = producerOf(request)
-    const confirm = (number: number) => confirmEnd(connection, producer.id, number)
+    const confirm = (transaction: Transaction) => confirmEnd(connection, producer.id, transaction)
     await service.producers.end(producer, request.committed ? 'commit' : 'abort', confirm)
     return {}
   },

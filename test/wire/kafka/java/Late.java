@@ -1,4 +1,4 @@
-// Late.java BOOTSTRAP NAME: commits one transaction and aborts the next.
+// Late.java BOOTSTRAP NAME: commits two transactions and aborts the next.
 import java.util.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.serialization.*;
@@ -8,9 +8,11 @@ public class Late {
     Map<String, Object> settings = Map.of("bootstrap.servers", args[0], "transactional.id", args[1]);
     try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
       producer.initTransactions();
-      producer.beginTransaction();
-      producer.send(new ProducerRecord<>(args[1], "kept")).get();
-      producer.commitTransaction();
+      for (var value : List.of("first", "second")) {
+        producer.beginTransaction();
+        producer.send(new ProducerRecord<>(args[1], value)).get();
+        producer.commitTransaction();
+      }
       producer.beginTransaction();
       producer.send(new ProducerRecord<>(args[1], "aborted")).get();
       producer.abortTransaction();

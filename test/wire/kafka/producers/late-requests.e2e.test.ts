@@ -89,11 +89,11 @@ describe('a delayed request', () => {
 
   async function assertAborted(name: string, produce: () => Promise<unknown>): Promise<void> {
     await create(name)
-    // The second attempt has a connection that has had no part in the transaction.
-    network.plan = { key: endTxnSchema.key, faults: ['drop', 'stall'] }
+    // The second commit stalls on a connection that has had no part in its transaction, and succeeds on a third.
+    network.plan = { key: endTxnSchema.key, faults: ['pass', 'drop', 'stall'] }
     await produce()
     assert.deepEqual([network.plan.faults, network.hasStalled], [[], false])
-    assert.deepEqual(await committedIn(client, name), ['kept'])
+    assert.deepEqual(await committedIn(client, name), ['first,second'])
   }
 
   for (const [i, python] of pythons.entries())

@@ -233,6 +233,20 @@ describe('a Kafka transaction', () => {
     assert.deepEqual([await producer.end('abort'), await committedIn(client, 'stranger')], ['NONE', ['1']])
   })
 
+  it('is ended at once through any connection if it is the first of its epoch', async () => {
+    const producer = await start('first')
+    const commit = async (node: number, fields: typeof producer.fields) =>
+      errorName(await clients[node]!.call(endTxnSchema, { ...fields, committed: true }))
+    const earlier = producer.fields
+    assert.deepEqual([await producer.fill(1), await commit(1, earlier)], ['NONE', 'NONE'])
+    assert.deepEqual([await producer.init(), await producer.fill(2)], ['NONE', 'NONE'])
+    assert.deepEqual([await commit(2, earlier), await producer.state()], ['PRODUCER_FENCED', 'Ongoing'])
+    assert.deepEqual(
+      [await commit(3, producer.fields), await committedIn(client, 'first')],
+      ['NONE', ['1,2']],
+    )
+  })
+
   it('takes offsets at once only from a connection that has had a part in it, or has sent those of the one before', async () => {
     const producer = await start('staging')
     const stage = async (committedOffset: number) => {
@@ -245,6 +259,7 @@ describe('a Kafka transaction', () => {
       return errorName(response.topics[0]!.partitions[0]!)
     }
     const repeat = 'COORDINATOR_LOAD_IN_PROGRESS'
+    assert.deepEqual([await producer.addGroup(), await producer.end('commit')], ['NONE', 'NONE'])
     assert.deepEqual(
       [await producer.addGroup(), await stage(1), await stage(1), await producer.end('commit')],
       ['NONE', repeat, 'NONE', 'NONE'],
