@@ -2,6 +2,8 @@
 export interface Skipped {
   readonly what: string
   readonly why: string
+  /** It is a key that cannot be restored intact, which makes the restore incomplete. */
+  readonly isKey?: true
 }
 
 /** What a restore has done, or would do. `places` are geo objects. */

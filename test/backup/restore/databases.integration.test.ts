@@ -199,6 +199,26 @@ describe('a backup of databases', () => {
       await assert.rejects(run(to, 'restore', path('full'), ...flags.split(' ')), /database 1 evicts keys/)
   })
 
+  it('fails after restoring the other keys if it must leave one out', async () => {
+    await send(to, 'FLUSHALL; SET old: 1; SET old:a 2')
+    await run(to, 'backup', path('renamed'), '--full-speed')
+    const { exit, out, err } = await attempt(
+      to,
+      'restore',
+      path('renamed'),
+      '--prefix',
+      'old:',
+      '--as',
+      '',
+      '--keep-existing',
+    )
+    assert.match(
+      `${exit} ${out}${err}`,
+      /^1 .*not as in the backup: key "old:": its new name would have 0 bytes/s,
+    )
+    assert.equal(String(await send(to, 'GET a; FLUSHALL')), '2')
+  })
+
   it('is restored with advice on only those limits that the cluster lacks', async t => {
     await evictIn(t, to, 5)
     await send(to, 'SET a zero')

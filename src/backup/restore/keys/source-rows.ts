@@ -378,7 +378,11 @@ export class SourceRows {
 }
 
 function skip({ name, database }: RowCursor, image: KeyImage, why: string): false {
-  image.skipped.push({ what: `key ${quote(name)}${database === 0 ? '' : ` in database ${database}`}`, why })
+  image.skipped.push({
+    what: `key ${quote(name)}${database === 0 ? '' : ` in database ${database}`}`,
+    why,
+    isKey: true,
+  })
   return false
 }
 

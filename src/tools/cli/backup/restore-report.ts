@@ -35,6 +35,7 @@ export function reportJson({ report, isDryRun }: Outcome): object {
   } = report
   return {
     ...counts,
+    skipped: report.skipped.map(({ what, why }) => ({ what, why })),
     geo_objects: places,
     replaced_streams: replacedStreams,
     kept_streams: keptStreams,

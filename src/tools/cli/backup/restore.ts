@@ -237,7 +237,9 @@ async function restoreFrom(
     // Whole shards are loaded without the filter.
     if (filter.hasAllKeys && report.keys + report.places + report.kept + report.expired > 0)
       choice.matches.skipKeys()
-    return reportMatches(choice.matches, shell.stderr)
+    const lacksKeys = options.skipsDamaged !== true && report.skipped.some(({ isKey }) => isKey)
+    if (lacksKeys) shell.stderr.write('The keys that are "not as in the backup" cannot be restored intact.\n')
+    return reportMatches(choice.matches, shell.stderr, lacksKeys ? exitCodes.failed : exitCodes.done)
   } finally {
     checking.stop()
     progress.stop()

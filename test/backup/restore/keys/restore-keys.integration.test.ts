@@ -195,7 +195,9 @@ describe('the restore of keys', () => {
     assert.deepEqual(allLines(news), selected.map(line => line.replace('key:1', '')).sort())
     for (const [number, { rows }] of news.entries())
       for (const row of keysOf(rows, 'k')) assert.equal(shardOf(row.slice(1), 0, 4), number)
-    assert.deepEqual(report.skipped, [{ what: 'key "key:1"', why: 'its new name would have 0 bytes' }])
+    assert.deepEqual(report.skipped, [
+      { what: 'key "key:1"', why: 'its new name would have 0 bytes', isKey: true },
+    ])
   })
 
   it('counts the keys that have expired since the backup, and lists damaged ones', async () => {
