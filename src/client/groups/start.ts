@@ -30,11 +30,13 @@ async function resolve(
   partitions: readonly number[],
   committed: Offsets,
 ): Promise<GroupOffset[]> {
-  // `latest` gives every partition a start, so one beyond them was added since, and all its records are new to the group.
+  // The first member gives every partition a start, so one beyond them was added since, and all its records are new to the group.
   const knownCount = committed.size === 0 ? Number.POSITIVE_INFINITY : Math.max(...committed.keys()) + 1
   const startOf = (partition: number) => {
     const start = source.startOf(partition)
-    return start === 'latest' && partition >= knownCount ? 'earliest' : start
+    // An offset leaves out the partitions that are too short, and a reset may have covered only some.
+    const isAdded = partition >= knownCount && (start === 'latest' || partition >= source.firstCount)
+    return isAdded && !source.hasOwnStart(partition) ? 'earliest' : start
   }
   const isLatest = (partition: number) => startOf(partition) === 'latest'
   // A member that joins with GROUP.JOIN alone records no start. A group that has had such members started when they did.

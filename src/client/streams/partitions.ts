@@ -28,6 +28,8 @@ export function nameOf(stream: string): string {
 export interface FoundStream extends Partitioning {
   /** 0 for a stream that is created on first use. */
   readonly id: number
+  /** The number of partitions that the stream had at first. */
+  readonly firstPartitions: number
 }
 
 /** `current` includes every change that was acknowledged before, which costs the node a call to the meta shard. */
@@ -79,6 +81,7 @@ export class Partitions {
     const known = {
       id: Number(found?.id ?? 0),
       partitions,
+      firstPartitions: found?.firstPartitions ?? partitions,
       partitioner: parsePartitioner(found?.partitioner),
       slots,
       atMs: performance.now(),

@@ -42,6 +42,8 @@ export class Source {
   id = 0
   /** The number of partitions that the consumer knows of. */
   count = 0
+  /** The number of partitions that the stream had at first. */
+  firstCount = 0
   private readonly context: ConsumerContext
   private readonly from: Position | Positions
   /** The number of partitions when the consumer started. */
@@ -66,6 +68,7 @@ export class Source {
     const { id, partitions: count } = isMissing ? await streams.describe(this.name) : found
     this.id = id
     this.count = count
+    this.firstCount = found.firstPartitions
     this.initialCount = count
   }
 
@@ -81,6 +84,11 @@ export class Source {
     const { from } = this
     if (typeof from !== 'object') return partition >= this.initialCount ? 'earliest' : from
     return from instanceof Date ? from : (from[partition] ?? 'earliest')
+  }
+
+  /** Whether `from` names the partition. */
+  hasOwnStart(partition: number): boolean {
+    return typeof this.from === 'object' && partition in this.from
   }
 
   /** Starts on partitions, at the group's offsets where it has any. */

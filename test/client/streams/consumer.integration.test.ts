@@ -128,6 +128,18 @@ describe('a consumer that retention has overtaken', () => {
 })
 
 describe('a group whose stream has gained partitions', () => {
+  it('starts them at their first record, also if it restarts with a time or an offset', async () => {
+    await create('widened', 'ab', 'c')
+    const restart = async () => [
+      await read(client.consume('widened', { group: 'timed', from: new Date(Date.now() + 1_000) })),
+      await read(client.consume('widened', { group: 'numbered', from: 2 })),
+    ]
+    assert.deepEqual(await restart(), ['', ''])
+    await client.streams.change('widened', { partitions: 3 })
+    await client.produce('widened', [...'xyz'], { partition: 2 })
+    assert.deepEqual(await restart(), ['xyz', 'xyz'])
+  })
+
   it('starts them at their first record, even from latest and after later commits', async () => {
     await create('grown', 'a')
     const consumer = client.consume('grown', { group: 'grown' })
