@@ -19,6 +19,11 @@ export class GroupsCopy {
     this.context = context
   }
 
+  /** The offsets that the last `write` has left in the destination. */
+  get offsets(): ReadonlyMap<string, Offsets> {
+    return this.written ?? new Map()
+  }
+
   forget(): void {
     this.written = null
   }

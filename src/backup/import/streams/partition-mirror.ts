@@ -32,6 +32,8 @@ export interface PartitionOptions extends StreamSides {
   /** The stream at the destination. */
   readonly copy: Stream
   readonly signal: AbortSignal
+  /** How long the source keeps a tombstone. See `mayLackTombstones`. */
+  tombstoneMs?(): number
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
 }
@@ -42,6 +44,8 @@ export interface Ranges {
   readonly copy: StreamPartition | undefined
   /** Absent for a plain log. */
   readonly source: StreamPartition | undefined
+  /** The time before they were read, in ms since 1970. */
+  readonly atMs: number
 }
 
 export interface PartitionProgress {
@@ -70,6 +74,13 @@ export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
   /** The copy is verified, and ends at `progress.next`. */
   isTrusted = false
+  /**
+   * The copy has stopped before a gap of compaction, in which the source may have removed a tombstone for one of its records. Only
+   * copying the stream again removes that key.
+   */
+  mayLackTombstones = false
+  /** When the copy last had all records of the source, or after a restart, when it last received one. Null while it is empty. */
+  private syncedMs: number | null = null
   /** The copy has no records before this offset. */
   private start = 0
   /** The source as it was last described. */
@@ -112,13 +123,17 @@ export class PartitionMirror {
         source !== undefined && Number(ranges.source!.records) >= source.logEnd - source.start
       try {
         if (!this.isTrusted) {
-          await this.verify(rangeOf(ranges.copy!), source)
+          const copy = rangeOf(ranges.copy!)
+          await this.verify(copy, source)
+          if (copy.start < copy.end) this.syncedMs ??= Number(ranges.copy!.timestampMs)
           if (source && this.options.checksGaps) await this.checkGaps(ranges.copy!, source)
         }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
         const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
-        if (source && reached >= source.end) await this.copyAbortedTail(source)
+        if (!source || reached < source.end) return
+        await this.copyAbortedTail(source)
+        if (reached > source.start) this.syncedMs = ranges.atMs
         return
       } catch (error) {
         this.isTrusted = false
@@ -253,7 +268,11 @@ export class PartitionMirror {
     const read = async (from: number, previous?: Page) =>
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
     let from = this.progress.next
+    const tombstoneMs = this.options.tombstoneMs?.() ?? Number.POSITIVE_INFINITY
     for (let page = await read(from); page !== null; ) {
+      this.mayLackTombstones ||=
+        page.areGapsAborted === false && this.syncedMs !== null && Date.now() - this.syncedMs > tombstoneMs
+      if (this.mayLackTombstones) break
       const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
       following.catch(() => {})

@@ -12,7 +12,10 @@ import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } fr
 import type { StreamSides } from './ports.ts'
 import { describe } from './reads.ts'
 
-export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal'>
+export type StreamOptions = Pick<
+  PartitionOptions,
+  'skipGaps' | 'isPlainLog' | 'checksGaps' | 'tombstoneMs' | 'signal'
+>
 
 /** Each holds a few MiB of records. */
 export const partitionsAtOnce = 16
@@ -21,6 +24,8 @@ export class StreamMirror {
   readonly name: string
   /** The ID at the source. A recreated stream has a different one. */
   readonly id: bigint
+  /** The ID of the copy that `parts` have written to. */
+  readonly copyId: bigint
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
@@ -30,6 +35,7 @@ export class StreamMirror {
   private constructor({ name, id }: Stream, copy: Stream, sides: StreamSides, options: StreamOptions) {
     this.name = name
     this.id = id
+    this.copyId = copy.id
     this.copy = copy
     this.sides = sides
     this.options = options
@@ -108,6 +114,7 @@ export class StreamMirror {
 
   private async describe(): Promise<Ranges[]> {
     const { name, id, parts, sides } = this
+    const atMs = Date.now()
     const copy = parts.every(({ isTrusted }) => isTrusted) ? null : await describe(sides.target, name)
     const source = this.options.isPlainLog ? null : await sides.from.describe(name)
     const sourceId = source?.stream?.id ?? id
@@ -116,7 +123,7 @@ export class StreamMirror {
       throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
     return parts.map(({ progress }, i) => {
       progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
-      return { copy: copy?.partitions[i], source: source?.partitions[i] }
+      return { copy: copy?.partitions[i], source: source?.partitions[i], atMs }
     })
   }
 

@@ -5,14 +5,15 @@
  * have changed meanwhile, and no later wave could put them back. It follows the start of the source's partitions instead.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { namesIn, type StreamsContext } from './context.ts'
 import { GroupsCopy } from './groups-copy.ts'
 import type { PartitionMirror } from './partition-mirror.ts'
-import { callsMax, firstRecord, isWritten, readerOf } from './reads.ts'
+import { callsMax, catalogOf, firstRecord, isWritten, readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
+import { requireRead } from './unread-records.ts'
 
 /** Each truncation is an event of the destination, so those of retention are followed only this often. */
 const retentionMs = 60_000
@@ -89,6 +90,7 @@ export class StreamsCopy {
     )
     this.context.signal.throwIfAborted()
     const copied = streams.filter(({ name }) => !failures.current.has(`stream ${name}`))
+    await this.restartOutdated(copied)
     const mirrors = copied.flatMap(stream => this.mirrors.get(streamEntry(stream)) ?? [])
     await this.groups.write(groups, mirrors)
     return copied
@@ -98,6 +100,10 @@ export class StreamsCopy {
     this.truncatedMs = Number.NEGATIVE_INFINITY
     // A group whose offsets have not moved for days may have expired in the destination, where it has no members.
     this.groups.forget()
+    // A copy that was deleted in the destination goes unnoticed while its source receives no records.
+    const ids = new Set((await catalogOf(this.context.target)).streams.map(({ id }) => id))
+    for (const [entry, mirror] of this.mirrors)
+      if (mirror !== null && !ids.has(mirror.copyId)) this.mirrors.set(entry, null)
     await inParallel(await this.sync(), callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
       if (mirror == null) return
@@ -109,9 +115,23 @@ export class StreamsCopy {
               partition,
               why: `${why}; once it has ended, repeat the import with --overwrite`,
             })
+        if (hasRetention(stream)) await requireRead(this.context.target, stream, this.groups.offsets)
         await setDeletion(mirror, stream)
       })
     })
+  }
+
+  /** Deletes the copies that may have keys which the source has deleted. It then throws NOT_READY, and the next wave copies them. */
+  private async restartOutdated(verified: readonly Stream[]): Promise<void> {
+    const deleted: string[] = []
+    for (const stream of verified) {
+      const entry = streamEntry(stream)
+      if (!this.mirrors.get(entry)?.parts.some(({ mayLackTombstones }) => mayLackTombstones)) continue
+      await this.attempt(stream, () => this.delete(entry).then(() => deleted.push(stream.name)))
+    }
+    if (deleted.length === 0) return
+    const text = `${deleted.join(', ')} must be copied again, because the source may have removed tombstones that were not copied`
+    throw new RemoteError('NOT_READY', text)
   }
 
   /** Copies the settings, and returns the partitions. */
@@ -179,7 +199,8 @@ export class StreamsCopy {
       this.mirrors.set(entry, null)
     }
     const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
-    const options = { skipGaps: true, isPlainLog: false, signal }
+    const tombstoneMs = () => this.context.tombstoneMsOf?.(name) ?? Number.POSITIVE_INFINITY
+    const options = { skipGaps: true, isPlainLog: false, signal, tombstoneMs }
     const mirror = await StreamMirror.open(held, this.context, options)
     this.mirrors.set(entry, mirror)
     return mirror

@@ -209,6 +209,7 @@ const streamRetain = read({
   summary:
     'Returns the offset at which to truncate a partition to meet a size limit and an age limit; - means no limit',
   usage: `${partitionUsage} bytes|- milliseconds|-`,
+  rights: consumes,
   mayBeAtomic: false,
   check(args) {
     partitionOf(args)

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { it, type TestContext } from 'node:test'
 import { gzipSync } from 'node:zlib'
+import { Record as ProtoRecord } from '../../../../src/base/gen/log/v1/log.ts'
 import { StreamsClient } from '../../../../src/base/gen/roundhouse/v1/streams.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
@@ -46,6 +47,19 @@ async function sideOf(t: TestContext) {
     async send(name: string, batch: Buffer, partition = 0) {
       const { topics } = await kafka.call(produceSchema, produceRequest(name, batch, partition))
       assert.equal(topics[0]!.partitions[0]!.errorCode, 0)
+    },
+    /** Appends records of 1970, whose tombstones are due. A null value is a tombstone. */
+    async sendOld(name: string, offset: number, values: Record<string, string | null>) {
+      const nodes = new Nodes([address], deadlineMs, new AbortController().signal)
+      const records = Object.entries(values).map(([key, value]) =>
+        ProtoRecord.fromPartial({ key: Buffer.from(key), value: Buffer.from(value ?? ''), timestampMs: 1n }),
+      )
+      const request = { name, partition: 0, offset: BigInt(offset), records, offsets: [] }
+      await nodes.call('write', StreamsClient, each => each.copy, request).finally(() => nodes.close())
+    },
+    async commit(groupId: string, name: string, committedOffset: number) {
+      const topics = [{ name, partitions: [{ partitionIndex: 0, committedOffset }] }]
+      await kafka.call(offsetCommitSchema, { groupId, topics }, 8)
     },
     /** Returns the first response of a partition, without the markers that move a consumer on. */
     async fetch(name: string, partition = 0) {
@@ -197,6 +211,54 @@ it('an import from Kafka copies batches that are too large to pass on whole', as
   await source.send('many', batchOf(['last']))
   assert.match(await exits(0), /after 25,002 records.*^warning: many allows records of more than 8/ms)
   assert.match(await exits(0, '--compare'), /compared 25,?002 records/)
+})
+
+it('an import from Kafka fails instead of turning on a retention that would overtake a group', async t => {
+  const { source, target, exits } = await pairOf(t)
+  const bytesMax = 64 * 2 ** 20
+  await source.create('wide', { 'retention.bytes': String(bytesMax) })
+  const batch = batchOf(['x'.repeat(1_000_000)], { attributes: 1, compress: gzipSync })
+  for (let i = 0; i < 140; i++) await source.send('wide', batch)
+  // The copy is then larger than its source, as with LogAppendTime.
+  await source.client.streams.change('wide', { compression: 'uncompressed' })
+  await source.commit('slow', 'wide', 3)
+  assert.match(
+    await exits(1),
+    /wide\/0.* would delete offsets 3 to \d+ here, which the group "slow" has not read/,
+  )
+  assert.equal((await target.client.streams.describe('wide')).retentionBytes, null)
+  await source.commit('slow', 'wide', 139)
+  await exits(0, '--overwrite')
+  assert.equal((await target.client.streams.describe('wide')).retentionBytes, bytesMax)
+})
+
+it('an import from Kafka does not keep a key whose tombstone the source has removed meanwhile', async t => {
+  const { source, target, exits } = await pairOf(t)
+  await source.create('table', { 'cleanup.policy': 'compact', 'delete.retention.ms': '1' })
+  await source.sendOld('table', 0, { gone: 'a', kept: 'b' })
+  await source.commit('reader', 'table', 2)
+  await exits(0)
+  await source.sendOld('table', 2, { gone: null, last: 'c' })
+  const keysAt = async (side: typeof source) => (await side.fetch('table')).records.map(({ key }) => key)
+  await eventually('compaction', deadlineMs, async () => !(await keysAt(source)).includes('gone'))
+  const output = await exits(0, '--overwrite')
+  assert.deepEqual(await keysAt(target), ['kept', 'last'])
+  assert.match(output, /table must be copied again/)
+  await exits(0, '--compare')
+})
+
+it('an import from Kafka copies a stream again that was deleted in the destination', async t => {
+  const { source, target, run, exits } = await pairOf(t)
+  for (const name of ['deleted', 'remade']) {
+    await source.create(name)
+    await source.send(name, batchOf(['a', 'b']))
+    await source.commit('reader', name, 1)
+  }
+  await run('--follow').prints(/^following/m)
+  for (const name of ['deleted', 'remade']) await target.client.streams.delete(name)
+  await target.create('remade')
+  await exits(0, '--finish')
+  assert.match(await exits(0, '--compare'), /compared 4 records/)
 })
 
 it('an import from Kafka logs in over TLS, and names a wrong setting', async t => {
