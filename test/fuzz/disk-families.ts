@@ -18,13 +18,11 @@ import { type NotedRange, SegmentedLog } from '../../src/storage/log/segmented-l
 import { WarmSegments } from '../../src/storage/log/warm-segments.ts'
 import { decodeRecord, encodeRecord } from '../../src/storage/state/lmdb/checkpoint-record.ts'
 import { packedBytes, packRow, unpackRows } from '../../src/storage/state/row-codec.ts'
-import {
-  readPartBlocks,
-  readPartTotals,
-  SnapshotWriter,
-} from '../../src/storage/state/snapshots/snapshot-format.ts'
+import { readPartBlocks, readPartTotals } from '../../src/storage/state/snapshots/snapshot-format.ts'
 import { StagingProgress } from '../../src/storage/state/snapshots/staging.ts'
 import { applyBatch, Harness, type Models, record } from '../storage/journal/journal-harness.ts'
+import { append, read, sync } from '../storage/log/single-records.ts'
+import { RowWriter } from '../storage/state/row-writer.ts'
 import { SimDisk } from '../support/sim-disk.ts'
 import { decodes, type Family } from './family.ts'
 import { Mutator } from './mutate.ts'
@@ -116,7 +114,7 @@ function newDisk(): SimDisk {
   return new SimDisk({ schedule: run => run() })
 }
 
-function openLog(disk: SimDisk, noted: NotedRange | null) {
+function openLog(disk: SimDisk, noted: NotedRange) {
   const warm = new WarmSegments(2)
   const map = heapMapper(disk)
   return SegmentedLog.open({
@@ -138,8 +136,8 @@ function smallLog(random: Prng): LogFiles {
   const records = Array.from({ length: 40 }, (_, i) =>
     Uint8Array.of(i >> 1, ...random.bytes(random.below(800))),
   )
-  for (const each of records) opening.log.append(each)
-  opening.log.sync(() => {})
+  for (const each of records) append(opening.log, each)
+  sync(opening.log, disk, () => {})
   const files = new Map<string, Uint8Array>()
   for (const name of disk.list(logDirectory)) {
     const file = disk.open(`${logDirectory}/${name}`)
@@ -167,13 +165,12 @@ const segmentLog: Family = {
           file.write(0, name === bad ? mutators.get(name)!.next(each) : files.get(name)!)
           file.sync()
         }
-        const opening = openLog(disk, each.below(2) === 0 ? null : { start: 0, end: records.length })
+        const opening = openLog(disk, { start: 0, end: records.length })
         if (opening.kind !== 'open') return 'rejected'
         let isWhole = opening.log.nextOffset === records.length
         for (let offset = opening.log.lowestOffset; offset < opening.log.nextOffset; offset++) {
           try {
-            const read = opening.log.read(offset)
-            if (read.kind !== 'record' || !equalBytes(read.data, records[offset] ?? new Uint8Array(1e4)))
+            if (!equalBytes(read(opening.log, offset), records[offset] ?? new Uint8Array(1e4)))
               throw new Error(`record ${offset} is not what was appended`)
           } catch (error) {
             if (!isError(error, 'CORRUPT')) throw error
@@ -274,7 +271,7 @@ const snapshotParts: Family = {
       write: (bytes: Bytes) => void current.push(Buffer.from(bytes)),
     }
     const all = someRows(random)
-    const writer = new SnapshotWriter(sink, { count: all.length, sum: 1, mixed: 2 }, 1024 * 1024)
+    const writer = new RowWriter(sink, { count: all.length, sum: 1, mixed: 2 }, 1024 * 1024)
     for (const { key, value } of all) writer.add(key, value, rowChecksum(key, value))
     writer.end()
     const mutator = new Mutator([...parts.values()].map(each => Buffer.concat(each)))

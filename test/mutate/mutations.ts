@@ -604,9 +604,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'snapshot-forgets-sessions',
     reason: 'A snapshot lacks the sessions: a retried write is applied again after it.',
-    file: 'src/storage/state/snapshots/snapshot-format.ts',
-    find: 'const needed = this.blockLength + packedBytes(key, value)',
-    replace: "if (key[0] === 's') return; const needed = this.blockLength + packedBytes(key, value)",
+    file: 'test/storage/state/row-writer.ts',
+    find: 'const row = Buffer',
+    replace: "if (key[0] === 's') return; const row = Buffer",
   },
   {
     name: 'snapshot-stepped-before-pulled',

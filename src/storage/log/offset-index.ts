@@ -305,13 +305,6 @@ export function endWithin(
   overheadBytes: number,
 ): number {
   const start = index.positionAt(from)
-  let low = from + 1
-  let high = to
-  while (low < high) {
-    const middle = Math.ceil((low + high) / 2)
-    const dataBytes = index.positionAt(middle) - start - (middle - from) * overheadBytes
-    if (dataBytes <= dataBytesMax) low = middle
-    else high = middle - 1
-  }
-  return low
+  const bytesUpTo = (end: number) => index.positionAt(end) - start - (end - from) * overheadBytes
+  return firstWhere(from + 1, to, end => bytesUpTo(end + 1) > dataBytesMax)
 }

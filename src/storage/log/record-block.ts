@@ -40,13 +40,6 @@ export class RecordBlock {
     this.bytes = new Uint8Array(Buffer.allocUnsafeSlow(capacity).buffer)
   }
 
-  /** Creates a block of exactly these records. */
-  static of(records: readonly Bytes[]): RecordBlock {
-    const block = new RecordBlock(records.reduce((sum, { length }) => sum + recordHeaderBytes + length, 0))
-    for (const record of records) block.add(none, record)
-    return block
-  }
-
   get count(): number {
     return this.ends.length - this.skipped
   }
@@ -165,8 +158,6 @@ export class RecordBlock {
     return at === 0 ? 0 : this.ends[at - 1]!
   }
 }
-
-const none = new Uint8Array(0)
 
 function writeUint32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value

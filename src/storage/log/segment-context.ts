@@ -15,9 +15,12 @@ const nameDigits = 20
 
 export interface SegmentContext {
   readonly disk: Disk
+  /** Created if missing. The log owns all files in it. */
   readonly directory: string
+  /** Loads sealed indexes: `memoryMapper` in production, `heapMapper` in simulation. */
   readonly map: MapFile
   readonly random: Random
+  /** Shared by all logs of a node. */
   readonly warm: WarmSegments
   readonly timeOf: TimeOf
 }

@@ -107,53 +107,39 @@ export class Segment {
   }
 
   /**
-   * Opens the log's last segment for appending at `end`, which the owner knows to be synced. If `end` is null, appends
-   * follow the last complete record. The rest of the file is discarded. A file that ends before `end` is reported as
-   * data loss and left untouched.
+   * Opens the log's last segment for appending at `end`, which the owner knows to be synced. The rest of the file is
+   * discarded. A file that ends before `end` is reported as data loss and left untouched.
    */
-  static openActive(context: SegmentContext, baseOffset: number, end: number | null): SegmentOpening {
+  static openActive(context: SegmentContext, baseOffset: number, end: number): SegmentOpening {
     const segment = new Segment(context, baseOffset, null, null, null)
     try {
       const store = segment.openStore()
       const known = segment.indexAtClose(store)
-      const isKnownWhole = known !== null && (end === null || known.nextOffset <= end)
-      if (known !== null && !isKnownWhole) known.truncate(Math.max(end!, baseOffset))
-      const index = segment.indexByScan(store, known, end ?? undefined)
+      const isKnownWhole = known !== null && known.nextOffset <= end
+      if (known !== null && !isKnownWhole) known.truncate(Math.max(end, baseOffset))
+      const index = segment.indexByScan(store, known, end)
       segment.isIndexScanned = known === null
       const found = index.locationAt(index.count)
-      if (end !== null && found.offset !== end) {
+      if (found.offset !== end) {
         segment.release()
         return segment.loss(end, found.offset, 'its valid records end there')
       }
       store.resume(found)
       segment.index = index
-      if (end === null) {
-        store.truncate(found)
-        segment.mark(true, false) // the records found may never have been synced
-      } else {
-        segment.hasTail = store.fileBytes > found.position
-        if (isKnownWhole) segment.indexedBytes = found.position
-        else if (segment.hasTail) segment.dropIndexFile()
-        context.warm.touch(segment)
-      }
+      segment.hasTail = store.fileBytes > found.position
+      if (isKnownWhole) segment.indexedBytes = found.position
+      else if (segment.hasTail) segment.dropIndexFile()
+      context.warm.touch(segment)
       return { kind: 'open', segment }
     } catch (error) {
       segment.release()
       if (!isError(error, 'CORRUPT')) throw error
-      return segment.loss(end ?? baseOffset, baseOffset, error.facts.what)
+      return segment.loss(end, baseOffset, error.facts.what)
     }
   }
 
-  /**
-   * Opens a segment other than the last. It must hold exactly the records before `nextOffset`. `isSynced` is true if
-   * the caller knows that they are durable.
-   */
-  static openSealed(
-    context: SegmentContext,
-    baseOffset: number,
-    nextOffset: number,
-    isSynced: boolean,
-  ): SegmentOpening {
+  /** Opens a segment other than the last. It must hold exactly the records before `nextOffset`, which are synced. */
+  static openSealed(context: SegmentContext, baseOffset: number, nextOffset: number): SegmentOpening {
     const segment = new Segment(context, baseOffset, null, null, { offset: nextOffset, position: 0 })
     try {
       const store = segment.openStore()
@@ -173,8 +159,7 @@ export class Segment {
       segment.sealedFirstMs = index.times.firstMs
       segment.sealedEnd = { offset: nextOffset, position: index.position(nextOffset) }
       store.resume(segment.sealedEnd)
-      segment.mark(!isSynced, false)
-      if (isSynced) context.warm.touch(segment)
+      context.warm.touch(segment)
       return { kind: 'open', segment }
     } catch (error) {
       segment.release()
@@ -252,11 +237,6 @@ export class Segment {
     this.hasTail = false
   }
 
-  /** Returns the data of the record that holds `offset`. Throws CORRUPT if it is unreadable. */
-  read(offset: number): Bytes {
-    return this.readRange(offset, offset + 1, 0).records.view(0)
-  }
-
   /**
    * Reads the records that hold the offsets [from, to) of this segment in one disk read, up to `bytesMax` but at least
    * one. Throws CORRUPT if any of them is unreadable.
@@ -316,7 +296,7 @@ export class Segment {
   /**
    * Returns the first offset at or after `from` whose timestamp is at least `timeMs`, or `nextOffset` if there is none.
    * Reads one interval of the time index, plus the next record if the interval has no match. Timestamps never decrease,
-   * so the result and the record before it verify the result and expose a bad index. Throws CORRUPT like `read`.
+   * so the result and the record before it verify the result and expose a bad index. Throws CORRUPT like `readRange`.
    */
   seek(from: number, timeMs: number): number {
     const { timeOf } = this.context

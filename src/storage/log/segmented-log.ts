@@ -17,14 +17,10 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import { assert } from '../../base/lib/assert.ts'
 import { firstWhere } from '../../base/lib/bisect.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
-import type { Random } from '../../base/lib/prng.ts'
 import { Slices } from '../../base/lib/slices.ts'
 import type { HasFile } from '../../base/system/page-cache.ts'
-import type { MapFile } from './mapped-file.ts'
 import { indexDraftSuffix, positionMax } from './offset-index.ts'
-import type { Disk } from './ports.ts'
-import { RecordBlock } from './record-block.ts'
+import type { RecordBlock } from './record-block.ts'
 import { type DataLoss, type RecordRange, Segment } from './segment.ts'
 import {
   baseOffsetOf,
@@ -34,8 +30,6 @@ import {
   storeSuffix,
 } from './segment-context.ts'
 import { storeHeaderBytes } from './store.ts'
-import type { TimeOf } from './time-index.ts'
-import { WarmSegments } from './warm-segments.ts'
 
 export const segmentBytesMaxDefault = 64 * 1024 * 1024
 /** Leaves headroom in the 32-bit positions, since one batch may exceed the segment size. */
@@ -57,47 +51,14 @@ export interface NotedRange {
   readonly end: number
 }
 
-export interface SegmentedLogOptions {
-  readonly disk: Disk
-  /** Created if missing. The log owns all files in it. */
-  readonly directory: string
-  /** Loads sealed indexes: `memoryMapper` in production, `heapMapper` in simulation. */
-  readonly map: MapFile
-  readonly random: Random
-  readonly timeOf: TimeOf
-  /**
-   * The range that the owner knows to be durable. If null, the log accepts everything from the first file to the last
-   * complete record, which is valid only after a clean close.
-   */
-  readonly noted: NotedRange | null
+export interface SegmentedLogOptions extends SegmentContext {
+  /** The range that the owner knows to be durable. */
+  readonly noted: NotedRange
   /** A non-empty segment is sealed if the next batch would take it past this size, or earlier in a small log. */
   readonly segmentBytesMax?: number
-  /** Shared by all logs of a node. Defaults to a private instance. */
-  readonly warm?: WarmSegments
 }
 
 export type LogOpening = { readonly kind: 'open'; readonly log: SegmentedLog } | DataLoss
-
-/** The requested offset is outside [lowest, next). */
-export interface OutOfRange {
-  readonly kind: 'out_of_range'
-  readonly offset: number
-  readonly lowest: number
-  readonly next: number
-}
-
-export type ReadResult = { readonly kind: 'record'; readonly data: Bytes } | OutOfRange
-export type RangeResult =
-  /** Records from the same segment share one buffer. */
-  ({ readonly kind: 'records' } & RecordRange) | OutOfRange
-export type TruncateResult = { readonly kind: 'done' } | OutOfRange
-
-export interface Retention {
-  /** The target size of all segments together. The active segment is never trimmed to meet it. */
-  readonly bytesMax?: number
-  /** Called with a segment's newest record. Returns true if that record, and so all earlier ones, has expired. */
-  readonly isExpired?: (data: Bytes) => boolean
-}
 
 /** A file whose first `bytes` bytes hold the records [from, to). */
 export interface LogFile {
@@ -116,7 +77,7 @@ export class SegmentedLog {
   private readonly trimmed: Segment[]
   private start: number
   /** Directories with unsynced entries, starting with the log's own. */
-  private unsyncedDirectories: string[]
+  private readonly unsyncedDirectories: string[]
   private isSyncing = false
   /** The first failure of a sync or a durable truncation. After it, durability cannot be guaranteed. */
   private failure: Error | null = null
@@ -138,51 +99,34 @@ export class SegmentedLog {
     this.unsyncedDirectories = unsyncedDirectories
   }
 
-  /** Opens the log in a directory, or creates it there, starting at the checkpointed end or at 0. */
+  /** Opens the log in a directory, or creates it there, starting at the checkpointed end. */
   static open(options: SegmentedLogOptions): LogOpening {
-    const { disk, directory, map, random, timeOf, noted, segmentBytesMax = segmentBytesMaxDefault } = options
+    const { noted, segmentBytesMax = segmentBytesMaxDefault, ...context } = options
+    const { disk, directory } = context
     assert(
       segmentBytesMax > storeHeaderBytes && segmentBytesMax <= segmentBytesMaxLimit,
       `segments of ${segmentBytesMax} bytes`,
     )
-    assert(
-      noted === null || (noted.start >= 0 && noted.start <= noted.end),
-      'the checkpointed range ends before it starts',
-    )
-    const context: SegmentContext = {
-      disk,
-      directory,
-      map,
-      random,
-      timeOf,
-      warm: options.warm ?? new WarmSegments(),
-    }
+    const { start, end } = noted
+    assert(start >= 0 && start <= end, 'the checkpointed range ends before it starts')
     disk.makeDirectory(directory)
     const names = disk.list(directory)
     for (const name of names) if (isLeftover(name, names)) disk.unlink(`${directory}/${name}`)
     const bases = names.map(baseOffsetOf).filter(base => base !== null)
-    if (noted === null && bases.length > 0 && removeIfHeaderless(context, bases.at(-1)!)) bases.pop()
-
-    const end = noted?.end ?? null
-    const start = noted?.start ?? bases[0] ?? 0
     const found = bases.length
-    if (end !== null) {
-      // Remove the last segment first, so that a crash leaves no gap.
-      while (bases.length > 0 && bases.at(-1)! >= end)
-        Segment.forUnlinking(context, bases.pop()!, end).unlink()
-    }
+    // Remove the last segment first, so that a crash leaves no gap.
+    while (bases.length > 0 && bases.at(-1)! >= end) Segment.forUnlinking(context, bases.pop()!, end).unlink()
     let first = bases.length - 1
     while (first > 0 && bases[first]! > start) first--
-    const isEmpty = end === null ? bases.length === 0 : start === end
+    const isEmpty = start === end
     if (!isEmpty && (bases.length === 0 || bases[first]! > start)) {
       const path = `${directory}/${segmentName(start)}`
       const reason = 'the segment file is missing'
-      return { kind: 'data_loss', path, wantedOffset: end ?? start, foundOffset: start, reason }
+      return { kind: 'data_loss', path, wantedOffset: end, foundOffset: start, reason }
     }
     // Checkpointed records were synced together with their directory entries, up to the root.
-    const hasDurableNames = noted !== null && !isEmpty
-    const unsynced = hasDurableNames ? (bases.length < found ? [directory] : []) : ancestorsOf(directory)
-    return openSegments(context, bases, first, { start, end }, isEmpty, segments => {
+    const unsynced = isEmpty ? ancestorsOf(directory) : bases.length < found ? [directory] : []
+    return openSegments(context, bases, first, noted, segments => {
       const trimmedTo = segments[0]!.baseOffset
       const trimmed = bases
         .filter(base => base < trimmedTo)
@@ -211,11 +155,6 @@ export class SegmentedLog {
     return this.unsyncedDirectories.length > 0 || this.allSegments.some(segment => segment.needsSync)
   }
 
-  /** Adds one record and returns its offset. */
-  append(data: Bytes): number {
-    return this.appendBlock(RecordBlock.of([data]))
-  }
-
   /**
    * Appends `block` to one segment in one write and returns its first offset. The records are readable immediately and
    * durable after `sync`. If this throws, for example on a full disk, no record was appended.
@@ -233,21 +172,14 @@ export class SegmentedLog {
     return this.active.append(block)
   }
 
-  /** Throws CORRUPT if the record is damaged. */
-  read(offset: number): ReadResult {
-    assert(!this.isClosed, 'the log is closed')
-    if (offset < this.start || offset >= this.nextOffset) return this.outOfRange(offset)
-    return { kind: 'record', data: this.segments[this.segmentOf(offset)]!.read(offset) }
-  }
-
   /**
    * Reads the records that hold the offsets [from, to), stopping at the end of the log or at `bytesMax` of data. Returns
    * at least one record if any exists, and none if `from` is `nextOffset`. Costs one disk read per segment. Throws
-   * CORRUPT like `read`.
+   * CORRUPT if a record is damaged. Records from the same segment share one buffer.
    */
-  range(from: number, to: number, bytesMax: number): RangeResult {
+  range(from: number, to: number, bytesMax: number): RecordRange {
     assert(!this.isClosed, 'the log is closed')
-    if (from < this.start || from > this.nextOffset) return this.outOfRange(from)
+    this.assertWithin(from)
     const end = Math.min(to, this.nextOffset)
     let records = new Slices()
     let bytesLeft = bytesMax
@@ -268,7 +200,7 @@ export class SegmentedLog {
       next = more.to
       if (next < segmentEnd || bytesLeft < 0) break
     }
-    return { kind: 'records', from: first, to: next, records }
+    return { from: first, to: next, records }
   }
 
   /** Checks the parts of the files that `range` would read, up to the first that is not cached. */
@@ -286,7 +218,7 @@ export class SegmentedLog {
   /**
    * Returns the first offset whose timestamp is at least `timeMs`, or `nextOffset` if there is none. Timestamps never
    * decrease, so the result is in the last segment that starts before `timeMs`, or is the first record of the next one.
-   * Reads one segment. Throws CORRUPT like `read`.
+   * Reads one segment. Throws CORRUPT like `range`.
    */
   seek(timeMs: number): number {
     assert(!this.isClosed, 'the log is closed')
@@ -295,9 +227,9 @@ export class SegmentedLog {
   }
 
   /** Hides the records before `start` from readers. Their files remain until `releaseBefore`. */
-  truncateBefore(start: number): TruncateResult {
+  truncateBefore(start: number): void {
     this.assertUsable()
-    if (start < this.start || start > this.nextOffset) return this.outOfRange(start)
+    this.assertWithin(start)
     // The whole active segment is trimmed. Roll it so that its space can be reclaimed.
     if (start === this.nextOffset && this.hasRecords) {
       this.orFail(() => this.active.truncateTail())
@@ -309,7 +241,6 @@ export class SegmentedLog {
       segment.cool()
       this.trimmed.push(segment)
     }
-    return { kind: 'done' }
   }
 
   /**
@@ -329,15 +260,16 @@ export class SegmentedLog {
     this.noteNewName()
   }
 
-  /** Returns the offset at which `retention` would trim, or `lowestOffset` to keep everything. Changes nothing. */
-  proposeStart(retention: Retention): number {
-    const { bytesMax = Number.POSITIVE_INFINITY, isExpired } = retention
+  /**
+   * Returns the start that would leave at most `bytesMax` in all segments together, or `lowestOffset` to keep everything.
+   * The active segment is never trimmed to meet it. Changes nothing.
+   */
+  proposeStart(bytesMax: number): number {
     let start = this.start
     let bytes = this.bytes
     for (const segment of this.segments) {
       if (segment.nextOffset <= start) continue // empty
-      const isTooMuch = bytes > bytesMax && segment.isSealed
-      if (!isTooMuch && !isExpired?.(segment.read(segment.nextOffset - 1))) break
+      if (bytes <= bytesMax || !segment.isSealed) break
       start = segment.nextOffset
       bytes -= segment.bytes
     }
@@ -370,41 +302,29 @@ export class SegmentedLog {
   }
 
   /**
-   * Makes the current contents durable off the main thread: first file data, then new directory entries. Appends may
+   * Makes the current contents durable off the main thread, except for new directory entries. Appends may
    * continue meanwhile, but only one sync may run at a time. If there is nothing to sync, `done` is called
    * synchronously. After a failure, the log rejects all writes.
    *
-   * If `names` is given, the directories are added to it instead, and the caller must sync them. Logs share most of
-   * their directories.
+   * The directories with new entries are added to `names`, and the caller must sync them. Logs share most of their directories.
    */
-  sync(done: (error: Error | null) => void, names?: Set<string>): void {
+  sync(done: (error: Error | null) => void, names: Set<string>): void {
     this.assertUsable()
     assert(!this.isSyncing, 'a sync is already in progress')
     this.isSyncing = true
-    const directories = this.unsyncedDirectories
-    this.unsyncedDirectories = []
+    for (const directory of this.unsyncedDirectories.splice(0)) names.add(directory)
     const finish = () => {
       this.isSyncing = false
       if (this.failure === null && !this.isClosed) this.active.noteIndex()
       done(this.failure)
     }
-    const syncNames = () => {
-      const directory = names === undefined && this.failure === null ? directories.shift() : undefined
-      if (directory === undefined) finish()
-      else
-        this.context.disk.syncDirectoryAsync(directory, error => {
-          this.failure ??= error
-          syncNames()
-        })
-    }
-    if (names !== undefined) for (const directory of directories) names.add(directory)
     const dirty = this.allSegments.filter(segment => segment.needsSync)
     let left = dirty.length
-    if (left === 0) syncNames()
+    if (left === 0) finish()
     for (const segment of dirty) {
       segment.sync(error => {
         this.failure ??= error
-        if (--left === 0) syncNames()
+        if (--left === 0) finish()
       })
     }
   }
@@ -474,8 +394,11 @@ export class SegmentedLog {
     return firstWhere(1, this.segments.length, at => !starts(this.segments[at]!)) - 1
   }
 
-  private outOfRange(offset: number): OutOfRange {
-    return { kind: 'out_of_range', offset, lowest: this.start, next: this.nextOffset }
+  private assertWithin(offset: number): void {
+    assert(
+      offset >= this.start && offset <= this.nextOffset,
+      () => `offset ${offset} is outside the log in ${this.context.directory}`,
+    )
   }
 
   private assertUsable(): void {
@@ -492,18 +415,17 @@ function openSegments(
   context: SegmentContext,
   bases: readonly number[],
   first: number,
-  noted: { readonly start: number; readonly end: number | null },
-  isEmpty: boolean,
+  noted: NotedRange,
   build: (segments: Segment[]) => SegmentedLog,
 ): LogOpening {
-  if (isEmpty) return { kind: 'open', log: build([Segment.create(context, noted.start)]) }
+  if (noted.start === noted.end) return { kind: 'open', log: build([Segment.create(context, noted.start)]) }
   const segments: Segment[] = []
   for (let i = first; i < bases.length; i++) {
     const next = bases[i + 1]
     const opening =
       next === undefined
         ? Segment.openActive(context, bases[i]!, noted.end)
-        : Segment.openSealed(context, bases[i]!, next, noted.end !== null)
+        : Segment.openSealed(context, bases[i]!, next)
     if (opening.kind === 'data_loss') {
       for (const segment of segments) segment.close()
       return opening
@@ -517,17 +439,6 @@ function openSegments(
 function isLeftover(name: string, names: readonly string[]): boolean {
   if (name.endsWith(indexDraftSuffix)) return true
   return name.endsWith(indexSuffix) && !names.includes(name.slice(0, -indexSuffix.length) + storeSuffix)
-}
-
-/** Removes a last segment that is shorter than its header, as left by a crash right after `Store.create`. */
-function removeIfHeaderless(context: SegmentContext, baseOffset: number): boolean {
-  const segment = Segment.forUnlinking(context, baseOffset, baseOffset)
-  const file = context.disk.open(segment.storePath)
-  const size = file.size()
-  file.close()
-  if (size >= storeHeaderBytes) return false
-  segment.unlink()
-  return true
 }
 
 /** Lists a directory and its ancestors: `a/b/c` → a/b/c, a/b, a and the root. */

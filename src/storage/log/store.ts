@@ -27,8 +27,6 @@ export const recordBytesMax = 64 * 1024 * 1024
 
 const magic = new Uint8Array([0x52, 0x48, 0x53, 0x54, 0x4f, 0x52, 0x45, 0x0a]) // "RHSTORE\n"
 const version = 1
-/** The size of the first read of a record of unknown length. Most records fit. */
-const firstReadBytes = 4096
 const scanBytes = 1024 * 1024
 
 /** The byte position and the offset of a record. */
@@ -115,21 +113,6 @@ export class Store {
     if (encoded.length > 0) this.file.write(position, encoded)
     this.end = { position: position + encoded.length, offset: offset + block.width }
     return position
-  }
-
-  /**
-   * Returns the data of record `offset` at `position`. Passing `recordBytes`, its length including the header, saves a
-   * second read for long records. Throws CORRUPT if the bytes there are not that record.
-   */
-  read(position: number, offset: number, recordBytes = firstReadBytes): Bytes {
-    const first = this.file.read(position, Math.max(recordBytes, recordHeaderBytes))
-    const length = this.lengthAt(first, 0)
-    if (length === null) throw this.corrupt({ position, offset }, 'invalid record length')
-    const end = recordHeaderBytes + length
-    const bytes = first.length >= end ? first : this.file.read(position, end)
-    const data = this.validAt(bytes, 0, offset)
-    if (data === null) throw this.corrupt({ position, offset }, 'checksum mismatch')
-    return data
   }
 
   /**

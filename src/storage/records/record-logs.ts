@@ -4,7 +4,6 @@ import { firstWhere } from '../../base/lib/bisect.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { settled } from '../../base/lib/deferred.ts'
 import { type Packed, PackedWalk } from '../../base/lib/packed.ts'
-import type { Random } from '../../base/lib/prng.ts'
 import { Slices } from '../../base/lib/slices.ts'
 import type { HasFile } from '../../base/system/page-cache.ts'
 import { recordPartPrefix } from '../../base/transfer/parts.ts'
@@ -19,11 +18,10 @@ import {
 } from '../../core/keyspace/streams/partitions.ts'
 import { sumAt, timestampOf } from '../../core/keyspace/streams/record.ts'
 import { sumBytes } from '../../core/keyspace/streams/record-positions.ts'
-import type { MapFile } from '../log/mapped-file.ts'
 import type { Disk } from '../log/ports.ts'
 import { overheadBytes, RecordBlock, recordHeaderBytes } from '../log/record-block.ts'
+import type { SegmentContext } from '../log/segment-context.ts'
 import { ancestorsOf, SegmentedLog } from '../log/segmented-log.ts'
-import type { WarmSegments } from '../log/warm-segments.ts'
 import { isNoSpace } from '../no-space.ts'
 import { fileAt, filesOfLog } from './record-reuse.ts'
 
@@ -43,12 +41,7 @@ import { fileAt, filesOfLog } from './record-reuse.ts'
  * A file is unlinked only after a checkpoint that does not need it is durable, and never while a snapshot is being
  * taken. Unlinks run one at a time, off the main thread.
  */
-export interface RecordContext {
-  readonly disk: Disk
-  readonly map: MapFile
-  readonly random: Random
-  /** The open files of all replicas of the node. */
-  readonly warm: WarmSegments
+export interface RecordContext extends Pick<SegmentContext, 'disk' | 'map' | 'random' | 'warm'> {
   readonly segmentBytesMax?: number
 }
 
@@ -143,16 +136,12 @@ export class RecordLogs implements RecordStore {
   }
 
   private openSegments(log: string, start: number, end: number): SegmentedLog {
-    const { disk, map, random, warm, segmentBytesMax } = this.context
+    const directory = `${this.directory}/${log}`
     const opening = SegmentedLog.open({
-      disk,
-      map,
-      random,
-      warm,
+      ...this.context,
+      directory,
       timeOf: timestampOf,
       noted: { start, end },
-      directory: `${this.directory}/${log}`,
-      ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }),
     })
     if (opening.kind === 'data_loss') {
       const { path, wantedOffset, foundOffset, reason } = opening
@@ -218,7 +207,6 @@ export class RecordLogs implements RecordStore {
     const written = writtenTo(found)
     if (found.segments === null || from >= written) return unwrittenWithin(found, from, to, bytesMax)
     const result = this.readable(log, () => found.segments!.range(from, Math.min(to, written), bytesMax))
-    assert(result.kind === 'records', `${this.directory}/${log}: read at ${from}, before its start`)
     return { from: result.from, to: result.to, items: result.records }
   }
 
@@ -343,10 +331,7 @@ export class RecordLogs implements RecordStore {
   trimOffsetFor(log: string, bytesMax: number): number {
     const found = this.logs.get(log)
     if (found === undefined) return 0
-    return Math.max(
-      found.start,
-      this.readable(log, () => found.segments?.proposeStart({ bytesMax }) ?? 0),
-    )
+    return Math.max(found.start, found.segments?.proposeStart(bytesMax) ?? 0)
   }
 
   /** Must be called at the moment when the rows are frozen. */

@@ -59,7 +59,7 @@ describe('a block of records', () => {
   })
 
   it('keeps its data in place when it is rewritten at another position', () => {
-    const block = RecordBlock.of([fromUtf8('one'), emptyBytes])
+    const block = blockOf(emptyBytes, [fromUtf8('one'), emptyBytes])
     const before = block.data(0)
     block.finish(() => 1)
     block.finish(() => 2)

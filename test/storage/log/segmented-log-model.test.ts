@@ -1,7 +1,8 @@
 /**
  * Checks random histories of a log against an array, on a disk that crashes. The model tracks what was noted as
- * durable. Exactly that must survive a crash, and everything must survive a clean close.
+ * durable. Exactly that must survive a crash or a clean close.
  */
+
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
@@ -9,11 +10,11 @@ import { isError } from '../../../src/base/errors.ts'
 import { type Bytes, equalBytes } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { heapMapper } from '../../../src/storage/log/mapped-file.ts'
-import { RecordBlock } from '../../../src/storage/log/record-block.ts'
 import { type LogOpening, type NotedRange, SegmentedLog } from '../../../src/storage/log/segmented-log.ts'
 import { storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { WarmSegments } from '../../../src/storage/log/warm-segments.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { append, blockOf, read, sync } from './single-records.ts'
 
 const directory = 'streams/a/0'
 /** With the first size all files are small. With the second, some span several intervals of the time index. */
@@ -49,14 +50,14 @@ class Run {
     this.log = this.opened(this.noted)
   }
 
-  opening(noted: NotedRange | null, disk = this.disk): LogOpening {
+  opening(noted: NotedRange, disk = this.disk): LogOpening {
     const warm = new WarmSegments(2)
     const { random, segmentBytesMax } = this
     const map = heapMapper(disk)
     return SegmentedLog.open({ disk, directory, map, random, timeOf, noted, segmentBytesMax, warm })
   }
 
-  opened(noted: NotedRange | null): SegmentedLog {
+  opened(noted: NotedRange): SegmentedLog {
     const opening = this.opening(noted)
     assert.equal(opening.kind, 'open', JSON.stringify(opening))
     return (opening as { log: SegmentedLog }).log
@@ -69,7 +70,7 @@ class Run {
       timeMs += Math.max(0, this.random.below(8) - 4)
       return dataAt(timeMs, this.random.bytes(this.random.below(lengthMax + 1)))
     })
-    assert.equal(this.log.appendBlock(RecordBlock.of(batch)), this.records.length)
+    assert.equal(this.log.appendBlock(blockOf(batch)), this.records.length)
     this.records.push(...batch)
   }
 
@@ -84,7 +85,7 @@ class Run {
     const range = this.noting!
     this.noting = null
     this.syncing = range
-    this.log.sync(error => {
+    sync(this.log, this.disk, error => {
       assert.equal(error, null)
       this.noted = range
       this.syncing = null
@@ -98,7 +99,7 @@ class Run {
 
   trim(share: number): void {
     this.start += Math.floor((this.records.length - this.start) * share)
-    assert.deepEqual(this.log.truncateBefore(this.start), { kind: 'done' })
+    this.log.truncateBefore(this.start)
   }
 
   unlink(): void {
@@ -106,16 +107,11 @@ class Run {
       if (this.disk.exists(path)) this.disk.unlink(path)
   }
 
-  /** With `isNoted`, the owner remembers only what it noted, so the tail is truncated and replayed from elsewhere. */
-  reopen(isNoted: boolean): void {
+  /** The owner remembers only what it noted, so the tail is truncated and replayed from elsewhere. */
+  reopen(): void {
     this.finishSync()
     this.log.close()
-    if (isNoted) this.resume()
-    else {
-      // Files before the start may still exist, but they contain only records that we wrote.
-      this.log = this.opened(null)
-      assert.deepEqual(this.log.truncateBefore(this.start), { kind: 'done' })
-    }
+    this.resume()
   }
 
   crash(): void {
@@ -134,7 +130,7 @@ class Run {
     this.check()
     // Either the records are replayed in batches of another size, or different records replace them.
     if (this.random.next() < 0.5) {
-      for (const data of lost) this.log.append(data)
+      for (const data of lost) append(this.log, data)
       this.records.push(...lost)
     }
   }
@@ -143,20 +139,18 @@ class Run {
     const { log, records, start } = this
     const next = records.length
     assert.deepEqual([log.lowestOffset, log.nextOffset], [start, next])
-    assert.deepEqual(log.read(next), { kind: 'out_of_range', offset: next, lowest: start, next })
-    assert.equal(log.read(start - 1).kind, 'out_of_range')
+    for (const offset of [start - 1, next + 1])
+      assert.throws(() => log.range(offset, offset + 1, 0), /is outside the log/)
     const all = log.range(start, next, Number.POSITIVE_INFINITY)
-    assert.ok(all.kind === 'records' && all.records.length === next - start)
+    assert.ok(all.records.length === next - start)
     for (const [i, data] of all.records.views().entries()) assert.ok(equalBytes(data, records[start + i]!))
     this.checkSeek()
     if (next === start) return
     const from = start + this.random.below(next - start)
-    const one = log.read(from)
-    assert.ok(one.kind === 'record' && equalBytes(one.data, records[from]!))
+    assert.ok(equalBytes(read(log, from), records[from]!))
     const to = from + this.random.below(next - from + 1)
     const bytesMax = this.random.below(3000)
     const some = log.range(from, to, bytesMax)
-    assert.ok(some.kind === 'records')
     assert.equal(some.records.length, expectedCount(records.slice(from, to), bytesMax))
     for (const [i, data] of some.records.views().entries()) assert.ok(equalBytes(data, records[from + i]!))
   }
@@ -205,7 +199,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 2, arbitrary: share.map(part => named(`trim ${part}`, run => run.trim(part))) },
   { weight: 1, arbitrary: fc.constant(named('trim all', run => run.trim(1))) },
   { weight: 2, arbitrary: fc.constant(named('unlink', run => run.unlink())) },
-  { weight: 1, arbitrary: fc.boolean().map(noted => named(`reopen ${noted}`, run => run.reopen(noted))) },
+  { weight: 1, arbitrary: fc.constant(named('reopen', run => run.reopen())) },
   { weight: 3, arbitrary: fc.constant(named('crash', run => run.crash())) },
 )
 
@@ -238,26 +232,21 @@ function settled(seed: number): Run {
  */
 function rejection(log: SegmentedLog, records: readonly Bytes[]): number[] {
   const found: number[] = []
-  const orRejected = (offset: number, read: () => boolean) => {
+  const orRejected = (offset: number, isRight: () => boolean) => {
     try {
-      assert.ok(read(), `record ${offset} is wrong`)
+      assert.ok(isRight(), `record ${offset} is wrong`)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       found.push(offset)
     }
   }
   for (const [offset, data] of records.entries()) {
-    orRejected(offset, () => {
-      const result = log.read(offset)
-      return result.kind === 'record' && equalBytes(result.data, data)
-    })
+    orRejected(offset, () => equalBytes(read(log, offset), data))
   }
   const single = [...found]
   orRejected(-1, () => {
     const result = log.range(0, records.length, Number.POSITIVE_INFINITY)
-    return (
-      result.kind === 'records' && result.records.views().every((data, i) => equalBytes(data, records[i]!))
-    )
+    return result.records.views().every((data, i) => equalBytes(data, records[i]!))
   })
   assert.equal(
     found.length > single.length,

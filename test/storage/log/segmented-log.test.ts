@@ -5,18 +5,19 @@ import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { settled } from '../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import type { Slices } from '../../../src/base/lib/slices.ts'
 import { FileDisk } from '../../../src/storage/log/file-disk.ts'
 import { heapMapper, type MapFile, memoryMapper } from '../../../src/storage/log/mapped-file.ts'
 import { indexHeaderBytes } from '../../../src/storage/log/offset-index.ts'
 import type { Disk, File } from '../../../src/storage/log/ports.ts'
-import { RecordBlock, recordHeaderBytes } from '../../../src/storage/log/record-block.ts'
+import { recordHeaderBytes } from '../../../src/storage/log/record-block.ts'
 import type { DataLoss } from '../../../src/storage/log/segment.ts'
 import { SegmentedLog, type SegmentedLogOptions } from '../../../src/storage/log/segmented-log.ts'
 import { storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { WarmSegments } from '../../../src/storage/log/warm-segments.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { append, blockOf, read, sync } from './single-records.ts'
 
 interface LogLocation {
   readonly disk: Disk
@@ -66,7 +67,8 @@ function opening(location: LogLocation, options: Partial<SegmentedLogOptions> = 
     directory: 'streams/1',
     random,
     timeOf: () => 0,
-    noted: null,
+    warm: new WarmSegments(),
+    noted: { start: 0, end: 0 },
     segmentBytesMax,
     ...options,
   })
@@ -75,8 +77,13 @@ function opening(location: LogLocation, options: Partial<SegmentedLogOptions> = 
 function openLog(location: LogLocation, options: Partial<SegmentedLogOptions> = {}): SegmentedLog {
   const result = opening(location, options)
   assert.equal(result.kind, 'open')
-  return (result as { log: SegmentedLog }).log
+  const { log } = result as { log: SegmentedLog }
+  disks.set(log, location.disk)
+  return log
 }
+
+const disks = new WeakMap<SegmentedLog, Disk>()
+const reopened = (location: LogLocation, end: number) => openLog(location, { noted: { start: 0, end } })
 
 function lossOf(location: LogLocation, options: Partial<SegmentedLogOptions> = {}): Partial<DataLoss> {
   const result = opening(location, options)
@@ -92,21 +99,16 @@ function filled(
   options: Partial<SegmentedLogOptions> = {},
 ): SegmentedLog {
   const log = openLog(location, options)
-  for (let offset = log.nextOffset; offset < count; offset++) assert.equal(log.append(dataOf(offset)), offset)
+  for (let offset = log.nextOffset; offset < count; offset++)
+    assert.equal(append(log, dataOf(offset)), offset)
   return log
 }
 
 function texts(log: SegmentedLog, from = log.lowestOffset, to = log.nextOffset, bytesMax = 1e9): string[] {
-  const result = log.range(from, to, bytesMax)
-  assert.equal(result.kind, 'records')
-  return (result as { records: Slices }).records.views().map(toUtf8)
+  return log.range(from, to, bytesMax).records.views().map(toUtf8)
 }
 
-function text(log: SegmentedLog, offset: number): string {
-  const result = log.read(offset)
-  assert.equal(result.kind, 'record')
-  return toUtf8((result as { data: Uint8Array }).data)
-}
+const text = (log: SegmentedLog, offset: number) => toUtf8(read(log, offset))
 
 /** Tracks the files of `disk` that are opened from now on and not yet closed. */
 function openFilesOf(disk: Disk): ReadonlySet<File> {
@@ -125,8 +127,7 @@ function openFilesOf(disk: Disk): ReadonlySet<File> {
   return files
 }
 
-const synced = (log: SegmentedLog) =>
-  new Promise<void>((resolve, reject) => log.sync(error => (error === null ? resolve() : reject(error))))
+const synced = (log: SegmentedLog) => settled(done => sync(log, disks.get(log)!, done))
 
 for (const [name, createLocation] of Object.entries(locations)) {
   describe(`a segmented log ${name}`, () => {
@@ -134,7 +135,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       const log = openLog(createLocation())
       assert.deepEqual([log.lowestOffset, log.nextOffset, texts(log)], [0, 0, []])
       const later = openLog(createLocation(), { noted: { start: 70, end: 70 } })
-      assert.deepEqual([later.lowestOffset, later.append(dataOf(70)), text(later, 70)], [70, 70, textOf(70)])
+      assert.deepEqual([later.lowestOffset, append(later, dataOf(70)), text(later, 70)], [70, 70, textOf(70)])
     })
 
     it('assigns dense offsets and reads each record back across segments', () => {
@@ -155,10 +156,10 @@ for (const [name, createLocation] of Object.entries(locations)) {
     it('keeps a batch in one segment, even if it exceeds the segment size', () => {
       const location = createLocation()
       const log = openLog(location)
-      log.append(dataOf(0))
-      assert.equal(log.appendBlock(RecordBlock.of(Array.from({ length: 8 }, (_, i) => dataOf(i + 1)))), 1)
-      assert.equal(log.append(dataOf(9)), 9)
-      assert.equal(log.appendBlock(RecordBlock.of([])), 10)
+      append(log, dataOf(0))
+      assert.equal(log.appendBlock(blockOf(Array.from({ length: 8 }, (_, i) => dataOf(i + 1)))), 1)
+      assert.equal(append(log, dataOf(9)), 9)
+      assert.equal(log.appendBlock(blockOf([])), 10)
       const files = log.allFiles().map(file => [file.from, file.to])
       assert.deepEqual(files.flat(), [0, 1, 1, 9, 9, 10])
       assert.deepEqual(texts(log), textsOf(0, 10))
@@ -166,7 +167,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
 
     it('keeps empty records', () => {
       const log = openLog(createLocation())
-      log.appendBlock(RecordBlock.of([fromUtf8(''), fromUtf8(''), fromUtf8('x')]))
+      log.appendBlock(blockOf([fromUtf8(''), fromUtf8(''), fromUtf8('x')]))
       assert.deepEqual(texts(log), ['', '', 'x'])
       assert.deepEqual(texts(log, 0, 3, 0), ['', ''])
     })
@@ -183,22 +184,19 @@ for (const [name, createLocation] of Object.entries(locations)) {
       assert.deepEqual(texts(log, 9, 9), [])
     })
 
-    it('reports its range for an out-of-range offset', () => {
+    it('rejects an offset outside its range', () => {
       const log = filled(createLocation(), 12)
       log.truncateBefore(4)
-      const outside = (offset: number) => ({ kind: 'out_of_range', offset, lowest: 4, next: 12 })
-      assert.deepEqual(log.read(3), outside(3))
-      assert.deepEqual(log.read(12), outside(12))
-      assert.deepEqual(log.range(3, 9, 100), outside(3))
-      assert.deepEqual(log.range(13, 14, 100), outside(13))
-      assert.deepEqual(log.truncateBefore(3), outside(3))
-      assert.deepEqual(log.truncateBefore(13), outside(13))
+      for (const offset of [3, 13]) {
+        assert.throws(() => log.range(offset, 14, 100), /is outside the log/)
+        assert.throws(() => log.truncateBefore(offset), /is outside the log/)
+      }
     })
 
     it('resumes at the same offset after a reopen', () => {
       const location = createLocation()
       filled(location, 13).close()
-      const log = filled(location, 23)
+      const log = filled(location, 23, { noted: { start: 0, end: 13 } })
       assert.deepEqual(texts(log), textsOf(0, 23))
     })
 
@@ -206,7 +204,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       const location = createLocation()
       const log = filled(location, 17)
       const before = location.disk.list('streams/1')
-      assert.deepEqual(log.truncateBefore(11), { kind: 'done' })
+      log.truncateBefore(11)
       assert.deepEqual(texts(log), textsOf(11, 17))
       assert.deepEqual(location.disk.list('streams/1'), before)
       assert.deepEqual(log.releaseBefore(9), [fileOf(0, 'index'), fileOf(0, 'store')])
@@ -222,7 +220,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       log.truncateBefore(13)
       assert.deepEqual([log.lowestOffset, log.nextOffset, texts(log)], [13, 13, []])
       assert.equal(log.releaseBefore(13).length, 6)
-      assert.equal(log.append(dataOf(13)), 13)
+      assert.equal(append(log, dataOf(13)), 13)
       log.close()
       assert.deepEqual(texts(openLog(location, { noted: { start: 13, end: 14 } })), textsOf(13, 14))
     })
@@ -233,7 +231,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
         filled(location, 13).close()
         const log = openLog(location, { noted: { start: 0, end } })
         assert.deepEqual([log.nextOffset, texts(log)], [end, textsOf(0, end)])
-        for (let offset = end; offset < 13; offset++) log.append(dataOf(offset))
+        for (let offset = end; offset < 13; offset++) append(log, dataOf(offset))
         assert.deepEqual(texts(log), textsOf(0, 13))
       }
     })
@@ -253,7 +251,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       const loss = { wantedOffset: 14, foundOffset: 13, path: fileOf(10, 'store') }
       assert.deepEqual(lossOf(location, { noted: { start: 0, end: 14 } }), loss)
       assert.deepEqual(location.disk.list('streams/1'), before)
-      assert.deepEqual(texts(openLog(location)), textsOf(0, 13))
+      assert.deepEqual(texts(reopened(location, 13)), textsOf(0, 13))
     })
 
     it('reports data loss if a file is missing or short', () => {
@@ -317,7 +315,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       location.disk.open(fileOf(5, 'store')).write(at, fromUtf8('R'))
       const isCorrupt = (error: unknown) =>
         error instanceof RoundhouseError && error.code === 'CORRUPT' && error.message.includes('record 7')
-      assert.throws(() => log.read(7), isCorrupt)
+      assert.throws(() => read(log, 7), isCorrupt)
       assert.throws(() => log.range(5, 9, 1000), isCorrupt)
       assert.deepEqual([text(log, 6), text(log, 8)], [textOf(6), textOf(8)])
     })
@@ -340,7 +338,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       const logs = Array.from({ length: 6 }, (_, i) => openLog(location, { warm, directory: `streams/${i}` }))
       for (let round = 0; round < 3; round++) {
         for (const log of logs) {
-          log.append(dataOf(round))
+          append(log, dataOf(round))
           await synced(log)
           assert.ok(open.size <= 2, `${open.size} files are open`)
         }
@@ -355,7 +353,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
       const location = createLocation()
       const logs = ['a', 'b', 'c'].map(directory => filled(location, 2, { warm, directory }))
       assert.equal(warm.isCrowded, true)
-      for (const log of logs) log.read(0)
+      for (const log of logs) read(log, 0)
       assert.deepEqual([warm.size, logs.map(log => log.needsSync)], [1, [true, true, true]])
       for (const log of logs) await synced(log)
       assert.deepEqual([warm.isCrowded, warm.size], [false, 1])
@@ -364,31 +362,19 @@ for (const [name, createLocation] of Object.entries(locations)) {
     it('proposes to trim whole segments by size, never the active one', () => {
       const log = filled(createLocation(), 13)
       assert.equal(log.bytes, 2 * segmentBytesMax + storeHeaderBytes + 3 * 18)
-      assert.equal(log.proposeStart({ bytesMax: log.bytes }), 0)
-      assert.equal(log.proposeStart({ bytesMax: log.bytes - 1 }), 5)
-      assert.equal(log.proposeStart({ bytesMax: 0 }), 10)
-      assert.equal(log.proposeStart({}), 0)
+      assert.equal(log.proposeStart(log.bytes), 0)
+      assert.equal(log.proposeStart(log.bytes - 1), 5)
+      assert.equal(log.proposeStart(0), 10)
       log.truncateBefore(5)
-      assert.equal(log.proposeStart({ bytesMax: log.bytes }), 5)
+      assert.equal(log.proposeStart(log.bytes), 5)
       assert.deepEqual(texts(log), textsOf(5, 13))
-    })
-
-    it('proposes to trim segments whose newest record has expired, including the active one', () => {
-      const log = filled(createLocation(), 13)
-      const before = (offset: number) => ({ isExpired: (data: Uint8Array) => toUtf8(data) < textOf(offset) })
-      assert.equal(log.proposeStart(before(4)), 0)
-      assert.equal(log.proposeStart(before(5)), 5)
-      assert.equal(log.proposeStart(before(12)), 10)
-      assert.equal(log.proposeStart(before(13)), 13)
-      log.truncateBefore(13)
-      assert.equal(log.proposeStart(before(99)), 13)
     })
 
     it('syncs in the background while appends continue', async () => {
       const log = filled(createLocation(), 7)
       assert.ok(log.needsSync)
       const first = synced(log)
-      for (let offset = 7; offset < 20; offset++) log.append(dataOf(offset))
+      for (let offset = 7; offset < 20; offset++) append(log, dataOf(offset))
       await first
       assert.ok(log.needsSync)
       await synced(log)
@@ -404,7 +390,7 @@ for (const [name, createLocation] of Object.entries(locations)) {
         location.disk.open(name, { create: true }).write(0, fromUtf8('junk'))
       }
       location.disk.open(fileOf(7, 'store'), { create: true }).write(0, fromUtf8('RHS'))
-      assert.deepEqual(texts(openLog(location)), textsOf(0, 7))
+      assert.deepEqual(texts(reopened(location, 7)), textsOf(0, 7))
       assert.equal(location.disk.list('streams/1').length, 4)
     })
   })
@@ -415,17 +401,17 @@ describe('a segmented log on a failing disk', () => {
     const location = simulated()
     const log = openLog(location)
     const before = location.disk.counts.writes
-    log.appendBlock(RecordBlock.of([dataOf(0), dataOf(1), dataOf(2)]))
+    log.appendBlock(blockOf([dataOf(0), dataOf(1), dataOf(2)]))
     assert.equal(location.disk.counts.writes - before, 1)
   })
 
   it('reads a range of one segment with one read, a record with one', () => {
     const location = simulated()
     const log = filled(location, 13)
-    log.read(6)
+    read(log, 6)
     const before = location.disk.counts.reads
     texts(log, 5, 10)
-    log.read(6)
+    read(log, 6)
     assert.equal(location.disk.counts.reads - before, 2)
   })
 
@@ -437,10 +423,10 @@ describe('a segmented log on a failing disk', () => {
       open: {
         value: (path: string, options?: { create?: boolean }) => {
           const file = location.disk.open(path, options)
-          const read = file.read.bind(file)
+          const original = file.read.bind(file)
           file.read = (position, length) => {
             if (path === fileOf(0, 'store')) seen.push(position + length)
-            return read(position, length)
+            return original(position, length)
           }
           return file
         },
@@ -461,13 +447,13 @@ describe('a segmented log on a failing disk', () => {
     for (const [records, failing] of cases) {
       location.disk.failOnce('write', failing)
       const batch = Array.from({ length: records }, (_, i) => dataOf(7 + i))
-      assert.throws(() => log.appendBlock(RecordBlock.of(batch)), { code: 'EIO' })
+      assert.throws(() => log.appendBlock(blockOf(batch)), { code: 'EIO' })
       assert.deepEqual([log.nextOffset, texts(log)], [7, textsOf(0, 7)])
       assert.ok(!location.disk.exists(fileOf(7, 'store')))
     }
-    for (let offset = 7; offset < 13; offset++) log.append(dataOf(offset))
+    for (let offset = 7; offset < 13; offset++) append(log, dataOf(offset))
     log.close()
-    assert.deepEqual(texts(openLog(location)), textsOf(0, 13))
+    assert.deepEqual(texts(reopened(location, 13)), textsOf(0, 13))
   })
 
   it('never resurrects a record of a partially written batch', () => {
@@ -489,12 +475,13 @@ describe('a segmented log on a failing disk', () => {
     const log = openLog({ ...location, disk })
     isFull = true
     assert.throws(
-      () => log.appendBlock(RecordBlock.of([fromUtf8('old 0'), fromUtf8('old 1'), fromUtf8('old 2')])),
+      () => log.appendBlock(blockOf([fromUtf8('old 0'), fromUtf8('old 1'), fromUtf8('old 2')])),
       /no space/,
     )
     isFull = false
-    log.append(fromUtf8('new 0'))
-    assert.deepEqual(texts(openLog(location)), ['new 0'])
+    append(log, fromUtf8('new 0'))
+    assert.deepEqual(texts(reopened(location, 1)), ['new 0'])
+    assert.equal(lossOf(location, { noted: { start: 0, end: 2 } }).foundOffset, 1)
   })
 
   it('never resurrects a file that it truncated away, whatever a crash undoes', async () => {
@@ -504,7 +491,7 @@ describe('a segmented log on a failing disk', () => {
     before.close()
     const log = openLog(location, { noted: { start: 0, end: 3 } })
     // With shorter records, the first file now extends past the offset at which the second one started.
-    log.appendBlock(RecordBlock.of(Array(4).fill(fromUtf8(''))))
+    log.appendBlock(blockOf(Array(4).fill(fromUtf8(''))))
     await synced(log)
     location.disk.crashWith({
       names: () => 0,
@@ -521,11 +508,11 @@ describe('a segmented log on a failing disk', () => {
       const location = simulated()
       const log = openLog(location, { noted: { start: 0, end: 0 } })
       const [first, short, long, last] = ['first', 'short', 'much longer', 'last'].map(fromUtf8)
-      log.appendBlock(RecordBlock.of([first!, short!, long!, last!]))
+      log.appendBlock(blockOf([first!, short!, long!, last!]))
       log.close() // leaves an index of the four
       for (const name of ['streams/1', 'streams', '']) location.disk.syncDirectory(name)
       const again = openLog(location, { noted: { start: 0, end: 1 } })
-      again.appendBlock(RecordBlock.of([long!, short!, last!]))
+      again.appendBlock(blockOf([long!, short!, last!]))
       const isRetained = isUndone ? 0 : 1
       location.disk.crashWith({
         names: (_, pending) => pending * isRetained,
@@ -558,7 +545,7 @@ describe('a segmented log on a failing disk', () => {
     filled(location, 13).close()
     location.disk.unlink(fileOf(0, 'index'))
     location.disk.failOnce('write', `${fileOf(0, 'index')}.draft`)
-    const log = openLog(location)
+    const log = reopened(location, 13)
     assert.ok(!location.disk.exists(fileOf(0, 'index')))
     assert.deepEqual(texts(log), textsOf(0, 13))
   })
@@ -570,34 +557,30 @@ describe('a segmented log on a failing disk', () => {
       operation === 'read' && path.endsWith('.index')
         ? Object.assign(new Error('EIO'), { code: 'EIO' })
         : null
-    assert.deepEqual(texts(openLog(location)), textsOf(0, 13))
+    assert.deepEqual(texts(reopened(location, 13)), textsOf(0, 13))
   })
 
-  it('accepts no more writes after a failed sync of a file or of the directory', async () => {
-    for (const operation of ['sync', 'syncDirectory'] as const) {
-      const location = simulated()
-      const log = filled(location, 7)
-      location.disk.failOnce(operation)
-      await assert.rejects(synced(log), { code: 'EIO' })
-      if (operation === 'sync') assert.ok(log.needsSync)
-      const rejection = (error: unknown) =>
-        error instanceof RoundhouseError && error.code === 'STORAGE_FAILED'
-      assert.throws(() => log.append(dataOf(7)), rejection)
-      assert.throws(() => log.sync(() => {}), rejection)
-      assert.deepEqual(texts(log), textsOf(0, 7))
-    }
+  it('accepts no more writes after a failed sync', async () => {
+    const location = simulated()
+    const log = filled(location, 7)
+    location.disk.failOnce('sync')
+    await assert.rejects(synced(log), { code: 'EIO' })
+    assert.ok(log.needsSync)
+    assert.throws(() => append(log, dataOf(7)), { code: 'STORAGE_FAILED' })
+    assert.throws(() => log.sync(() => {}, new Set()), { code: 'STORAGE_FAILED' })
+    assert.deepEqual(texts(log), textsOf(0, 7))
   })
 
   it('accepts no more writes after a truncation whose sync failed', () => {
     const location = simulated()
     const log = filled(location, 2)
     location.disk.failOnce('write')
-    assert.throws(() => log.append(dataOf(2)), { code: 'EIO' })
+    assert.throws(() => append(log, dataOf(2)), { code: 'EIO' })
     // As if some of it had reached the file.
     location.disk.open(fileOf(0, 'store')).write(segmentBytesMax - 3 * 18, fromUtf8('???'))
     location.disk.failOnce('sync')
-    assert.throws(() => log.append(dataOf(2)), { code: 'EIO' })
-    assert.throws(() => log.append(dataOf(2)), { code: 'STORAGE_FAILED' })
+    assert.throws(() => append(log, dataOf(2)), { code: 'EIO' })
+    assert.throws(() => append(log, dataOf(2)), { code: 'STORAGE_FAILED' })
   })
 
   it('leaks no file of a segment that cannot be opened', () => {
@@ -606,8 +589,8 @@ describe('a segmented log on a failing disk', () => {
     log.close()
     const again = openLog(location, { warm: new WarmSegments(1), noted: { start: 0, end: 13 } })
     location.disk.flipBit(fileOf(0, 'store'), 3)
-    assert.throws(() => again.read(2), { code: 'CORRUPT' })
-    assert.throws(() => again.read(2), { code: 'CORRUPT' })
+    assert.throws(() => read(again, 2), { code: 'CORRUPT' })
+    assert.throws(() => read(again, 2), { code: 'CORRUPT' })
     location.disk.flipBit(fileOf(0, 'store'), 3)
     assert.equal(text(again, 2), textOf(2))
   })
@@ -617,10 +600,10 @@ describe('a segmented log on a failing disk', () => {
     const log = filled(location, 3)
     await synced(log)
     assert.equal(location.disk.counts.directorySyncs, 3) // streams/1, streams, the root
-    log.append(dataOf(3))
+    append(log, dataOf(3))
     await synced(log)
     assert.equal(location.disk.counts.directorySyncs, 3)
-    for (let offset = 4; offset < 7; offset++) log.append(dataOf(offset))
+    for (let offset = 4; offset < 7; offset++) append(log, dataOf(offset))
     await synced(log)
     assert.equal(location.disk.counts.directorySyncs, 4)
     log.close()
@@ -667,7 +650,7 @@ describe('the files of a log', () => {
 
   it('double in size until it is trimmed', () => {
     const log = create()
-    while (log.nextOffset < 240) log.append(record)
+    while (log.nextOffset < 240) append(log, record)
     assert.deepEqual(
       log.allFiles().map(({ bytes }) => Math.round(bytes / 2 ** 20)),
       [1, 1, 2, 4],
@@ -678,7 +661,7 @@ describe('the files of a log', () => {
     for (const retained of [2, 100]) {
       const log = create()
       while (log.nextOffset < 400) {
-        log.append(record)
+        append(log, record)
         log.truncateBefore(Math.max(0, log.nextOffset - retained))
         const countMax = retained + Math.max(8, retained / 3)
         if (log.nextOffset > 2 * retained)

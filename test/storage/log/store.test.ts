@@ -3,9 +3,10 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { type Bytes, fromUtf8, toLatin1, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import { RecordBlock, recordHeaderBytes } from '../../../src/storage/log/record-block.ts'
+import { recordHeaderBytes } from '../../../src/storage/log/record-block.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { blockOf } from './single-records.ts'
 
 const createDisk = () => new SimDisk({ schedule: setImmediate })
 const salt = 0xdeadbeef
@@ -21,6 +22,9 @@ function recovered(disk: SimDisk): { store: Store; records: string[] } {
   return { store, records }
 }
 
+const textAt = (store: Store, position: number, end: number, offset: number) =>
+  toUtf8(store.readRange({ position, offset }, { position: end, offset: offset + 1 }).view(0))
+
 describe('a store', () => {
   it('reads what was appended, one by one, batched and as a range', () => {
     const store = Store.create(createDisk(), 's', { salt, baseOffset: 7 })
@@ -28,11 +32,11 @@ describe('a store', () => {
     const rest = appendAll(store, [fromUtf8(''), fromUtf8('c'.repeat(5000)), fromUtf8('d')])
     assert.equal(first, storeHeaderBytes)
     assert.equal(store.endLocation.offset, 11)
-    const texts = [first, ...rest].map((position, i) => toUtf8(store.read(position, 7 + i)))
+    const starts = [first, ...rest, store.endLocation.position]
+    const texts = [0, 1, 2, 3].map(i => textAt(store, starts[i]!, starts[i + 1]!, 7 + i))
     assert.deepEqual(texts, ['a', '', 'c'.repeat(5000), 'd'])
     const range = store.readRange({ position: first, offset: 7 }, store.endLocation)
     assert.deepEqual(range.views().map(toUtf8), texts)
-    assert.equal(toUtf8(store.read(rest[1]!, 9, 5000 + recordHeaderBytes)), 'c'.repeat(5000))
   })
 
   it('recovers offset and end after a clean close', () => {
@@ -72,16 +76,17 @@ describe('a store', () => {
     const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     const [a, b] = appendAll(store, [fromUtf8('same'), fromUtf8('same')])
-    assert.throws(() => store.read(a!, 1), { code: 'CORRUPT' })
-    assert.throws(() => store.read(b!, 0), { code: 'CORRUPT' })
-    assert.throws(() => store.read(a! + 1, 0), { code: 'CORRUPT' })
-    assert.throws(() => store.read(store.endLocation.position, 2), { code: 'CORRUPT' })
+    const read = (position: number, offset: number) => textAt(store, position, position + b! - a!, offset)
+    assert.throws(() => read(a!, 1), { code: 'CORRUPT' })
+    assert.throws(() => read(b!, 0), { code: 'CORRUPT' })
+    assert.throws(() => read(a! + 1, 0), { code: 'CORRUPT' })
+    assert.throws(() => read(store.endLocation.position, 2), { code: 'CORRUPT' })
     disk.flipBit('s', b! + recordHeaderBytes)
-    assert.throws(() => store.read(b!, 1), { code: 'CORRUPT' })
+    assert.throws(() => read(b!, 1), { code: 'CORRUPT' })
     assert.throws(() => store.readRange({ position: a!, offset: 0 }, store.endLocation), {
       code: 'CORRUPT',
     })
-    assert.equal(toUtf8(store.read(a!, 0)), 'same')
+    assert.equal(read(a!, 0), 'same')
   })
 
   it('rejects a file with a different header', () => {
@@ -174,7 +179,7 @@ describe('a store', () => {
 
 /** Returns the position of each record. */
 function appendAll(store: Store, records: readonly Bytes[]): number[] {
-  const block = RecordBlock.of(records)
+  const block = blockOf(records)
   const first = store.appendBlock(block)
   return records.map((_, i) => first + block.position(i))
 }

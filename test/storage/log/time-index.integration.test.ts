@@ -1,4 +1,5 @@
 /** Searching a log by time: boundary cases, the reads that it takes, and the effects of a corrupt index. */
+
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Bytes } from '../../../src/base/lib/bytes.ts'
@@ -13,6 +14,7 @@ import { storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { timeEntryBytes, timeIntervalBytes } from '../../../src/storage/log/time-index.ts'
 import { WarmSegments } from '../../../src/storage/log/warm-segments.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { append } from './single-records.ts'
 
 const directory = 'streams/1'
 const dataBytes = timeIntervalBytes / 4 - recordHeaderBytes
@@ -28,7 +30,11 @@ function dataOf(timeMs: number): Bytes {
   return data
 }
 
-function openLog(disk: Disk, noted: NotedRange | null = null, warm = new WarmSegments()): SegmentedLog {
+function openLog(
+  disk: Disk,
+  noted: NotedRange = { start: 0, end: 0 },
+  warm = new WarmSegments(),
+): SegmentedLog {
   const random = new Prng(1)
   const map = heapMapper(disk)
   const opening = SegmentedLog.open({ disk, map, directory, random, timeOf, noted, warm, segmentBytesMax })
@@ -39,8 +45,8 @@ function openLog(disk: Disk, noted: NotedRange | null = null, warm = new WarmSeg
 const newDisk = () => new SimDisk({ schedule: setImmediate })
 
 function logOf(timesMs: readonly number[], disk = newDisk(), warm?: WarmSegments): SegmentedLog {
-  const log = openLog(disk, null, warm)
-  for (const timeMs of timesMs) log.append(dataOf(timeMs))
+  const log = openLog(disk, { start: 0, end: 0 }, warm)
+  for (const timeMs of timesMs) append(log, dataOf(timeMs))
   return log
 }
 
@@ -107,7 +113,7 @@ describe('a search by time', () => {
       const log = logOf(rising.slice(0, end))
       log.truncateBefore(end)
       assert.deepEqual([log.seek(0), log.seek(1e15)], [end, end])
-      log.append(dataOf(9e9))
+      append(log, dataOf(9e9))
       assert.deepEqual([log.seek(0), log.seek(9e9), log.seek(1e15)], [end, end, end + 1])
     }
   })
@@ -125,14 +131,14 @@ describe('a search by time', () => {
     const disk = newDisk()
     const log = logOf(rising, disk)
     log.close()
-    const again = openLog(disk)
+    const again = openLog(disk, { start: 0, end: rising.length })
     for (const timeMs of around(rising)) again.seek(timeMs)
     for (const timeMs of around(rising)) {
       const before = { ...disk.counts }
       again.seek(timeMs)
       assert.ok(disk.counts.reads - before.reads <= 2)
     }
-    const one = openLog(disk)
+    const one = openLog(disk, { start: 0, end: rising.length })
     one.seek(rising[6]!)
     const before = disk.counts.reads
     one.seek(rising[6]!)

@@ -7,6 +7,7 @@ import { segmentName } from '../../../src/storage/log/segment-context.ts'
 import { Store, storeHeaderBytes } from '../../../src/storage/log/store.ts'
 import { filesOfLog, reuseRecords } from '../../../src/storage/records/record-reuse.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { blockOf } from '../log/single-records.ts'
 
 /** Writes the records [from, to) as one file, and returns its path. */
 function write(
@@ -19,7 +20,7 @@ function write(
   disk.makeDirectory(directory)
   const path = `${directory}/${segmentName(from)}.store`
   const store = Store.create(disk, path, { salt: directory.length * 1_000 + from, baseOffset: from })
-  store.appendBlock(RecordBlock.of(records.slice(from, to)))
+  store.appendBlock(blockOf(records.slice(from, to)))
   store.close()
   return path
 }

@@ -41,7 +41,6 @@ import {
   partBytesDefault,
   readPartBlocks,
   readPartTotals,
-  SnapshotWriter,
 } from '../../../src/storage/state/snapshots/snapshot-format.ts'
 import { StagingProgress } from '../../../src/storage/state/snapshots/staging.ts'
 import {
@@ -53,6 +52,7 @@ import {
   type StateBase,
 } from '../../../src/storage/state/state.ts'
 import { SimDisk } from '../../support/sim-disk.ts'
+import { RowWriter } from './row-writer.ts'
 
 /**
  * The in-memory counterpart of lmdb-state for simulation and tests: the same layers over a base in memory. Durable data
@@ -489,7 +489,7 @@ function copyTable(
     start: (name: string) => void chunks.push({ name, pieces: [] }),
     write: (bytes: Bytes) => void chunks.at(-1)!.pieces.push(new Uint8Array(bytes)),
   }
-  const writer = new SnapshotWriter(sink, table.record, partBytes)
+  const writer = new RowWriter(sink, table.record, partBytes)
   for (const [key, value] of table.rows.entries()) writer.add(key, value, rowChecksum(key, value))
   writer.end()
   const bodies = new Map<string, Uint8Array>()

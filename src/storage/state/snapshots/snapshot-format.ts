@@ -2,7 +2,6 @@ import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, bufferOf } from '../../../base/lib/bytes.ts'
 import type { RowsDigest } from '../../../cluster/shard/ports.ts'
-import { packedBytes, packRow } from '../row-codec.ts'
 
 /**
  * The transfer format of a checkpoint's rows: parts named rows.0, rows.1, … (little-endian).
@@ -57,13 +56,11 @@ export function blockHead(payload: Bytes): Bytes {
   return head
 }
 
-/** Splits rows into blocks and parts. The boundaries depend only on the rows. */
+/** Splits blocks of packed rows into parts. */
 export class SnapshotWriter {
   private readonly sink: PartSink
   private readonly totals: RowsDigest
   private readonly partBytes: number
-  private block = Buffer.allocUnsafe(blockBytes * 2)
-  private blockLength = 0
   private part = 0
   private partLength = 0
 
@@ -74,28 +71,6 @@ export class SnapshotWriter {
     this.startPart()
   }
 
-  /** `checksum` is the row's `rowChecksum`, which is carried end to end to detect corruption in transit. */
-  add(key: string, value: Bytes, checksum: number): void {
-    const needed = this.blockLength + packedBytes(key, value)
-    if (needed > this.block.length) {
-      const grown = Buffer.allocUnsafe(needed)
-      this.block.copy(grown, 0, 0, this.blockLength)
-      this.block = grown
-    }
-    this.blockLength = packRow(this.block, this.blockLength, key, value, checksum)
-    if (this.blockLength >= blockBytes) this.flush()
-  }
-
-  end(): void {
-    if (this.blockLength > 0) this.flush()
-  }
-
-  private flush(): void {
-    this.addBlock(this.block.subarray(0, this.blockLength))
-    this.blockLength = 0
-  }
-
-  /** Writes rows that are already packed. Do not mix it with `add`. */
   addBlock(payload: Bytes): void {
     if (this.partLength >= this.partBytes) {
       this.part++

@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { crc32 } from '../../../../src/base/lib/crc.ts'
 import { FileDisk } from '../../../../src/storage/log/file-disk.ts'
-import { RecordBlock } from '../../../../src/storage/log/record-block.ts'
 import { Store } from '../../../../src/storage/log/store.ts'
 import { reuseRecords } from '../../../../src/storage/records/record-reuse.ts'
 import { type LocalRecords, StagedFiles } from '../../../../src/storage/state/snapshots/staged-files.ts'
 import { temporaryDirectory } from '../../../support/cluster-node.ts'
+import { blockOf } from '../../log/single-records.ts'
 
 const content = Buffer.alloc(3 * 1024 * 1024, 'rows')
 const manifest = {
@@ -61,7 +61,7 @@ describe('the records of an unfinished download', () => {
     const contents = new Map<string, Buffer>([['rows.0', Buffer.alloc(10)]])
     for (let baseOffset = 0; baseOffset < records.length; baseOffset += perFile) {
       const store = Store.create(new FileDisk(directory), 'file', { salt: perFile + baseOffset, baseOffset })
-      store.appendBlock(RecordBlock.of(records.slice(baseOffset, baseOffset + perFile)))
+      store.appendBlock(blockOf(records.slice(baseOffset, baseOffset + perFile)))
       store.close()
       contents.set(`log.1.0-1.${baseOffset}`, readFileSync(join(directory, 'file')))
     }
