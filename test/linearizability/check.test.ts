@@ -5,7 +5,6 @@ import { check } from '../../src/tools/bench/linearizability/check.ts'
 import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
 import type { Model } from '../../src/tools/bench/linearizability/model.ts'
 import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
-import { registerModel } from '../../src/tools/bench/linearizability/register-model.ts'
 import {
   anyOperations,
   appendCall,
@@ -18,6 +17,7 @@ import {
   registerCall,
   registerRequest,
 } from './histories.ts'
+import { registerModel } from './register-model.ts'
 
 const register = registerModel(null)
 const kv = kvModel(null)

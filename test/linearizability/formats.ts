@@ -1,7 +1,7 @@
-import { type LineFormat, readHistory } from '../../src/tools/bench/linearizability/read-history.ts'
 import { parseEdn } from './edn.ts'
 import { eventOf, type JepsenLine } from './jepsen.ts'
 import { parseJepsenLog } from './jepsen-log.ts'
+import { type LineFormat, readHistory } from './read-history.ts'
 
 /** Jepsen's formats. Many of its histories have known verdicts, which makes them a test for the checker. */
 const jepsenFormat = (

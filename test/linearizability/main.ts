@@ -15,9 +15,9 @@ import {
 } from '../../src/tools/bench/linearizability/check.ts'
 import { HistoryError } from '../../src/tools/bench/linearizability/event.ts'
 import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
-import { type History, type ModelName, models } from '../../src/tools/bench/linearizability/read-history.ts'
 import { windowText } from '../../src/tools/bench/linearizability/window-text.ts'
 import { formats, readAnyHistory } from './formats.ts'
+import { type History, type ModelName, models } from './read-history.ts'
 
 const exitCodes = { linearizable: 0, 'not-linearizable': 1, usage: 2, fault: 70, unknown: 75 } as const
 

@@ -2,13 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { check } from '../../src/tools/bench/linearizability/check.ts'
 import type { Operation } from '../../src/tools/bench/linearizability/operation.ts'
-import {
-  type History,
-  lineBytesMax,
-  type ModelName,
-} from '../../src/tools/bench/linearizability/read-history.ts'
 import { Recorder } from '../../src/tools/bench/linearizability/recorder.ts'
 import { readAnyHistory } from './formats.ts'
+import { type History, lineBytesMax, type ModelName } from './read-history.ts'
 
 const read = (text: string, model: ModelName | null = null, format: string | null = null): Promise<History> =>
   readAnyHistory([new TextEncoder().encode(text)], { model, format })

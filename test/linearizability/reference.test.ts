@@ -3,8 +3,8 @@ import { createReadStream, existsSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 import { check } from '../../src/tools/bench/linearizability/check.ts'
-import { models } from '../../src/tools/bench/linearizability/read-history.ts'
 import { readAnyHistory } from './formats.ts'
+import { models } from './read-history.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const reference = resolve(root, process.env.ROUNDHOUSE_REFERENCE ?? '../shared/reference', 'histories')

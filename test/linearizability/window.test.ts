@@ -5,10 +5,10 @@ import { check } from '../../src/tools/bench/linearizability/check.ts'
 import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
 import type { Model, State } from '../../src/tools/bench/linearizability/model.ts'
 import { callText, type Operation } from '../../src/tools/bench/linearizability/operation.ts'
-import { registerModel } from '../../src/tools/bench/linearizability/register-model.ts'
 import { timeline } from '../../src/tools/bench/linearizability/timeline.ts'
 import type { Window } from '../../src/tools/bench/linearizability/window.ts'
 import { anyOperations, isOrderable, kvCall, operationsOf, type Row, registerCall } from './histories.ts'
+import { registerModel } from './register-model.ts'
 
 const register = registerModel(null)
 const kv = kvModel(null)

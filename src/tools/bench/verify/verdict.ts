@@ -3,9 +3,13 @@
  * writes. The verdict is `not-linearizable` if either proves a violation, `linearizable` if the checker proves every
  * key and all data could be read back, and otherwise `unknown`.
  */
+
 import { createReadStream } from 'node:fs'
+import { linesOf } from '../../../base/lib/saved-text.ts'
 import { check } from '../linearizability/check.ts'
-import { readHistory } from '../linearizability/read-history.ts'
+import { HistoryBuilder } from '../linearizability/event.ts'
+import { parseEvent, parseHeader } from '../linearizability/json-lines.ts'
+import { kvModel } from '../linearizability/kv-model.ts'
 import type { Window } from '../linearizability/window.ts'
 import type { FinalReads } from './final-reads.ts'
 import type { Ledger } from './ledger.ts'
@@ -30,6 +34,7 @@ export interface VerificationOptions {
 }
 
 const undecidedShownMax = 5
+const lineBytesMax = 16 * 2 ** 20
 
 /** `path` is the complete history file. */
 export async function verifyHistory(
@@ -38,8 +43,14 @@ export async function verifyHistory(
   finalReads: FinalReads,
   options: VerificationOptions,
 ): Promise<Verification> {
-  const history = await readHistory(createReadStream(path), { format: 'json', model: null })
-  const { operations, model } = history
+  const model = kvModel(null)
+  const history = new HistoryBuilder(model)
+  let number = 0
+  for await (const lines of linesOf(createReadStream(path), { lineBytesMax }))
+    for (const line of lines)
+      if (++number === 1) parseHeader(line.toString())
+      else history.add(parseEvent(line.toString()), number)
+  const operations = history.operations()
   const found = check(operations, model, {
     timeoutMs: options.timeoutMs,
     onProgress: ({ keysDone, keys }) => options.onProgress(keysDone / keys),

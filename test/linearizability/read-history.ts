@@ -3,13 +3,17 @@
  * nonempty line determines the format.
  */
 
-import { LineTooLarge, linesOf, UnreadableText } from '../../../base/lib/saved-text.ts'
-import { tryJson } from '../../../base/lib/try-json.ts'
-import { HistoryBuilder, HistoryError, type HistoryEvent } from './event.ts'
-import { parseEvent, parseHeader } from './json-lines.ts'
-import { kvModel } from './kv-model.ts'
-import type { Model } from './model.ts'
-import type { Operation, Value } from './operation.ts'
+import { LineTooLarge, linesOf, UnreadableText } from '../../src/base/lib/saved-text.ts'
+import { tryJson } from '../../src/base/lib/try-json.ts'
+import {
+  HistoryBuilder,
+  HistoryError,
+  type HistoryEvent,
+} from '../../src/tools/bench/linearizability/event.ts'
+import { parseEvent, parseHeader } from '../../src/tools/bench/linearizability/json-lines.ts'
+import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
+import type { Model } from '../../src/tools/bench/linearizability/model.ts'
+import type { Operation, Value } from '../../src/tools/bench/linearizability/operation.ts'
 import { registerModel } from './register-model.ts'
 
 /** A history format of another program, with one event per line. */
