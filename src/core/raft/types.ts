@@ -86,7 +86,7 @@ export interface Snapshot {
 
 /** The entries that a group's members still lack. Raft only passes this from the leader's host to the followers' hosts. */
 export interface Retention {
-  /** Some member lacks the entries after this index. 0 if that is unknown, for example under a leader of release 0.5. */
+  /** Some member lacks the entries after this index. 0 if that is unknown. */
   readonly neededAfter: number
   /** A member that is catching up lacks the entries after this index. 0 if there is none. */
   readonly protectedAfter: number

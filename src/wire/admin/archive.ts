@@ -45,10 +45,8 @@ export const archiveCalls = {
         positions: indexes.map((index, log) => ({
           index: Number(index),
           term: Number(terms[log]),
-          ...(log < clocksMs.length && {
-            clockMs: Number(clocksMs[log]),
-            fingerprint: fingerprints[log] ?? 0,
-          }),
+          clockMs: Number(clocksMs[log] ?? 0),
+          fingerprint: fingerprints[log] ?? 0,
         })),
         throughMs: Number(throughMs),
         error: error.slice(0, errorMax),

@@ -162,6 +162,7 @@ export function statusOf(
     voters: ids,
     learners: [],
     applied: 12n,
+    failuresTolerated: Math.floor((ids.length - 1) / 2),
   })
   return {
     clusterId: 'c1',

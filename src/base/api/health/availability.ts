@@ -27,7 +27,6 @@ export function hasQuorumWithout({ voters }: ShardStatus, excluded: ReadonlySet<
 export function shardState(shard: ShardStatus, down: ReadonlySet<string>): ShardState {
   if (shard.voters.length > 0 && !hasQuorumWithout(shard, down)) return 'no_quorum'
   if (shard.leader !== '') return 'serving'
-  // A node of an older release does not report the duration.
   return (shard.leaderlessMs ?? electionMsMax) < electionMsMax ? 'electing' : 'no_leader'
 }
 

@@ -108,12 +108,11 @@ export class LocalLogs {
     if (position.index === 0)
       return confirmedMs === 0 ? null : excerptOf('current', { index: appliedIndex, term: appliedTerm })
     // `recover --unsafe` and an old volume take committed entries away, or put others in their place.
-    const diverged = position.clockMs === undefined ? 'lost' : 'diverged'
-    if (position.index > appliedIndex) return confirmedMs === 0 ? null : excerptOf(diverged)
-    if (this.differs(replica, position)) return excerptOf(diverged)
+    if (position.index > appliedIndex) return confirmedMs === 0 ? null : excerptOf('diverged')
+    if (this.differs(replica, position)) return excerptOf('diverged')
     const term = this.journal.term(replica.id, position.index)
     if (term === undefined) return replica.isInstalling ? null : excerptOf('missing')
-    if (term !== position.term) return excerptOf(diverged)
+    if (term !== position.term) return excerptOf('diverged')
     // A follower that has nothing further must not hide that the leader lacks the next entry.
     if (position.index === appliedIndex)
       return confirmedMs === 0 ? null : excerptOf('current', position, confirmedMs)

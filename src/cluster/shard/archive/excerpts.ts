@@ -25,7 +25,7 @@ export interface LogPosition {
   readonly term: number
   /**
    * A node that goes back to an old volume writes other entries at the same indexes and terms, so a writer also gives the entry's
-   * fingerprint and the `clockMs` of its excerpt. Either is 0 if it is not known, and both are absent for a writer of release 0.7.0.
+   * fingerprint and the `clockMs` of its excerpt. Either is 0 or absent if it is not known.
    */
   readonly fingerprint?: number
   readonly clockMs?: number
@@ -43,7 +43,7 @@ export interface Excerpt {
 /**
  * `current`: the excerpt ends with the last applied entry. `more`: others follow. `image`: its only entry needs an image, which the
  * node has. `missing`: no node that has responded has the next entry. `lost`: no node has it. `diverged`: the log has another
- * history, which is `lost` for a writer of release 0.7.0.
+ * history.
  */
 const states = ['current', 'more', 'image', 'missing', 'lost', 'diverged'] as const
 

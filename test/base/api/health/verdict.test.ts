@@ -189,9 +189,9 @@ describe('the verdict', () => {
     assert.deepEqual(verdict([], [{ leader: '', leaderlessMs: electionMsMax - 1 }]), verdict())
   })
 
-  it('is unavailable when an election takes too long, or an older node reports no leader', () => {
-    for (const shard of [{ leader: '', leaderlessMs: electionMsMax }, { leader: '' }])
-      assert.deepEqual(verdict([], [shard]).brief, ['unavailable', '1 of 2 shards has no leader'])
+  it('is unavailable when an election takes too long', () => {
+    const shard = { leader: '', leaderlessMs: electionMsMax }
+    assert.deepEqual(verdict([], [shard]).brief, ['unavailable', '1 of 2 shards has no leader'])
   })
 
   it('is unavailable as soon as a majority is down, even if a leader is still known', () => {
@@ -225,7 +225,7 @@ describe('the verdict', () => {
   })
 
   it('is degraded until every shard tolerates the promised failures', () => {
-    const short = [{ voters: ['n1'] }]
+    const short = [{ voters: ['n1'], failuresTolerated: 0 }]
     assert.deepEqual(verdict([], short).brief, ['degraded', '1 shard has fewer than 3 replicas'])
     const running = { rebalance: rebalanceOf({ state: 'running' }) }
     const missing = ['degraded', '1 of 2 shards would not survive the loss of 1 node yet']
