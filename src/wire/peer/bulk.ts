@@ -3,8 +3,9 @@
  * arrive in request order, so a queue of pending requests is the only state. An error or timeout on the stream fails
  * all pending requests; their callers retry and resume where they stopped.
  *
- * The stream leaves no garbage: it assembles all responses in one buffer, and its chunks are disposable (lib/disposable.ts).
+ * The stream leaves no garbage: it frees each response at once, and its chunks are disposable too (lib/disposable.ts).
  */
+
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import { crc32 } from '@node-rs/crc32'
@@ -13,9 +14,10 @@ import { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluste
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../base/lib/deferred.ts'
-import { disposable } from '../../base/lib/disposable.ts'
+import { disposable, dispose } from '../../base/lib/disposable.ts'
 import { dial } from '../../base/net/dial.ts'
-import { framePrefixBytes, writeMessage } from '../../base/net/grpc/frame.ts'
+import { BulkReader } from '../../base/net/grpc/bulk-reader.ts'
+import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
@@ -55,11 +57,9 @@ export class BulkStream {
   private connection: ClientConnection | null = null
   private stream: Stream | null = null
   private readonly waiting: Waiting[] = []
-  private readonly prefix = Buffer.alloc(framePrefixBytes)
-  private responses = Buffer.alloc(0)
-  /** What is being received, either `prefix` or a response, and how much of it has arrived. */
-  private target: Buffer = this.prefix
-  private filled = 0
+  private readonly reader = new BulkReader(channelOptions['grpc.max_receive_message_length'], () =>
+    broken(this.options.address, 'a response is compressed or too large'),
+  )
   private isOver = false
   private requestedAtMs = 0
 
@@ -123,36 +123,21 @@ export class BulkStream {
   }
 
   private received(bytes: Buffer): void {
-    for (let at = 0; !this.isOver; ) {
-      const { target, prefix } = this
-      const copied = bytes.copy(target, this.filled, at)
-      at += copied
-      this.filled += copied
-      if (this.filled < target.length) return
-      this.filled = 0
-      this.target = prefix
-      if (target !== prefix) this.settle(target)
-      else this.startResponse()
+    try {
+      this.reader.push(bytes)
+      for (let response = this.reader.next(); response !== null; response = this.reader.next()) {
+        this.settle(response)
+        dispose(response)
+      }
+    } catch (error) {
+      this.finish(error as Error)
     }
-  }
-
-  private startResponse(): void {
-    const length = this.prefix.readUInt32BE(1)
-    if (this.prefix[0] !== 0 || length > channelOptions['grpc.max_receive_message_length']) {
-      this.finish(broken(this.options.address, 'a response is compressed or too large'))
-      return
-    }
-    if (length > this.responses.length) this.responses = Buffer.alloc(length)
-    this.target = this.responses.subarray(0, length)
   }
 
   private settle(response: Buffer): void {
     const { address } = this.options
     const next = this.waiting.shift()
-    if (next === undefined) {
-      this.finish(broken(address, 'unsolicited response'))
-      return
-    }
+    if (next === undefined) throw broken(address, 'unsolicited response')
     next.cancelTimeout()
     try {
       next.chunk.resolve(disposable(chunkIn(response, next.transfer, address)))

@@ -2,21 +2,19 @@
  * Forwards calls to one node over a long-lived Peer.Calls stream. The calls of one event loop turn share a message, and
  * so do their responses. A separate gRPC call for each costs the forwarder ten times as much as the leader's work.
  *
- * The stream is a fast path, used only while it is known to work. If dialing takes long, or if the peer runs an older
- * release, is shutting down or is unresponsive, each call is sent as its own RunCommand, which reports the specific
- * error.
+ * The stream is a fast path, used only while it is known to work. If dialing takes long, or if the peer is shutting down
+ * or unresponsive, each call is sent as its own RunCommand, which reports the specific error.
  *
  *   dialing ──admitted──▶ open ──GOAWAY, silence or idle──▶ ending ──no pending calls──▶ closed
  *
  * This class never resends a call: without a response, the call's outcome is unknown.
  */
+
 import type { Socket } from 'node:net'
-import type { ChannelCredentials } from '@grpc/grpc-js'
 import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { isError, RoundhouseError } from '../../base/errors.ts'
 import { PeerService } from '../../base/gen/roundhouse/v1/peer.ts'
 import { ChurnMap } from '../../base/lib/churn-map.ts'
-import type { Clock } from '../../base/lib/clock.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import { dial } from '../../base/net/dial.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
@@ -28,7 +26,8 @@ import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Call, CallResult } from '../../cluster/node/ports.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
-import { type Addressee, addresseeHeader, reachedHeader } from './addressee.ts'
+import { addresseeHeader, reachedHeader } from './addressee.ts'
+import type { BulkStreamOptions } from './bulk.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeResponses, inFlightCallsMax, PackedWriter } from './call-messages.ts'
 import { channelOptions } from './channel.ts'
@@ -47,15 +46,9 @@ export const callStreamLimits = {
   reviewMs: 50,
 } as const
 
-export interface CallStreamOptions {
-  readonly address: string
-  /** Absent if it is not known which member has the address. */
-  readonly addressee?: Addressee | undefined
-  readonly credentials: ChannelCredentials
-  readonly proof: string | null
+export interface CallStreamOptions extends Omit<BulkStreamOptions, 'onEnd'> {
   /** A node of another cluster, which may have taken over the address, rejects the stream. Empty until this node has joined. */
   readonly clusterId: string
-  readonly clock: Clock
   /** The fallback for a call that has not been sent: a separate RunCommand. */
   readonly sendAlone: (call: Call, graceMs: number) => Promise<CallResult>
   readonly onClosed: () => void

@@ -273,14 +273,6 @@ function isText(value: unknown): value is string {
   return typeof value === 'string' && value.length > 0 && value.length <= textCharsMax
 }
 
-function isReplicaCount(value: unknown): value is number {
-  return Number.isInteger(value) && (value as number) > 0 && (value as number) < 2 ** 32
-}
-
-function isLevel(value: unknown): value is number {
-  return Number.isInteger(value) && (value as number) >= 1 && (value as number) <= 255
-}
-
 function isDigest(value: unknown): value is string {
   return typeof value === 'string' && value.length > 0 && value.length <= rulesCharsMax
 }
@@ -289,15 +281,17 @@ function isVersion(value: unknown): value is string {
   return typeof value === 'string' && value.length <= versionCharsMax && /^[\w.+-]+$/.test(value)
 }
 
-function isTime(value: unknown): value is number {
-  return (
-    Number.isInteger(value) && (value as number) > 0 && !Number.isNaN(new Date(value as number).getTime())
-  )
-}
+/** Returns a check for the integers from 1 to `max`. */
+const upTo =
+  (max: number) =>
+  (value: unknown): value is number =>
+    isCount(value) && value !== 0 && (value as number) <= max
 
-function isPort(value: unknown): value is number {
-  return typeof value === 'number' && Number.isInteger(value) && value > 0 && value < 65_536
-}
+const isReplicaCount = upTo(2 ** 32 - 1)
+const isLevel = upTo(255)
+const isPort = upTo(65_535)
+/** The last time that a Date can hold. */
+const isTime = upTo(8.64e15)
 
 /** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */
 function numbers(value: unknown, min: number, max: number): number[] | null {
