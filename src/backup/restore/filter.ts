@@ -1,4 +1,4 @@
-import type { Bytes } from '../../base/lib/bytes.ts'
+import { startsWith } from '../../base/lib/bytes.ts'
 
 /** What to restore. If nothing is selected, everything is restored. */
 export interface Choice {
@@ -103,9 +103,4 @@ export class Filter {
     const all = [...new Set(this.prefixes.map(String))]
     return all.filter(prefix => !all.some(other => other !== prefix && prefix.startsWith(other)))
   }
-}
-
-function startsWith(name: Bytes, prefix: Bytes): boolean {
-  for (let i = 0; i < prefix.length; i++) if (name[i] !== prefix[i]) return false
-  return true
 }

@@ -131,6 +131,13 @@ export function equalBytes(a: Bytes, b: Bytes): boolean {
   return true
 }
 
+export function startsWith(bytes: Bytes, prefix: Bytes): boolean {
+  const { length } = prefix
+  if (bytes.length < length) return false
+  for (let i = 0; i < length; i++) if (bytes[i] !== prefix[i]) return false
+  return true
+}
+
 /** Quotes up to 64 bytes for an error message, escaping control characters. */
 export function quote(bytes: Bytes): string {
   const text = toUtf8(bytes.length > 64 ? bytes.subarray(0, 64) : bytes)

@@ -1,3 +1,5 @@
+import { setTimeout as delay } from 'node:timers/promises'
+
 /**
  * The time port: `now` for durations, `wall` for timestamps and `after` for timers. All code that waits takes a Clock,
  * so a simulation can run hours in a second and tests never sleep.
@@ -45,18 +47,7 @@ export function resultOr<Result, Fallback>(
 }
 
 /** Waits for `ms`, or until the signal aborts. */
-export function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise(resolve => {
-    const done = () => {
-      clearTimeout(timer)
-      signal.removeEventListener('abort', done)
-      resolve()
-    }
-    const timer = setTimeout(done, ms)
-    signal.addEventListener('abort', done, { once: true })
-    if (signal.aborted) done()
-  })
-}
+export const pause = (ms: number, signal: AbortSignal) => delay(ms, undefined, { signal }).catch(() => {})
 
 /** A pause for one waiter at a time, which `wake` ends early. Without a `clock`, a finite one keeps the process alive. */
 export class Pause {

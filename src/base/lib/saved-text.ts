@@ -6,7 +6,9 @@
  *
  * `linesOf` buffers one chunk and one line, and passes invalid UTF-8 through because lines may be binary. `textOf` rejects it.
  */
+
 import { isUtf8 } from 'node:buffer'
+import { bufferOf } from './bytes.ts'
 
 export type Source = AsyncIterable<Uint8Array | string>
 
@@ -40,12 +42,6 @@ export class LineTooLarge extends Error {
 
 /** An oversized line is read up to this limit in order to report its size. */
 const countedBytesMax = 64 * 2 ** 20
-
-function viewOf(chunk: Uint8Array | string): Buffer {
-  return typeof chunk === 'string'
-    ? Buffer.from(chunk)
-    : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
-}
 
 /** Whether a line is empty or only white space. */
 export function isBlank(line: Uint8Array): boolean {
@@ -100,7 +96,7 @@ export async function* utf8ChunksOf(source: Source): AsyncGenerator<Buffer> {
 
 /** Decodes a file, removes its byte order mark and converts its line endings to LF. Throws UnreadableText. */
 export function textOf(saved: Uint8Array): string {
-  const bytes = toUtf8Bytes(viewOf(saved))
+  const bytes = toUtf8Bytes(bufferOf(saved))
   if (!isUtf8(bytes)) {
     const lines = bytes.toString('latin1').split('\n')
     throw notUtf8(1 + lines.findIndex(line => !isUtf8(Buffer.from(line, 'latin1'))))
@@ -122,7 +118,7 @@ export async function* textLinesOf(source: Source, lineBytesMax: number): AsyncG
 }
 
 async function* viewsOf(source: Source): AsyncGenerator<Buffer> {
-  for await (const chunk of source) yield viewOf(chunk)
+  for await (const chunk of source) yield typeof chunk === 'string' ? Buffer.from(chunk) : bufferOf(chunk)
 }
 
 /** Yields batches of lines as they arrive. Throws LineTooLarge or UnreadableText. */

@@ -30,7 +30,6 @@ interface Nodes {
   known(address: string): NodeLink | undefined
   checkReplacement(): Promise<boolean>
   take(address: string, map: MapResponse, requestedAt: number): boolean
-  refresh(): Promise<void>
   dropLinks(): void
 }
 

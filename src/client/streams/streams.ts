@@ -1,5 +1,6 @@
 /** `client.streams`: manages the catalog of streams. */
 
+import type { PartitionInfo } from '../../base/api/json/stream.ts'
 import { type Compression, compressionField, compressions } from '../../base/api/streams/compression.ts'
 import type { HiddenTail } from '../../base/api/streams/hidden-tail.ts'
 import {
@@ -67,25 +68,7 @@ export interface StreamInfo {
   readonly createdMs: number
 }
 
-export interface PartitionInfo {
-  readonly partition: number
-  readonly shard: number
-  /** The leader's node ID, or null if it is unknown. */
-  readonly leader: string | null
-  readonly replicas: readonly string[]
-  /** The first offset, and the one after the last readable record. They are null if unknown, and `error` then says why. */
-  readonly start: number | null
-  readonly end: number | null
-  /** Present if records of open or aborted Kafka transactions follow `end`. */
-  readonly hidden?: HiddenTail
-  /** The timestamp of the last record, or null if there has been none. */
-  readonly lastMs: number | null
-  /** The approximate size on one replica's disk. */
-  readonly bytes: number | null
-  /** In a compacted partition, this is less than the number of offsets. */
-  readonly records: number | null
-  readonly error: string | null
-}
+export type { PartitionInfo }
 
 export interface StreamDescription extends StreamInfo {
   readonly parts: readonly PartitionInfo[]

@@ -8,12 +8,13 @@
 
 import { topDurationMs, topSorts, topViews } from '../../base/api/top.ts'
 import { invalid } from '../../base/errors.ts'
-import { fits } from '../../base/lib/shape.ts'
+import { fits, isCount } from '../../base/lib/shape.ts'
 import { tryJsonObject } from '../../base/lib/try-json.ts'
 import { isTransfer } from '../../base/transfer/parts.ts'
 import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
 import type { JoinRequest } from '../../core/metadata/commands.ts'
 import type { NodeRecord } from '../../core/metadata/metadata.ts'
+import { optional } from '../../core/metadata/rows.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
@@ -165,15 +166,10 @@ function method<Request, Response = void>(
 const nameLengthMax = 300
 
 const isInteger: Check = Number.isSafeInteger
-const isCount: Check = value => isInteger(value) && (value as number) >= 0
 const isString: Check = value => typeof value === 'string'
 const isName: Check = value => typeof value === 'string' && value.length <= nameLengthMax
 const isChannelKind: Check = value => value === 'channel' || value === 'pattern' || value === 'sharded'
 const checkedByHandler: Check = () => true
-const optional =
-  (check: Check): Check =>
-  value =>
-    value === undefined || check(value)
 
 const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
 

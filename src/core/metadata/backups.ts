@@ -8,11 +8,10 @@ import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
-import type { BackupRecord, ClusterMetadata } from './metadata.ts'
+import type { BackupRecord, ClusterMetadata, ClusterRow } from './metadata.ts'
 import { isNote, removeRestore } from './restore-record.ts'
 import { rewindCommands } from './rewinds.ts'
 import {
-  type ClusterRow,
   define,
   flag,
   id,

@@ -14,24 +14,27 @@ import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './ev
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
-import type { FenceCatalog, PinRecord, SizesRecord, TargetRecord } from './metadata.ts'
 import {
   type ClusterMetadata,
+  type ClusterRow,
   type ClusterSettings,
   differencesOf,
+  type FenceCatalog,
   type MembershipState,
   memberIdsOf,
   metaGroup,
   type NodeRecord,
   namedBy,
   type Operation,
+  type PinRecord,
   type ShardRecord,
+  type SizesRecord,
   storeExpected,
+  type TargetRecord,
 } from './metadata.ts'
 import { dropPinsOf, placementCommands } from './placement.ts'
 import { newProducerId } from './producer-ids.ts'
 import {
-  type ClusterRow,
   clusterKey,
   define,
   fencesKey,

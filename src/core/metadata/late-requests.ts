@@ -11,18 +11,8 @@ import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { crc32 } from '../../base/lib/crc.ts'
 import type { Command, Reply } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
-import {
-  type ClusterRow,
-  clusterKey,
-  define,
-  id,
-  json,
-  load,
-  loadCluster,
-  optional,
-  type Shape,
-  store,
-} from './rows.ts'
+import type { ClusterRow } from './metadata.ts'
+import { clusterKey, define, id, json, load, loadCluster, optional, type Shape, store } from './rows.ts'
 
 /** A subject's epoch must outlive the subject, so all share this many rows. A collision only costs a repetition. */
 const rowsMax = 1_024

@@ -118,11 +118,40 @@ export interface ShardRecord {
   readonly forgottenFrom?: number
 }
 
-export interface ClusterMetadata {
+/** The row `cluster` (rows.ts). */
+export interface ClusterRow {
   readonly clusterId: string
   readonly settings: ClusterSettings
   /** Present once an operator has changed the replication factor. */
   readonly hasFactorChanged?: true
+  /** Increases with every change. */
+  readonly epoch: number
+  readonly isPaused: boolean
+  /** Present while moves must not yield to clients. */
+  readonly isFullSpeed?: true
+  /** The cluster's feature level. The default is 1. */
+  readonly level?: number
+  readonly nextReplica: number
+  readonly nextOperation: number
+  /** The number of shard replicas that operations have added since the cluster was created. */
+  readonly movesDone: number
+  /** The ID of the next stream. Absent until the first stream is created. */
+  readonly nextStream?: number
+  /** The restore in progress, if any. */
+  readonly restore?: RestoreRecord
+  /** The number of restores that have made the latest backup outdated. Absent: 0. */
+  readonly restoresEnded?: number
+  /** The number of the latest rewind. */
+  readonly rewinds?: number
+  /** The scheduled backups, newest first. */
+  readonly backups?: readonly BackupRecord[]
+  readonly backupTarget?: BackupTarget
+  readonly archives?: readonly ArchiveRecord[]
+  /** The databases whose limit was ever changed, in order. */
+  readonly databases?: readonly DatabaseLimit[]
+}
+
+export interface ClusterMetadata extends Omit<ClusterRow, 'rewinds'> {
   /** Ordered by shard. Absent if nothing was ever pinned. */
   readonly pins?: readonly PinRecord[]
   /** Absent while replicas are balanced by count alone. */
@@ -130,22 +159,13 @@ export interface ClusterMetadata {
   /** The last uneven load that called for moves (node/control/next-loads.ts). */
   readonly loads?: PlacementLoads
   readonly target?: TargetRecord
-  /** Increases with every change. */
-  readonly epoch: number
-  readonly isPaused: boolean
-  /** Present while moves must not yield to clients. */
-  readonly isFullSpeed?: true
   /** The cluster's feature level (feature-level.ts). It is at least `levelMin`, and never falls. */
   readonly level: number
   /** Present while the meta shard still records a level below `levelMin`. */
   readonly recordedLevel?: number
-  readonly nextReplica: number
-  readonly nextOperation: number
   readonly nodes: readonly NodeRecord[]
   /** The record of each group, including the meta shard. */
   readonly shards: ReadonlyMap<number, ShardRecord>
-  /** The number of shard replicas that operations have added since the cluster was created. */
-  readonly movesDone: number
   /** The streams by name. */
   readonly streams: ReadonlyMap<string, StreamRecord>
   /** The streams that the restore in progress has not published yet (staged-streams.ts), by name. */
@@ -154,16 +174,6 @@ export interface ClusterMetadata {
   readonly nextStream: number
   /** Absent if no fence was ever created. */
   readonly fences?: FenceCatalog
-  /** The restore in progress, if any. */
-  readonly restore?: RestoreRecord
-  /** The number of restores that have made the latest backup outdated. Absent: 0. */
-  readonly restoresEnded?: number
-  /** The scheduled backups, newest first. */
-  readonly backups?: readonly BackupRecord[]
-  readonly backupTarget?: BackupTarget
-  readonly archives?: readonly ArchiveRecord[]
-  /** The databases whose limit was ever changed, in order. */
-  readonly databases?: readonly DatabaseLimit[]
 }
 
 /** An operator's choice of a node for a replica or the leader of a shard (placement.ts). */

@@ -2,8 +2,8 @@
 
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
-import type { RestoreRecord } from './metadata.ts'
-import { type ClusterRow, loadCluster, storeCluster } from './rows.ts'
+import type { ClusterRow, RestoreRecord } from './metadata.ts'
+import { loadCluster, storeCluster } from './rows.ts'
 
 const noteMax = 16 * 1024
 

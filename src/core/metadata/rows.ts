@@ -1,17 +1,9 @@
-import type { DatabaseLimit } from '../../base/api/databases.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { fits, type Shape } from '../../base/lib/shape.ts'
 import type { Command, Reply } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
-import type {
-  ArchiveRecord,
-  BackupRecord,
-  BackupTarget,
-  ClusterSettings,
-  NodeRecord,
-  RestoreRecord,
-} from './metadata.ts'
+import type { ClusterRow, NodeRecord } from './metadata.ts'
 
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
@@ -19,33 +11,6 @@ import type {
  * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `loads`, `target`, `producer`,
  * `shard:<group>`, and those of stream-catalog.ts and late-requests.ts.
  */
-
-export interface ClusterRow {
-  readonly clusterId: string
-  readonly settings: ClusterSettings
-  readonly hasFactorChanged?: true
-  readonly epoch: number
-  readonly isPaused: boolean
-  readonly isFullSpeed?: true
-  /** The cluster's feature level. The default is 1. */
-  readonly level?: number
-  readonly nextReplica: number
-  readonly nextOperation: number
-  readonly movesDone: number
-  /** The ID of the next stream. Absent until the first stream is created. */
-  readonly nextStream?: number
-  /** The restore in progress, if any. */
-  readonly restore?: RestoreRecord
-  readonly restoresEnded?: number
-  /** The number of the latest rewind. */
-  readonly rewinds?: number
-  /** The scheduled backups, newest first. */
-  readonly backups?: readonly BackupRecord[]
-  readonly backupTarget?: BackupTarget
-  readonly archives?: readonly ArchiveRecord[]
-  /** The databases whose limit was ever changed, in order. */
-  readonly databases?: readonly DatabaseLimit[]
-}
 
 export const clusterKey = fromUtf8('cluster')
 export const nodesKey = fromUtf8('nodes')

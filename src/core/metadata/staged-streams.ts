@@ -16,21 +16,9 @@ import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
 import { pastLostIds } from './lost-ids.ts'
-import type { StreamRecord } from './metadata.ts'
+import type { ClusterRow, StreamRecord } from './metadata.ts'
 import { beforeRestoreMs } from './partition-growth.ts'
-import {
-  type ClusterRow,
-  define,
-  fits,
-  flag,
-  id,
-  json,
-  list,
-  loadCluster,
-  optional,
-  storeCluster,
-  text,
-} from './rows.ts'
+import { define, fits, flag, id, json, list, loadCluster, optional, storeCluster, text } from './rows.ts'
 import { StreamCatalog, totalsOf } from './stream-catalog.ts'
 import {
   checkPartitions,

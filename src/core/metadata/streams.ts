@@ -12,20 +12,9 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
-import type { StreamRecord } from './metadata.ts'
+import type { ClusterRow, StreamRecord } from './metadata.ts'
 import { slotsByName } from './partition-slots.ts'
-import {
-  type ClusterRow,
-  define,
-  id,
-  json,
-  list,
-  loadCluster,
-  optional,
-  type Shape,
-  storeCluster,
-  text,
-} from './rows.ts'
+import { define, id, json, list, loadCluster, optional, type Shape, storeCluster, text } from './rows.ts'
 import { type CatalogTotals, rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
 import { checkConfigs, configsField, isTopicConfigs, type TopicConfigs } from './topic-configs.ts'
 

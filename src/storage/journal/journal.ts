@@ -17,6 +17,7 @@ import { assert, BrokenInvariant } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { Durations } from '../../base/lib/durations.ts'
+import { runToEnd } from '../../base/lib/pausable.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { shortList } from '../../base/lib/short-list.ts'
 import type { LoadFile } from '../../base/system/page-cache.ts'
@@ -186,11 +187,7 @@ export class Journal {
 
   /** Opens or creates the journal in `directory`. Reads the whole journal synchronously. */
   static open(options: JournalOptions): OpenedJournal {
-    const steps = Journal.opening(options)
-    for (;;) {
-      const step = steps.next()
-      if (step.done === true) return step.value
-    }
+    return runToEnd(Journal.opening(options))
   }
 
   /** Like `open`, but yields to the event loop between segments. */

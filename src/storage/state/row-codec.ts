@@ -1,5 +1,6 @@
 import { type Bytes, bufferOf } from '../../base/lib/bytes.ts'
 import { crc32OfView, rowChecksum } from '../../base/lib/crc.ts'
+import { mixedBits } from '../../base/lib/hashes.ts'
 
 /**
  * The encoding, checksums and digest of rows.
@@ -107,25 +108,16 @@ export class RowDigest {
   add(checksum: number): void {
     this.count++
     this.sum = (this.sum + checksum) >>> 0
-    this.mixed = (this.mixed + mix(checksum)) >>> 0
+    this.mixed = (this.mixed + mixedBits(checksum)) >>> 0
   }
 
   remove(checksum: number): void {
     this.count--
     this.sum = (this.sum - checksum) >>> 0
-    this.mixed = (this.mixed - mix(checksum)) >>> 0
+    this.mixed = (this.mixed - mixedBits(checksum)) >>> 0
   }
 
   equals(other: { readonly count: number; readonly sum: number; readonly mixed: number }): boolean {
     return this.count === other.count && this.sum === other.sum && this.mixed === other.mixed
   }
-}
-
-/** MurmurHash3's finalizer: each input bit flips about half of the output bits. */
-function mix(value: number): number {
-  let z = value ^ (value >>> 16)
-  z = Math.imul(z, 0x85ebca6b)
-  z ^= z >>> 13
-  z = Math.imul(z, 0xc2b2ae35)
-  return (z ^ (z >>> 16)) >>> 0
 }

@@ -1,3 +1,4 @@
+import { degreesText } from '../../core/commands/geo/arguments.ts'
 import { eastwards } from '../../core/geometry/area.ts'
 import { limits } from '../../core/keyspace/limits.ts'
 import { parseFloat64 } from './numbers.ts'
@@ -110,5 +111,3 @@ function poly(words: readonly Buffer[]): Query {
   const box = [Math.max(-90, south), west, Math.min(90, north), east]
   return { kind: 'area', namespace, box: ['BOX', ...box.map(degreesText)] }
 }
-
-const degreesText = (degrees: number) => (Object.is(degrees, -0) ? '-0' : String(degrees))

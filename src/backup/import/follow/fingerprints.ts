@@ -1,4 +1,5 @@
 import { randomInt } from 'node:crypto'
+import { mixedBits } from '../../../base/lib/hashes.ts'
 
 const slotsMin = 1_024
 
@@ -53,16 +54,9 @@ export class Fingerprints {
   private hashesOf(name: Buffer): [number, number] {
     let [first, second] = this.seeds
     for (let i = 0; i < name.length; i++) {
-      first = mixed(first ^ name[i]!)
-      second = mixed(second + first)
+      first = mixedBits(first ^ name[i]!)
+      second = mixedBits(second + first)
     }
     return [first, second | 1]
   }
-}
-
-/** The finalizer of MurmurHash3. */
-function mixed(bits: number): number {
-  const once = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
-  const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35)
-  return twice ^ (twice >>> 16)
 }

@@ -17,20 +17,23 @@ export interface StreamFacts {
   readonly createdMs: number
 }
 
-export interface PartitionFacts {
+export interface PartitionInfo {
   readonly partition: number
   readonly shard: number
+  /** The leader's node ID, or null if it is unknown. */
   readonly leader: string | null
   readonly replicas: readonly string[]
-  /** `start`, `end` and `bytes` are null if they are unknown, in which case `error` gives the reason. */
+  /** The first offset, and the one after the last readable record. They are null if unknown, and `error` then says why. */
   readonly start: number | null
   readonly end: number | null
+  /** Present if records of open or aborted Kafka transactions follow `end`. */
   readonly hidden?: HiddenTail
-  readonly bytes: number | null
-  /** Less than `end - start` after compaction. */
-  readonly records: number | null
-  /** The timestamp of the last record, or null if there was none. */
+  /** The timestamp of the last record, or null if there has been none. */
   readonly lastMs: number | null
+  /** The approximate size on one replica's disk. */
+  readonly bytes: number | null
+  /** In a compacted partition, this is less than the number of offsets. */
+  readonly records: number | null
   readonly error: string | null
 }
 
@@ -48,7 +51,7 @@ export function streamJson(stream: StreamFacts): Record<string, unknown> {
   }
 }
 
-export function partitionJson(part: PartitionFacts): Record<string, unknown> {
+export function partitionJson(part: PartitionInfo): Record<string, unknown> {
   return {
     partition: part.partition,
     shard_id: part.shard,

@@ -1,7 +1,7 @@
 /** The codecs of record batches. No decoder produces more than its limit, whatever size its input declares. */
 import { gzipSync } from 'node:zlib'
 import { Malformed } from '../byte-reader.ts'
-import type { Bytes } from '../bytes.ts'
+import { type Bytes, bufferOf } from '../bytes.ts'
 import { type Pausable, runToEnd } from '../pausable.ts'
 import type { Findings } from './findings.ts'
 import { decodeGzip } from './gzip.ts'
@@ -66,5 +66,3 @@ function* decode(
 export function compress(codec: WritableCodec, input: Bytes): Bytes {
   return encoders[codec](bufferOf(input))
 }
-
-const bufferOf = ({ buffer, byteOffset, length }: Bytes) => Buffer.from(buffer, byteOffset, length)

@@ -5,13 +5,15 @@
  * A bit per key would be smaller than a time, but horizons can be compared between shards, and they keep the order of use in a
  * cache that has just become full, where every bit would be set.
  */
+
 import type { EvictionPolicy } from '../../../base/api/databases.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import { hashOfName } from '../../../base/lib/hashes.ts'
 import { isEvictable } from '../../../core/commands/eviction/rules.ts'
 import type { RowStore } from '../../../core/keyspace/rows/row-store.ts'
 import { endOf, parseDueKey, prefixes, revisionOfHeader } from '../../../core/keyspace/rows/rows.ts'
 import { evictionLimits } from './limits.ts'
-import { hashOfKey, hashOfName, type Recency } from './recency.ts'
+import { hashOfKey, type Recency } from './recency.ts'
 
 const victimShare = 1 / 4
 

@@ -3,6 +3,7 @@
 import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { hashOfName } from '../../../base/lib/hashes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { countSize, evict, setLimit } from '../../../core/commands/eviction/eviction.ts'
 import { integerBytes } from '../../../core/commands/shared/integer.ts'
@@ -14,7 +15,7 @@ import { readCount, systemRows } from '../../../core/keyspace/rows/rows.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Hand, type HandView, type Victims } from './hand.ts'
 import { evictionLimits } from './limits.ts'
-import { hashOfName, Recency } from './recency.ts'
+import { Recency } from './recency.ts'
 
 /** An entry that takes longer no longer counts as in flight, so that a shard without a quorum cannot block the others. */
 const stalledMs = 1_000

@@ -7,16 +7,10 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 const tickMs = 8
 export const slotBytes = 4
 
-/** FNV-1a. Nodes send these hashes to each other, so the function must not change. */
+/** Like `hashOfName`, for bytes. */
 export function hashOfKey(key: Bytes, from = 0, to = key.length): number {
   let hash = 0x811c9dc5 | 0
   for (let i = from; i < to; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193)
-  return hash
-}
-
-export function hashOfName(name: string): number {
-  let hash = 0x811c9dc5 | 0
-  for (let i = 0; i < name.length; i++) hash = Math.imul(hash ^ name.charCodeAt(i), 0x01000193)
   return hash
 }
 

@@ -24,7 +24,6 @@ const readMs = 5_000
 /** The memtables of all replicas (upkeep/checkpointer.ts). */
 interface Memtables {
   readonly holdsUpApply: boolean
-  exceeds(fractionOfLimit: number): boolean
   noteApplied(replica: Replica): void
 }
 

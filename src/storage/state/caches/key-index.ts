@@ -14,6 +14,7 @@
  */
 
 import { type Bytes, writeLatin1 } from '../../../base/lib/bytes.ts'
+import { hashOfName, mixedBits } from '../../../base/lib/hashes.ts'
 import {
   databaseMax,
   databaseOfRow,
@@ -229,10 +230,4 @@ function lengthAt(records: Bytes, position: number): number {
 }
 
 /** FNV-1a, with MurmurHash3's finalizer so that the low bits depend on all characters. */
-export function hashOf(key: string): number {
-  let hash = 0x811c9dc5 | 0
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35)
-  return hash ^ (hash >>> 16)
-}
+export const hashOf = (key: string) => mixedBits(hashOfName(key))

@@ -1,17 +1,10 @@
-import type { Random } from '../../../base/lib/prng.ts'
 import type { Value } from '../linearizability/operation.ts'
 import type { Recorder } from '../linearizability/recorder.ts'
-import type { Caller, Store } from './calls.ts'
+import type { Caller, CallerOptions } from './calls.ts'
 import type { Ledger, Series, SeriesKind } from './ledger.ts'
 
-export interface WorkloadOptions {
-  readonly store: Store
+export interface WorkloadOptions extends Omit<CallerOptions, 'onFailure'> {
   readonly recorder: Recorder
-  readonly random: Random
-  /** Monotonic time and wall-clock time, in ms. */
-  readonly now: () => number
-  readonly wall: () => number
-  readonly after: (ms: number) => Promise<void>
   readonly shardCount: number
   readonly clients: number
   /** Number of registers, counters and lists in use at a time. It must be at least 4. */

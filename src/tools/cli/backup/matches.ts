@@ -2,14 +2,11 @@
  * Notices the parts of a selection that match nothing. That can be right, so it is a warning. But a prefix or name with a `*`
  * was meant as a pattern, and then the subcommand has not done what was asked, and fails.
  */
+import type { Choice } from '../../../backup/restore/filter.ts'
 import { nearest } from '../../../base/lib/nearest.ts'
 import { exitCodes, type Output } from '../core/shell.ts'
 
-interface Selection {
-  readonly hasKeys?: boolean
-  readonly prefixes: readonly string[]
-  readonly excluded?: readonly string[]
-  readonly streams: readonly string[]
+interface Selection extends Pick<Choice, 'hasKeys' | 'prefixes' | 'excluded' | 'streams'> {
   readonly databases?: readonly number[]
 }
 

@@ -5,6 +5,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { systemClock } from '../../../base/lib/clock.ts'
 import { sinkOf } from '../../../base/lib/log-sink.ts'
 import { type GapLine, LogWriter } from '../../../base/lib/log-writer.ts'
+import { parseInteger } from '../../../base/lib/units.ts'
 import { defaultNodes } from '../../../client/core/addresses.ts'
 import { readSettingsFile } from '../../../server/config/file.ts'
 import { nodesTable } from '../cluster/status-view.ts'
@@ -65,8 +66,15 @@ export const devStartSubcommand: Subcommand = {
 
 export async function devStart(input: Input, shell: Shell): Promise<number> {
   const problems: string[] = []
-  const basePort = integerOf(input, 'base-port', defaults.basePort, 1, 65_000, problems)
-  const nodes = integerOf(input, 'nodes', defaults.nodes, 1, 16, problems)
+  const integerOf = (name: string, fallback: number, max: number) => {
+    const text = String(input.options[name] ?? fallback)
+    const value = parseInteger(text, 1, max)
+    if (value === undefined)
+      problems.push(`--${name}: ${JSON.stringify(text)} is not an integer from 1 to ${max}`)
+    return value ?? fallback
+  }
+  const basePort = integerOf('base-port', defaults.basePort, 65_000)
+  const nodes = integerOf('nodes', defaults.nodes, 16)
   if (problems.length > 0) throw new UsageError(problems)
   const dataDir = String(input.options.data ?? defaults.data)
   const tls = devTlsOf({ ...tlsInDotenv(shell), ...shell.env })
@@ -112,22 +120,6 @@ function tlsInDotenv({ directory = '.' }: Shell): Readonly<Record<string, string
     /^TLS_(CA|CERT|KEY)_PATH$/.test(key) && value.kind === 'text' ? [[key, value.text] as const] : [],
   )
   return Object.fromEntries(found)
-}
-
-function integerOf(
-  input: Input,
-  name: string,
-  fallback: number,
-  min: number,
-  max: number,
-  problems: string[],
-): number {
-  const text = input.options[name]
-  if (text === undefined) return fallback
-  const value = /^[0-9]{1,6}$/.test(String(text)) ? Number(text) : Number.NaN
-  if (value >= min && value <= max) return value
-  problems.push(`--${name}: ${JSON.stringify(text)} is not an integer from ${min} to ${max}`)
-  return fallback
 }
 
 /** Runs `dev start`. Returns 0 after a clean stop, or 1 if a node had to be killed or all nodes exited on their own. */

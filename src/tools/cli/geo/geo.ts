@@ -1,5 +1,6 @@
 /** The `geo` subcommands, for single objects and for files. */
 import { createReadStream } from 'node:fs'
+import { buffer } from 'node:stream/consumers'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
 import { parseDuration } from '../../../base/lib/units.ts'
@@ -210,12 +211,8 @@ async function readFile(saved: Buffer, columns: GeoColumns): Promise<GeoFile> {
 async function bytesIn({ options: { file } }: Input, shell: Shell): Promise<Buffer> {
   const stream = file === undefined ? inputOf(shell) : createReadStream(String(file))
   if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
-  const chunks: Buffer[] = []
-  try {
-    for await (const chunk of stream) chunks.push(Buffer.from(chunk as Buffer))
-  } catch (error) {
+  return await buffer(stream).catch(error => {
     shell.signal.throwIfAborted()
     throw new UsageError([`--file ${file}: ${systemReason(error)}`])
-  }
-  return Buffer.concat(chunks)
+  })
 }

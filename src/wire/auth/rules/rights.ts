@@ -1,5 +1,5 @@
 import { databaseCount } from '../../../base/api/databases.ts'
-import { type Bytes, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8, startsWith, toLatin1 } from '../../../base/lib/bytes.ts'
 import { matcherOf } from '../../../base/lib/wildcard.ts'
 
 /** `key:NAME`, `stream:NAME`, `geo:NAMESPACE`, `channel:NAME` or `cluster`; names hold one character per byte. */
@@ -92,11 +92,4 @@ function keyPrefixesOf(rules: readonly Need[], action: Action): Bytes[] {
     rule.action === action ? /^(?:key:([^*]*))?\*$/.exec(rule.object) : null,
   )
   return prefixes.flatMap(found => (found === null ? [] : [fromUtf8(found[1] ?? '')]))
-}
-
-function startsWith(bytes: Bytes, prefix: Bytes): boolean {
-  const { length } = prefix
-  if (bytes.length < length) return false
-  for (let i = 0; i < length; i++) if (bytes[i] !== prefix[i]) return false
-  return true
 }

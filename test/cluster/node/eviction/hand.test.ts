@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { hashOfName } from '../../../../src/base/lib/hashes.ts'
 import { Hand } from '../../../../src/cluster/node/eviction/hand.ts'
-import { hashOfName, Recency } from '../../../../src/cluster/node/eviction/recency.ts'
+import { Recency } from '../../../../src/cluster/node/eviction/recency.ts'
 import { Shard } from '../../../core/commands/shard.ts'
 
 for (const policy of ['allkeys-lru', 'volatile-lru'] as const)
