@@ -63,9 +63,11 @@ export type AddedPartition = readonly [stream: number, partition: number, slot: 
 export interface Transaction extends TransactionRef {
   /**
    * The number of the ID's transaction before this one. Null if the ID was `Empty`, in which case no EndTxn of this epoch has
-   * succeeded. Absent below `featureLevels.priorTransactions`.
+   * succeeded. 0 if that transaction has `hasSeveralCommits`. Absent below `featureLevels.priorTransactions`.
    */
   readonly priorNumber?: number | null
+  /** Whether the producer has announced offsets more than once, so that a connection cannot tell when it has received them all. */
+  readonly hasSeveralCommits?: true
   readonly startedMs: number
   readonly partitions: readonly AddedPartition[]
   readonly groups: readonly string[]

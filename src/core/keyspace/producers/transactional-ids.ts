@@ -81,7 +81,16 @@ export class TransactionalIds {
     const { partitionsMax, groupsMax } = transactionalLimits
     if (partitions.length > partitionsMax) throwFull('partitions in a transaction', partitionsMax)
     if (groups.length > groupsMax) throwFull('groups in a transaction', groupsMax)
-    if (partitions.length === open.partitions.length && groups.length === open.groups.length)
+    const isSecondCommit =
+      this.keys.level >= featureLevels.priorTransactions &&
+      request.groups.length > 0 &&
+      open.groups.length > 0 &&
+      open.hasSeveralCommits !== true
+    if (
+      partitions.length === open.partitions.length &&
+      groups.length === open.groups.length &&
+      !isSecondCommit
+    )
       return open.number
     this.save(id, row, {
       ...row,
@@ -89,7 +98,7 @@ export class TransactionalIds {
       // The epoch is in use now, and two producers must never share one.
       previous: null,
       owner: row.owner ?? request.user?.name ?? null,
-      transaction: { ...open, partitions, groups },
+      transaction: { ...open, partitions, groups, ...(isSecondCommit && { hasSeveralCommits: true }) },
     })
     return open.number
   }
@@ -146,7 +155,7 @@ export class TransactionalIds {
       // With the time, a shard that has lost entries does not repeat a number that its participants have seen.
       number: Math.max((transaction?.number ?? 0) + 1, logNowMs),
       ...(level >= featureLevels.priorTransactions && {
-        priorNumber: state === 'Empty' ? null : transaction!.number,
+        priorNumber: state === 'Empty' ? null : transaction!.hasSeveralCommits ? 0 : transaction!.number,
       }),
       startedMs: logNowMs,
       deadlineMs: logNowMs + timeoutMs,

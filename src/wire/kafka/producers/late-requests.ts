@@ -14,7 +14,7 @@ import { KafkaError, type KafkaErrorName } from '../errors.ts'
 /** A connection that has forgotten an ID only has to repeat a request. */
 const rememberedIdsMax = 100
 
-/** The numbers of the last transactions in which a connection had a response, and in which it sent offsets. */
+/** The numbers of the last transactions in which a connection had a response, and in which all its offsets were accepted. */
 interface Part {
   responded: number | null
   staged: number | null
@@ -62,7 +62,7 @@ export async function confirmEnd(
 /**
  * Like `confirmClient`, before offsets join the transaction. They go to the coordinator of their group, whose connection usually has
  * no other part in it, and repeating each request would add the client's backoff to every transaction. So it is enough that the
- * connection has sent the offsets of the transaction before. Only a further request of that one can then pass by mistake.
+ * connection has sent the only offsets of the transaction before, and that `noteOffsets` has followed, because a client then repeats nothing.
  */
 export async function confirmOffsets(
   connection: ClientConnection,
@@ -76,7 +76,13 @@ export async function confirmOffsets(
   if (part.staged === null || part.staged !== (priorNumber ?? part.staged))
     requirePart(part, transaction, repeatError)
   part.responded = number
-  part.staged = number
+  part.staged = null
+}
+
+/** Call it after `confirmOffsets`, if the response has no error. */
+export function noteOffsets(connection: ClientConnection, id: string): void {
+  const part = partOf(connection, id)
+  part.staged = part.responded
 }
 
 function requirePart(part: Part, { number, priorNumber }: Transaction, repeatError: KafkaErrorName): void {

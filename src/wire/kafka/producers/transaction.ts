@@ -9,7 +9,7 @@ import { accepted, groupOf, identityOf } from '../groups/group-calls.ts'
 import { resolveTopics } from '../groups/offset-topics.ts'
 import { type Committed, checkOffsets, commitErrorOf } from '../groups/offsets.ts'
 import { mapPartitions } from '../records/partitions.ts'
-import { confirmEnd, confirmOffsets, noteTransaction, rejectIfClosed } from './late-requests.ts'
+import { confirmEnd, confirmOffsets, noteOffsets, noteTransaction, rejectIfClosed } from './late-requests.ts'
 import { codeOf, producerOf } from './producer.ts'
 import {
   addOffsetsToTxnSchema,
@@ -94,15 +94,18 @@ export const txnOffsetCommit = defineApi(txnOffsetCommitSchema, {
     const topics: { name: string; partitions: Committed[] }[] = []
     for (const [i, { name, partitions }] of request.topics.entries())
       topics.push({ name, partitions: await checkOffsets(partitions, finders[i]!) })
-    const valid = topics.flatMap(({ partitions }) => partitions).filter(({ offset }) => offset !== undefined)
+    const all = topics.flatMap(({ partitions }) => partitions)
+    const valid = all.filter(({ offset }) => offset !== undefined)
     const offsets = valid.map(({ offset }) => offset!)
     const confirm = (transaction: Transaction) =>
       confirmOffsets(context.connection, producer.id, transaction, repeatErrorOf(context.version))
     try {
-      if (offsets.length > 0)
+      if (offsets.length > 0) {
         accepted(
           await service.producers.stageOffsets(producer, request.groupId, { ...member, offsets }, confirm),
         )
+        if (valid.length === all.length) noteOffsets(context.connection, producer.id)
+      }
     } catch (error) {
       const mayConsume = topics.every(({ name }) => principal.allows('consume', objectOf('stream', name)))
       // It is then the transactional ID that the caller may not use.

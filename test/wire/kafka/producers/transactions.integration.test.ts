@@ -249,8 +249,9 @@ describe('a Kafka transaction', () => {
 
   it('takes offsets at once only from a connection that has had a part in it, or has sent those of the one before', async () => {
     const producer = await start('staging')
-    const stage = async (committedOffset: number) => {
-      const topics = [{ name: 'staging', partitions: [{ partitionIndex: 0, committedOffset }] }]
+    const stage = async (committedOffset: number, ...missing: number[]) => {
+      const partitions = [0, ...missing].map(partitionIndex => ({ partitionIndex, committedOffset }))
+      const topics = [{ name: 'staging', partitions }]
       const response = await clients[1]!.call(txnOffsetCommitSchema, {
         ...producer.fields,
         groupId: 'staging',
@@ -276,6 +277,30 @@ describe('a Kafka transaction', () => {
     assert.deepEqual(
       [await stage(9), await producer.end('commit'), await offsetOf(client, 'staging')],
       [repeat, 'NONE', 3],
+    )
+    // The second request of a transaction stalls.
+    assert.deepEqual(
+      [await producer.addGroup(), await stage(4), await stage(4), await producer.addGroup()],
+      ['NONE', repeat, 'NONE', 'NONE'],
+    )
+    assert.deepEqual([await producer.end('abort'), await producer.fill(5)], ['NONE', 'NONE'])
+    assert.deepEqual(
+      [await stage(9), await producer.end('commit'), await offsetOf(client, 'staging')],
+      [repeat, 'NONE', 5],
+    )
+    // The repetition of a request that has partly failed stalls.
+    assert.deepEqual(
+      [await producer.addGroup(), await stage(6), await stage(6, 99), await producer.end('abort')],
+      ['NONE', repeat, 'NONE', 'NONE'],
+    )
+    assert.deepEqual(
+      [
+        await producer.fill(7),
+        await stage(9),
+        await producer.end('commit'),
+        await offsetOf(client, 'staging'),
+      ],
+      ['NONE', repeat, 'NONE', 7],
     )
   })
 
