@@ -29,7 +29,7 @@ export function missingVoters({ nodes, shards, meta, replicationFactor }: Status
   const up = nodes.filter(node => node.state === 'alive' && !isDown(node))
   const votersOn = (some: typeof nodes) => expectedOn(some, replicationFactor).voters
   const promised = Math.floor(Math.max(0, Math.min(votersOn(up), votersOn(nodes)) - 1) / 2)
-  const isShort = ({ failuresTolerated = 0 }: Shard, wanted: number) => failuresTolerated < wanted
+  const isShort = ({ failuresTolerated }: Shard, wanted: number) => (failuresTolerated ?? wanted) < wanted
   const count = shards.filter(shard => isShort(shard, promised)).length
   // The meta shard settles for three voters if that lets it survive the loss of a zone.
   const hasZones = new Set(nodes.map(({ zone }) => zone)).size >= 3
