@@ -9,13 +9,23 @@
  * This does not cover a first attempt at a node that has not learned of the growth by then.
  */
 
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { limits } from '../keyspace/limits.ts'
 import { createdAt } from '../keyspace/sessions.ts'
 import type { StreamRecord } from './metadata.ts'
 
-/** The time of a growth that a restored stream has from its backup. */
+/** The time of a growth that a restored or imported stream has from its original. */
 export const beforeRestoreMs = 0
+
+/** `firstPartitions` is the number that the original had at first, if it has gained some. */
+export function copiedGrowths(
+  firstPartitions: number | undefined,
+  level: number,
+): Pick<StreamRecord, 'growths'> {
+  if (firstPartitions === undefined || level < featureLevels.groupAges) return {}
+  return { growths: [{ atMs: beforeRestoreMs, from: firstPartitions }] }
+}
 
 export function partitionsFor(
   { partitions, growths }: Pick<StreamRecord, 'partitions' | 'growths'>,

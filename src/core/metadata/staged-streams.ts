@@ -11,13 +11,12 @@
  */
 import { isPartitioner, type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { ClusterRow, StreamRecord } from './metadata.ts'
-import { beforeRestoreMs } from './partition-growth.ts'
+import { copiedGrowths } from './partition-growth.ts'
 import { define, fits, flag, id, json, list, loadCluster, optional, storeCluster, text } from './rows.ts'
 import { StreamCatalog, totalsOf } from './stream-catalog.ts'
 import {
@@ -103,7 +102,6 @@ const stage = define<StageRequest>(
     let nextStream = nextStreamOf(cluster)
     const add = (given: StreamToStage, replaced: StreamRecord | undefined) => {
       const { name, partitions, slots, compactAfterMs, partitioner, configs, firstPartitions } = given
-      const hasGrown = firstPartitions !== undefined && keyspace.level >= featureLevels.groupAges
       const stream: StreamRecord = {
         name,
         id: pastLostIds(keyspace, Math.max(nextStream, leastId)),
@@ -112,7 +110,7 @@ const stage = define<StageRequest>(
         ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
         ...partitionerField(partitioner),
         ...configsField(configs),
-        ...(hasGrown && { growths: [{ atMs: beforeRestoreMs, from: firstPartitions }] }),
+        ...copiedGrowths(firstPartitions, keyspace.level),
         retentionMs: null,
         retentionBytes: null,
         createdMs: keyspace.nowMs,

@@ -13,6 +13,7 @@ import { rejectIfFenced } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { ClusterRow, StreamRecord } from './metadata.ts'
+import { copiedGrowths } from './partition-growth.ts'
 import { slotsByName } from './partition-slots.ts'
 import { define, id, json, list, loadCluster, optional, type Shape, storeCluster, text } from './rows.ts'
 import { type CatalogTotals, rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
@@ -65,6 +66,8 @@ export interface PlaceStreamRequest extends CreateStreamRequest {
   readonly configs?: TopicConfigs
   /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
+  /** The number of partitions that the original of a copy had at first, if it has gained some. */
+  readonly firstPartitions?: number
 }
 
 export interface DeleteStreamRequest {
@@ -169,6 +172,7 @@ const place = defineGuarded<PlaceStreamRequest>(
     partitioner: optional(isPartitioner),
     configs: optional(isTopicConfigs),
     leastId: optional(isLeastId),
+    firstPartitions: optional(id),
   },
   (keyspace, request) => {
     const { slots, compactAfterMs } = request
@@ -178,6 +182,7 @@ const place = defineGuarded<PlaceStreamRequest>(
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...partitionerField(request.partitioner),
       ...configsField(request.configs),
+      ...copiedGrowths(request.firstPartitions, keyspace.level),
     })
   },
 )
@@ -199,7 +204,7 @@ export function checkPlacement(request: {
 function addStream(
   keyspace: Keyspace,
   request: CreateStreamRequest & Pick<PlaceStreamRequest, 'leastId'>,
-  placement: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner' | 'configs'>,
+  placement: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner' | 'configs' | 'growths'>,
 ): Reply {
   const cluster = loadCluster(keyspace)
   const { name, partitions, retentionMs, retentionBytes, nonce, ifMissing, leastId = 0 } = request

@@ -61,6 +61,7 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
           ifMissing,
           compactAfterMs,
           leastId,
+          firstPartitions,
           placement,
           partitioner,
           compression,
@@ -81,6 +82,7 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
               ? {}
               : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
             ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
+            ...(firstPartitions === undefined ? {} : { firstPartitions }),
             ...(placement === undefined ? {} : { slots: placement.slots }),
             ...checkedPartitioner(partitioner),
             ...configsField(compression === undefined ? configs : withCompression({ configs }, compression)),

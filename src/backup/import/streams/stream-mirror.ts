@@ -51,6 +51,7 @@ export class StreamMirror {
       retentionBytes,
       compactAfterMs,
       ifMissing: true,
+      firstPartitions: stream.firstPartitions,
       kafkaConfigs: stream.kafkaConfigs,
       partitioner: parsePartitioner(stream.partitioner),
       ...compressionField(stream.compression),

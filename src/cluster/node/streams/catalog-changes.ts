@@ -3,6 +3,7 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
@@ -63,14 +64,22 @@ export class CatalogChanges {
     // This also covers the streams that a node creates by itself.
     if (awaitsRestore(this.options.metadata())) throw restoreHold(this.options.metadata())
     const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
+    const { firstPartitions } = options
+    if (firstPartitions !== undefined && (firstPartitions < 1 || firstPartitions >= partitions))
+      throw invalid(
+        `first number of partitions ${firstPartitions}`,
+        `at least 1, and fewer than ${partitions}`,
+      )
     // A restore, which sets `leastId`, brings back what was stored, whatever the size of the cluster.
     if (leastId === undefined) this.checkReplicas(name, options.configs, this.names.known(name))
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
     const slots = options.slots ?? this.slotsFor(name, partitions)
+    const level = this.options.metadata()?.level ?? 0
     const more = {
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
+      ...(firstPartitions !== undefined && level >= featureLevels.groupAges && { firstPartitions }),
       ...partitionerField(options.partitioner ?? defaultPartitioner),
       ...configsField(options.configs),
     }

@@ -143,6 +143,8 @@ export interface StreamOptions {
   readonly configs?: TopicConfigs
   /** The minimum ID for the new stream. By default it gets the next free one. */
   readonly leastId?: number
+  /** The number of partitions that the original of a copy had at first, if it has gained some. */
+  readonly firstPartitions?: number
   /** The slot of each partition. By default the partitions are spread over the shards. */
   readonly slots?: readonly number[]
   /** If true, an existing stream with this name is not an error. */

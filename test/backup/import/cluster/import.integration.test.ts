@@ -9,6 +9,8 @@ import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
 import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
+import { RawMember } from '../../../wire/kafka/groups/raw-member.ts'
+import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
 import { deadlineMs, start } from './pair.ts'
 
 const arrives = (read: () => Promise<unknown>, expected: unknown) =>
@@ -210,6 +212,25 @@ describe('an import from a cluster', () => {
     const rejected = await run(t, '--overwrite').ended
     assert.match(`${rejected.exit} ${rejected.err}`, /^1 .*remade\/0.*record 1 differs/s)
   })
+})
+
+it('an import lets a Kafka group start the added partitions that it had not noticed at their first record', async t => {
+  const clusters = await Promise.all([0, 1].map(() => startCluster({ nodes: 1, shardCount: 1 })))
+  const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
+  const [source, kafka] = await Promise.all([connect(from), RawKafkaClient.connect(to)])
+  t.after(async () => {
+    kafka.close()
+    await source.close()
+    await Promise.all(clusters.map(each => each.stop()))
+  })
+  const { id } = await source.streams.create('grown', { partitions: 2 })
+  await source.run('GROUP.RESET', 'stopped', id, 0, 0)
+  await source.streams.change('grown', { partitions: 3 })
+  await source.produce('grown', 'unread', { partition: 2 })
+  const args = ['import', `roundhouse://${from}`, '--stream', 'grown']
+  const { exit, err } = await start(t, { ROUNDHOUSE_NODE: to }, ...args).ended
+  assert.equal(exit, 0, err)
+  assert.equal(await new RawMember(kafka, 'stopped', ['grown']).offsets([1, 2]), 'grown/1=-1 grown/2=0')
 })
 
 it('an import after a completed one deletes only what the source loses after its start', async t => {

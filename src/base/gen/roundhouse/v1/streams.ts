@@ -152,7 +152,11 @@ export interface CreateStreamRequest {
    */
   kafkaConfigs: { [key: string]: string };
   /** A restore sets it so that partitions stay in their shards. If absent, they are spread over the shards. */
-  placement?: PartitionPlacement | undefined;
+  placement?:
+    | PartitionPlacement
+    | undefined;
+  /** As in Stream, for a copy. A group without an offset in a later partition starts it at its first record. */
+  firstPartitions?: number | undefined;
 }
 
 export interface CreateStreamRequest_KafkaConfigsEntry {
@@ -995,6 +999,7 @@ function createBaseCreateStreamRequest(): CreateStreamRequest {
     compression: undefined,
     kafkaConfigs: {},
     placement: undefined,
+    firstPartitions: undefined,
   };
 }
 
@@ -1044,6 +1049,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     });
     if (message.placement !== undefined) {
       PartitionPlacement.encode(message.placement, writer.uint32(90).fork()).join();
+    }
+    if (message.firstPartitions !== undefined) {
+      writer.uint32(96).uint32(message.firstPartitions);
     }
     return writer;
   },
@@ -1152,6 +1160,14 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
             message.placement = PartitionPlacement.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.firstPartitions = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1196,6 +1212,7 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     message.placement = (object.placement !== undefined && object.placement !== null)
       ? PartitionPlacement.fromPartial(object.placement)
       : undefined;
+    message.firstPartitions = object.firstPartitions ?? undefined;
     return message;
   },
 };
