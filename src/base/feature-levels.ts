@@ -171,6 +171,10 @@ export const featureLevels = {
   batchSteps: 14,
   /** Watches see each command of a batch as a change of its own (KEY.STEPWISE, `Piece.isStepwise`). */
   stepwiseChanges: 14,
+  /** A transaction commits when all its pieces are prepared (TXN.DECIDE), and leaders hold FINISH back. */
+  parallelCommits: 14,
+  /** PREPARE does not run a piece whose replies and locks are known without that. */
+  blindPieces: 14,
   /** STREAM.DROP RANGES names the deleted streams instead of all others. */
   droppedRanges: 14,
   /** FENCE.SET can list only the fences that were added or removed. */

@@ -5,14 +5,22 @@ import { ByteWriter } from '../../src/base/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
 import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/cluster/node/routing/batch-codec.ts'
+import { decodeNotice, encodeNotice } from '../../src/cluster/node/transactions/finisher.ts'
 import { type Outcome, withReport, writeCall } from '../../src/core/commands/machine/call-codec.ts'
 import {
+  decodeDecide,
   decodeDraw,
   decodeDrawn,
+  decodeFinish,
+  decodePrepare,
   drawnReply,
+  encodeDecide,
   encodeDraw,
+  encodeFinish,
+  encodePrepare,
 } from '../../src/core/commands/transactions/messages.ts'
 import { emptyPiece } from '../../src/core/commands/transactions/piece.ts'
+import { noLocks, pieceSteps } from '../../src/core/keyspace/transactions/rows.ts'
 import { decodeCalls, decodeResponses, PackedWriter } from '../../src/wire/peer/call-messages.ts'
 import { decodes, type Family } from './family.ts'
 import { Mutator } from './mutate.ts'
@@ -32,6 +40,12 @@ const outcomes: readonly Outcome[] = [
   { reply: { kind: 'list', items: [{ key, value }, {}], cursor: key }, revision: 1, lagMs: 0 },
   new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: 'n2:1' }),
 ]
+
+const id = 'a transaction ID'
+const participants = new Map([
+  [1, 7],
+  [300, 2 ** 40],
+])
 
 function family(
   name: string,
@@ -58,6 +72,31 @@ function packed(write: (message: PackedWriter) => void): Bytes {
 
 export const forwardingFamilies: readonly Family[] = [
   family(
+    'parallel-pieces',
+    () => {
+      const flags = { mayWait: false, isDry: false, frees: false, takes: false }
+      const piece = { ...emptyPiece, level: 14, operations: [{ command: 'GET', args: [key], position: 1 }] }
+      const fields = { primaryShard: 300, step: pieceSteps.parallel, locks: noLocks, shards: [1, 2] }
+      return encodePrepare({ ...flags, ...fields, id, piece, expected: value })[0]!
+    },
+    bytes => decodePrepare([bytes]),
+  ),
+  family(
+    'finishes',
+    () => encodeFinish({ id, verdict: 'commit', revision: 7, participants })[0]!,
+    bytes => decodeFinish([bytes]),
+  ),
+  family(
+    'decisions',
+    () => encodeDecide({ id, isCommitted: true, participants })[0]!,
+    bytes => decodeDecide([bytes]),
+  ),
+  family(
+    'commit-notices',
+    () => encodeNotice({ id, primary: 300, participants, isRecorded: false }, [1, 300])[0]!,
+    bytes => decodeNotice([bytes], 512),
+  ),
+  family(
     'drawn-pieces',
     () =>
       encodeDraw({
@@ -74,12 +113,12 @@ export const forwardingFamilies: readonly Family[] = [
   ),
   family(
     'forwarded-calls',
-    () => packed(message => calls.map((call, id) => message.call(id, 5_000, call))),
+    () => packed(message => calls.map((call, i) => message.call(i, 5_000, call))),
     decodeCalls,
   ),
   family(
     'forwarded-outcomes',
-    () => packed(message => outcomes.map((each, id) => message.outcome(id, each))),
+    () => packed(message => outcomes.map((each, i) => message.outcome(i, each))),
     decodeResponses,
   ),
   family(

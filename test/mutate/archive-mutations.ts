@@ -39,6 +39,31 @@ export const archiveMutations: readonly Mutation[] = [
     needsTransactions: true,
   },
   {
+    name: 'parallel-commit-not-finished',
+    reason: 'A roll-forward drops a parallel commit whose outcome was recorded only after the moment.',
+    file: 'src/backup/archive/causality.ts',
+    find: 'parallelPiece(primary)?.shards.every(hasPiece) === true',
+    replace: 'false',
+    needsTransactions: true,
+  },
+  {
+    name: 'parallel-commit-lacks-piece',
+    reason: 'A roll-forward commits a parallel commit of which one PREPARE is after the moment.',
+    file: 'src/backup/archive/causality.ts',
+    find: '?.shards.every(hasPiece) === true',
+    replace: ' !== undefined',
+    needsTransactions: true,
+  },
+  {
+    name: 'early-finish-before-prepare',
+    reason:
+      'A roll-forward applies a piece of a parallel commit of which another PREPARE is after the moment.',
+    file: 'src/backup/archive/causality.ts',
+    find: 'if (participants !== undefined) return this.arePrepared(participants)',
+    replace: 'if (participants !== undefined) return true',
+    needsTransactions: true,
+  },
+  {
     name: 'commit-before-prepare',
     reason: 'A roll-forward applies a COMMIT whose PREPARE has a later timestamp than the moment.',
     file: 'src/backup/archive/causality.ts',

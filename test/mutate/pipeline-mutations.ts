@@ -89,6 +89,14 @@ export const pipelineMutations: readonly Mutation[] = [
     replace: 'if (this.running > 0 && this.waiting.length === 1) return this.join()',
   },
   {
+    name: 'order-keeps-overtaking-read',
+    reason: 'A read that was served before an earlier one of another shard keeps its older result.',
+    file: 'src/cluster/node/total-order/reads.ts',
+    find: 'if (outcome.revision === start.revision) return true',
+    replace: 'if (outcome.revision >= start.revision) return true',
+    needsTransactions: true,
+  },
+  {
     name: 'order-repeats-unknown-batch',
     reason: 'The calls of a batch whose outcome is unknown run again, so its writes are applied twice.',
     file: batch,

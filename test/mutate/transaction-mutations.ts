@@ -2,6 +2,7 @@
 import type { Mutation } from './mutations.ts'
 
 const participant = 'src/core/commands/transactions/participant.ts'
+const recovery = 'src/cluster/node/transactions/recovery.ts'
 
 const all: readonly Mutation[] = [
   {
@@ -36,7 +37,7 @@ const all: readonly Mutation[] = [
     name: 'abort-not-recorded',
     reason: 'A participant drops its piece, and a slow coordinator still commits.',
     file: participant,
-    find: 'if (known === undefined && !isOver) this.rows.put(row, outcome)',
+    find: 'this.rows.put(row, outcome)',
     replace: '',
   },
   {
@@ -50,8 +51,8 @@ const all: readonly Mutation[] = [
     name: 'late-prepare-applied',
     reason: 'A duplicate of PREPARE that arrives after FINISH is applied a second time.',
     file: participant,
-    find: "verdict === 'commit' && held.revision === revision &&",
-    replace: "verdict === 'commit' &&",
+    find: "verdict === 'commit' && held.revision === revision",
+    replace: "verdict === 'commit'",
   },
   {
     name: 'duplicate-prepare-replaces-piece',
@@ -96,7 +97,7 @@ const all: readonly Mutation[] = [
     name: 'outcome-never-removed',
     reason: 'Outcomes accumulate forever.',
     file: participant,
-    find: 'if (this.isOver(id)) this.rows.delete(prefixes.outcome + id)',
+    find: 'if (this.isOver(id) && !isNeeded(id)) this.rows.delete(prefixes.outcome + id)',
     replace: 'void id',
   },
   {
@@ -191,6 +192,71 @@ const all: readonly Mutation[] = [
     file: participant,
     find: 'this.removals.note(row, this.keyspace.revision)',
     replace: 'void row',
+  },
+  {
+    name: 'missing-piece-accepted-later',
+    reason: 'A coordinator acknowledges a parallel commit that a resolver has aborted for lack of a piece.',
+    file: participant,
+    find: 'step === pieceSteps.parallel && this.hasEnded(id)',
+    replace: 'step === pieceSteps.parallel && this.isOver(id)',
+  },
+  {
+    name: 'recovery-commits-without-piece',
+    reason: 'A resolver commits a parallel commit of which one shard has no piece.',
+    file: recovery,
+    find: 'isCommitted ? response.result : aborted',
+    replace: 'isCommitted ? response.result : { isCommitted: true, participants }',
+  },
+  {
+    name: 'recovery-aborts-complete-commit',
+    reason: 'A resolver aborts a parallel commit that has all its pieces and was acknowledged.',
+    file: recovery,
+    find: 'resolve(applied({ isCommitted: true, participants }))',
+    replace: 'resolve(applied(aborted))',
+  },
+  {
+    name: 'early-finish-leaves-no-record',
+    reason:
+      'A piece is applied before the primary shard has the outcome, and a resolver then takes it for missing.',
+    file: 'src/cluster/node/transactions/finisher.ts',
+    find: 'isRecorded ? undefined : participants',
+    replace: 'isRecorded || shard !== primary ? undefined : participants',
+  },
+  {
+    name: 'resolver-leaves-no-record',
+    reason: 'A PREPARE that is sent again after a resolver has applied its piece is committed a second time.',
+    file: 'src/cluster/node/transactions/resolver.ts',
+    find: 'revision > 0 && step === pieceSteps.parallel',
+    replace: 'revision < 0 && step === pieceSteps.parallel',
+  },
+  {
+    name: 'parallel-failure-drops-pieces',
+    reason: 'A coordinator drops the pieces of a parallel commit that a resolver has committed.',
+    file: 'src/cluster/node/transactions/next-steps.ts',
+    find: "return { state: { name: 'resolving', cause } }",
+    replace: 'return abortBeforeCommit(cause)',
+  },
+  {
+    name: 'abort-forgotten-before-piece',
+    reason:
+      'The abort of a parallel commit is removed while all its pieces remain, so a resolver commits it.',
+    file: participant,
+    find: '&& !isNeeded(id)',
+    replace: '',
+  },
+  {
+    name: 'parallel-trial-not-validated',
+    reason: 'A parallel commit applies what its trial has computed from a stale replica.',
+    file: participant,
+    find: 'expected.length > 0 && !equalBytes(expected, replies)',
+    replace: 'expected.length < 0',
+  },
+  {
+    name: 'blind-piece-ignores-locks',
+    reason: 'A piece of plain writes is prepared although another transaction has locked its keys.',
+    file: participant,
+    find: 'for (const key of accessed.keys()) this.locks.check(key, !isDry, id)',
+    replace: '',
   },
   {
     name: 'backup-misses-transaction',

@@ -72,12 +72,19 @@ describe('a Kafka transaction', () => {
       assert.equal(await outcome(), 'aborted')
     })
 
-  for (const stage of ['prepared', 'committed'])
-    it(`is visible everywhere once another node confirms it, after its coordinator died at "${stage}"`, async () => {
+  for (const stage of ['PREPARE', 'committed'])
+    it(`is visible everywhere once another node confirms it, after its coordinator died at "${stage}"`, async t => {
       const { cluster, node, other, producer, run, outcome } = await opened(4)
       const reached = deferred<void>()
-      node.router.transactions.coordinator.onStage = each =>
-        each === stage ? new Promise(() => reached.resolve()) : undefined
+      const stop = () => new Promise<never>(() => reached.resolve())
+      const { coordinator, steps } = node.router.transactions
+      const call = steps.call.bind(steps)
+      let prepares = 0
+      t.mock.method(steps.leases, 'renew', () => [])
+      coordinator.onStage = each => (each === stage ? stop() : undefined)
+      t.mock.method(steps, 'call', (...args: Parameters<typeof call>) =>
+        args[1].name === `TXN.${stage}` && ++prepares === 2 ? stop() : call(...args),
+      )
       void node.producers.end(producer, 'commit')
       await run(reached.promise)
       await run(other.producers.end(producer, 'commit'))
@@ -97,13 +104,16 @@ describe('a Kafka transaction', () => {
     assert.equal(await outcome(), 'committed')
   })
 
-  it('is not ended by a slow request for the previous one', async () => {
+  it('is not ended by a slow request for the previous one', async t => {
     const { node, other, producer, run, fill, outcome } = await opened(2)
     const [reached, released] = [deferred<void>(), deferred<void>()]
-    other.router.transactions.coordinator.onStage = () => {
+    const { steps } = other.router.transactions
+    const call = steps.call.bind(steps)
+    t.mock.method(steps, 'call', async (...args: Parameters<typeof call>) => {
       reached.resolve()
-      return released.promise
-    }
+      await released.promise
+      return call(...args)
+    })
     const slow = other.producers.end(producer, 'commit')
     await run(reached.promise)
     await run(node.producers.end(producer, 'commit'))

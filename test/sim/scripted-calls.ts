@@ -1,6 +1,8 @@
 /** Calls for scenarios that advance the simulated time themselves. */
 
+import { sessionId } from '../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import type { Node } from '../../src/cluster/node/node.ts'
 import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
 import { failureOf } from '../../src/cluster/node/routing/call-outcome.ts'
 import type { Reply } from '../../src/core/commands/command.ts'
@@ -20,6 +22,16 @@ export interface Sent {
 
 export function callOf(command: string, ...args: readonly string[]): Call {
   return plainCall(command, args.map(fromUtf8), callMs)
+}
+
+/** Gives the call a new session, as a client that may send it again does. A transaction then commits at its primary shard. */
+export function withSession(node: Node, call: Call): Call {
+  const { clock, random } = node.router.transactions.steps.options
+  const id = Buffer.concat([
+    sessionId(node.status().timeMs || Math.floor(clock.wall())).subarray(0, 6),
+    random.bytes(10),
+  ])
+  return { ...call, session: { id, sequence: 1, ackedBelow: 1 } }
 }
 
 export function send({ node }: SimMachine, call: Call): Sent {

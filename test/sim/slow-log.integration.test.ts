@@ -171,7 +171,7 @@ for (const where of ['the leader', 'another node'])
       const { scene, leader, followers, called } = await start()
       const { coordinator } = followers[1]!.node!.router.transactions
       const resumed = deferred<void>()
-      coordinator.onStage = stage => (stage === 'prepared' ? resumed.promise : undefined)
+      coordinator.onStage = stage => (stage === 'committed' ? resumed.promise : undefined)
       const mset = ['MSET', key, '1', otherKey, '2']
       void scene.send(followers[1]!, mset)
       await scene.pass(20)
@@ -179,7 +179,9 @@ for (const where of ['the leader', 'another node'])
       const sent = [set, ['GET', key], mset].map(words => scene.send(called, words))
       await scene.finish(Promise.all([...sent, scene.send(followers[1]!, ['DEL', key, otherKey])]))
       assert.equal(logOf(called).length, 3)
-      for (const call of logOf(called)) assertCause(call, 'lock', 'lock', leader)
+      // The MSET can wait in either of its shards.
+      for (const call of logOf(called))
+        assertCause(call, 'lock', 'lock', call.command === 'MSET' ? undefined : leader)
       assertCause(logOf(followers[1]!).find(({ command }) => command === 'DEL')!, 'lock', 'lock')
     })
 

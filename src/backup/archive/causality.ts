@@ -17,11 +17,21 @@ import {
 } from '../../core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../core/commands/machine/machine.ts'
 import { droppedBy, streamDrop } from '../../core/commands/streams/streams.ts'
-import { commit, finish, forget } from '../../core/commands/transactions/commands.ts'
-import { decodeCommit, decodeFinish, decodeIds } from '../../core/commands/transactions/messages.ts'
+import { commit, decide, finish, forget } from '../../core/commands/transactions/commands.ts'
+import {
+  decodeCommit,
+  decodeDecide,
+  decodeFinish,
+  decodeIds,
+} from '../../core/commands/transactions/messages.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { type IdRange, rangesOf } from '../../core/keyspace/streams/deleted-streams.ts'
-import { deadlineOf, outcomeIn, type Participants } from '../../core/keyspace/transactions/rows.ts'
+import {
+  deadlineOf,
+  outcomeIn,
+  type Participants,
+  pieceSteps,
+} from '../../core/keyspace/transactions/rows.ts'
 import { goneOf } from '../../core/metadata/gone-streams.ts'
 import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
 import { type PublishEntry, publish } from '../../core/metadata/staged-streams.ts'
@@ -65,13 +75,21 @@ export class Causality {
     switch (command) {
       case commit.name:
         return this.arePrepared(decodeCommit(args).participants)
+      case decide.name:
+        return this.arePrepared(decodeDecide(args).participants)
       case finish.name: {
-        const { id, verdict, revision } = decodeFinish(args)
+        const { id, verdict, revision, participants } = decodeFinish(args)
+        // It records the outcome, and so needs no record at the primary shard.
+        if (participants !== undefined) return this.arePrepared(participants)
         const held = this.shards[shard]!.machine.locks.holders.get(id)
-        if (verdict !== 'commit' || held?.revision !== revision || held.writeBytes === 0) return true
+        if (verdict !== 'commit' || held?.revision !== revision) return true
+        // In a parallel commit, even a piece without writes is evidence for the others.
+        if (held.writeBytes === 0 && held.step !== pieceSteps.parallel) return true
         const primary = this.shards[held.primaryShard]!
         // Past the deadline no COMMIT can follow, so the backup has had it, and has forgotten the outcome.
-        if (outcomeIn(primary.state, id) === undefined) return primary.machine.logClockMs > deadlineOf(id)
+        // A parallel commit can get its outcome later, but keeps its primary piece until then.
+        if (outcomeIn(primary.state, id) === undefined)
+          return primary.machine.logClockMs > deadlineOf(id) && !primary.machine.locks.holders.has(id)
         return this.isCommitted(shard, id)
       }
       case forget.name:
@@ -99,12 +117,26 @@ export class Causality {
   /** Whether the shard holds a prepared piece of the transaction, and every shard can apply its own. */
   isCommitted(shard: number, id: string): boolean {
     const held = this.shards[shard]!.machine.locks.holders.get(id)
-    const outcome = held && outcomeIn(this.shards[held.primaryShard]!.state, id)
+    if (held === undefined) return false
+    const outcome = outcomeIn(this.shards[held.primaryShard]!.state, id)
+    if (outcome === undefined)
+      return held.step === pieceSteps.parallel && this.hasAllPieces(held.primaryShard, id)
     return (
-      outcome?.isCommitted === true &&
-      outcome.participants.get(shard) === held!.revision &&
+      outcome.isCommitted &&
+      outcome.participants.get(shard) === held.revision &&
       this.arePrepared(outcome.participants)
     )
+  }
+
+  /** A parallel commit may have been acknowledged before any outcome was recorded. This decides it as a cluster would. */
+  private hasAllPieces(primary: number, id: string): boolean {
+    const parallelPiece = (shard: number) => {
+      const held = this.shards[shard]!.machine.locks.holders.get(id)
+      return held?.step === pieceSteps.parallel ? held : undefined
+    }
+    const hasPiece = (shard: number) =>
+      outcomeIn(this.shards[shard]!.state, id)?.isCommitted ?? parallelPiece(shard) !== undefined
+    return parallelPiece(primary)?.shards.every(hasPiece) === true
   }
 
   /** A participant is listed with the revision of its PREPARE. */

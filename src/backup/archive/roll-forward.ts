@@ -289,10 +289,14 @@ export class RollForward {
   async complete(): Promise<void> {
     const { level } = this.metadata
     const { atMs } = this.options
-    for (const shard of this.shards.slice(0, -1)) {
+    const shards = this.shards.slice(0, -1)
+    // All are decided first, because the outcome of a parallel commit depends on the pieces of the other shards.
+    const committed = shards.map(({ machine, log }) =>
+      machine.locks.holders.keys().filter(id => this.causality.isCommitted(log, id)),
+    )
+    for (const shard of shards) {
       const { holders } = shard.machine.locks
-      const committed = [...holders.keys()].filter(id => this.causality.isCommitted(shard.log, id))
-      const finishing = committed.map(id => {
+      const finishing = committed[shard.log]!.map(id => {
         const args = encodeFinish({ id, verdict: 'commit', revision: holders.get(id)!.revision })
         return { timestampMs: 0, session: null, operations: [{ command: finish.name, args }], level }
       })

@@ -34,7 +34,7 @@ import { sampleCluster } from './top/cluster-sample.ts'
 import type { TopQuery } from './top/ports.ts'
 import { Sampler } from './top/sampler.ts'
 import { Tracking } from './tracking/tracking.ts'
-import { PromptExpiry } from './watch/prompt-expiry.ts'
+import { Listeners } from './watch/listeners.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
@@ -94,6 +94,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     leaderWaits,
     catalog: (command, args, session) => fences.execute(command, args, session),
     pauses,
+    isWatched: shard => listeners.isWatched(shard),
   })
   const leaderContact = new LeaderContact({
     ...context,
@@ -119,7 +120,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     contact: leaderContact,
     router,
     ringsBytesMax: memory?.changesBytes,
-    onExpiryListener: () => promptExpiry.start(),
+    onOpen: (shards: readonly number[], hasExpiries: boolean) => listeners.noteWatch(shards, hasExpiries),
   }
   const watches = new Watches(watching)
   const movements = new Watches(watching, geoChanges)
@@ -163,11 +164,12 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     clock,
     bytesMax: memory?.trackingBytes,
   })
-  const promptExpiry: PromptExpiry = new PromptExpiry({
+  const listeners: Listeners = new Listeners({
     clock,
     peers,
     others,
-    hasListeners: () => watches.reportsExpiries || movements.reportsExpiries,
+    reportsExpiries: () => watches.reportsExpiries || movements.reportsExpiries,
+    watchedShards: () => [...watches.watchedShards, ...movements.watchedShards],
     sweep: () => host.sweep(),
   })
   const scanCursors = new ScanCursors({
@@ -197,7 +199,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     pops,
     keyNotifications,
     tracking,
-    promptExpiry,
+    listeners,
     scanCursors,
   }
 }

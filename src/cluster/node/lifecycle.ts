@@ -97,7 +97,7 @@ export class Lifecycle {
     parts.leaderContact.stop()
     await Promise.all([parts.watches.stop(), parts.movements.stop()])
     parts.streams.tails.stop()
-    parts.promptExpiry.stop()
+    parts.listeners.stop()
     const drained = lastCalls()
     // Stop this only after the protocols have ended their own waits in the way that their clients expect.
     parts.pops.stop()

@@ -18,6 +18,7 @@ import { type Call, type OrderHost, outcomeOf, type PeerService } from './ports.
 import { executeOnNode } from './pubsub/commands.ts'
 import { Trace } from './slow-log/trace.ts'
 import { startCall } from './start-call.ts'
+import { usableReplica } from './transactions/trial/local-shard.ts'
 
 /** Client protocols use a node as `Service`, and other nodes as `PeerService`. */
 export type Node = NodeParts &
@@ -101,6 +102,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
     isUnreachable: shard => router.shards.isPartitioned(shard),
+    replicaOf: shard => usableReplica(router.transactions.steps, shard, false),
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',
     mayPublish: (command, args) => scripts.mayPublish(command, args),
   }

@@ -11,6 +11,7 @@ import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
 import { batchCommand } from './routing/batch-codec.ts'
 import type { Router } from './routing/router.ts'
+import { noticeCommand, recordedCommand } from './transactions/finisher.ts'
 
 type Handler = (call: Call) => Promise<CallResult>
 
@@ -18,7 +19,10 @@ export type PeerCommands = ReadonlyMap<string, Handler>
 
 export function peerCommands(router: Router, channels: Channels, archives: Archives): PeerCommands {
   const serveStep: Handler = call => router.held.during(() => router.transactions.steps.serve(call))
+  const { finisher } = router.transactions
   return new Map<string, Handler>([
+    [noticeCommand, call => finisher.serveNotice(call)],
+    [recordedCommand, call => finisher.serveRecorded(call)],
     [deliverCommand, call => channels.received(call)],
     [readLogsCommand, call => archives.serve(call)],
     [batchCommand, call => router.held.during(() => router.shards.serveBatch(call))],

@@ -302,8 +302,11 @@ const peerMethods = {
   }),
 
   // Pub/sub
-  /** The caller has subscribers to key notifications, so expired keys must be swept promptly. */
-  'KEYS.HEARD': method<Empty>({}),
+  /** The caller has watches on these shards. Unless they all ignore expiries, expired keys must be swept promptly. */
+  'KEYS.HEARD': method<{ shards?: readonly number[]; ignoresExpiry?: boolean }>({
+    shards: optional(value => Array.isArray(value) && value.every(isCount)),
+    ignoresExpiry: optional(value => typeof value === 'boolean'),
+  }),
   'CHANNEL.COUNT': method<ChannelQuery, ChannelCounts>({
     kind: isChannelKind,
     names: optional(value => Array.isArray(value) && value.every(isString)),

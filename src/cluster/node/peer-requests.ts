@@ -89,7 +89,7 @@ export class PeerRequests {
       'current-shards': ({ shards }) => ({ shards: parts.leaderContact.currentAmong(shards) }),
 
       'CHANNEL.ANNOUNCE': (request, from) => ({ isKnown: parts.subscribers.receive(from.nodeId, request) }),
-      'KEYS.HEARD': () => parts.promptExpiry.noteRemoteListeners(),
+      'KEYS.HEARD': request => parts.listeners.receive(request),
       'CHANNEL.COUNT': query => parts.channels.countLocally(query),
     }
   }

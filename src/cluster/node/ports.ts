@@ -8,6 +8,7 @@ import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
+import type { Replica } from '../shard/replica/replica.ts'
 import type { CallChain } from './routing/call-chain.ts'
 import type { CallOrder, KeptTicket } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
@@ -31,6 +32,8 @@ export interface OrderHost {
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
   level(): number
   isUnreachable(shard: number): boolean
+  /** This node's replica if its rows can be read, however stale they are. */
+  replicaOf(shard: number): Pick<Replica, 'revision' | 'logClockMs' | 'hasChanged'> | null
   /** Whether the script certainly uses no shard but that of its keys. */
   staysInShard(command: Command, args: readonly Bytes[]): boolean
   /** False if the script certainly publishes no message. */

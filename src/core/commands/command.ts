@@ -59,6 +59,8 @@ export interface Command {
    * can return it.
    */
   readonly takes?: boolean
+  /** Whether this write uses only its declared keys and returns a plain success, whatever they hold. */
+  readonly isBlind?: (args: readonly Bytes[]) => boolean
   /** Like `frees` and `takes`, for a command that carries other commands. */
   readonly freesOf?: (args: readonly Bytes[]) => boolean
   readonly takesOf?: (args: readonly Bytes[]) => boolean
@@ -170,7 +172,7 @@ const blank: Record<keyof Command, undefined> = {
   name: undefined, summary: undefined, usage: undefined, arity: undefined, keys: undefined,
   access: undefined, events: undefined, run: undefined, destination: undefined, rights: undefined,
   returns: undefined, redis: undefined, since: undefined, sinceOf: undefined,
-  frees: undefined, takes: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
+  frees: undefined, takes: undefined, isBlind: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
   touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,

@@ -45,6 +45,7 @@ function comparedFeatures(): Set<Feature> {
 /** The features that need no history of their own, and why. */
 const exempt: Partial<Record<Feature, string>> = {
   batches: 'it only rejects entries that no release writes',
+  blindPieces: 'it only omits a run that changes nothing',
   databases: 'it only rejects entries that no release writes',
   imageKinds: 'it only matters for a partition that an image has loaded, and images have no recorded history',
 }

@@ -4,34 +4,47 @@ import type { Range } from '../../../src/backup/archive/ranges.ts'
 import type { Storage } from '../../../src/backup/objects/storage.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
 import { entriesOf } from '../../../src/cluster/shard/archive/excerpts.ts'
-import { decodeEntry, isEffectsEntry, isImageEntry } from '../../../src/core/commands/machine/envelope.ts'
-import { finish } from '../../../src/core/commands/transactions/commands.ts'
-import { decodeFinish } from '../../../src/core/commands/transactions/messages.ts'
+import {
+  decodeEntry,
+  isEffectsEntry,
+  isImageEntry,
+  type Operation,
+} from '../../../src/core/commands/machine/envelope.ts'
+import { finish, prepare } from '../../../src/core/commands/transactions/commands.ts'
+import { decodeFinish, decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
+import { pieceSteps } from '../../../src/core/keyspace/transactions/rows.ts'
 import type { Entry } from '../../../src/core/raft/types.ts'
 import type { Backup, Cut } from './roll-checks.ts'
 
 /**
  * Returns a cut in front of a random entry that finishes a committed transaction, and one in front of a log's last. No later
- * COMMIT waits for the second, so the primary shard gets as far as the removal of the outcome.
+ * COMMIT waits for the second, so the primary shard gets as far as the removal of the outcome. Two more are in front of a
+ * participant's piece of a parallel commit, and of a FINISH that records its outcome.
  */
 export async function cutsOf(storage: Storage, { files, base }: Range<Backup>, random: Prng): Promise<Cut[]> {
-  const cuts: Cut[] = []
+  const found = kinds.map((): Cut[] => [])
   for (const file of files)
     for await (const { excerpts } of readBlocks(storage, file))
       for (const excerpt of excerpts)
-        for (const entry of entriesOf(excerpt))
-          if (entry.index > base.positions[excerpt.log]!.index && isCommitting(entry))
-            cuts.push({ log: excerpt.log, index: entry.index - 1 })
-  if (cuts.length === 0) return []
-  const any = cuts[random.below(cuts.length)]!
-  return [any, cuts.findLast(({ log }) => log === any.log)!]
+        for (const entry of entriesOf(excerpt)) {
+          const operations = entry.index > base.positions[excerpt.log]!.index ? operationsOf(entry) : []
+          for (const [i, isOfKind] of kinds.entries())
+            if (operations.some(isOfKind)) found[i]!.push({ log: excerpt.log, index: entry.index - 1 })
+        }
+  const [any, ...others] = found.flatMap(cuts => (cuts.length === 0 ? [] : cuts[random.below(cuts.length)]!))
+  return any === undefined ? [] : [any, found[0]!.findLast(({ log }) => log === any.log) ?? any, ...others]
 }
 
-function isCommitting({ data }: Entry): boolean {
-  if (data.length === 0 || isEffectsEntry(data) || isImageEntry(data)) return false
-  return decodeEntry(data).some(({ operations }) =>
-    operations.some(
-      ({ command, args }) => command === finish.name && decodeFinish(args).verdict === 'commit',
-    ),
-  )
+const kinds: readonly ((operation: Operation) => boolean)[] = [
+  ({ command, args }) => command === finish.name && decodeFinish(args).verdict === 'commit',
+  ({ command, args }) => {
+    const request = command === prepare.name ? decodePrepare(args) : null
+    return request?.step === pieceSteps.parallel && request.shards!.length === 0
+  },
+  ({ command, args }) => command === finish.name && decodeFinish(args).participants !== undefined,
+]
+
+function operationsOf({ kind, data }: Entry): Operation[] {
+  if (kind !== 'normal' || data.length === 0 || isEffectsEntry(data) || isImageEntry(data)) return []
+  return decodeEntry(data).flatMap(({ operations }) => operations)
 }

@@ -28,6 +28,7 @@ import type { SimCluster } from '../sim-cluster.ts'
 import { valuesIn } from '../transactions/backups.ts'
 import { accounts } from '../transactions/bank.ts'
 import { digestOf } from '../watched.ts'
+import { ParallelPieces } from './parallel-pieces.ts'
 import type { Timeline } from './timeline.ts'
 
 export interface Backup extends Base {
@@ -74,6 +75,7 @@ export async function checkRollForward(
       copy.read(part, position, length),
     )
   const outcomes = states.slice(0, -1).map(recordOutcomes)
+  const parallel = new ParallelPieces(states.slice(0, -1))
   const rolling = new RollForward({ ...moment, states, images: store.images, files: range.files })
   if (cut !== undefined) endEarly(rolling, cut)
   await rolling.apply()
@@ -91,9 +93,10 @@ export async function checkRollForward(
     cluster.coverage.see('rolledForward')
   }
   if (rolling.heldBackMs < atMs) cluster.coverage.see('entryHeldBack')
-  await rolling.complete()
+  const wrong = await parallel.check(outcomes, () => rolling.complete())
   const shards = states.slice(0, -1)
   return (
+    wrong ??
     splitTransactionIn(shards, outcomes) ??
     moment.wrongShards(shards) ??
     wrongRowsIn(shards[atMs % shards.length]!)
@@ -130,7 +133,8 @@ function splitTransactionIn(
 ): string | null {
   for (const [shard, rows] of shards.entries())
     for (const [id, { primaryShard, revision, writes }] of preparedIn(rows)) {
-      const outcome = outcomes[primaryShard]!.get(id)
+      const outcome =
+        outcomes[primaryShard]!.get(id) ?? outcomes.map(each => each.get(id)).find(each => each?.isCommitted)
       if (outcome?.isCommitted && outcome.participants.get(shard) === revision && writes.length > 0)
         return `shard ${shard} has not applied a transaction that shard ${primaryShard} has committed`
     }

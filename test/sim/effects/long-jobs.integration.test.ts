@@ -13,7 +13,7 @@ import { shortRunLimits } from '../../../src/core/commands/scripts/supervision.t
 import { readPiece } from '../../../src/core/commands/transactions/commands.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { keyIn } from '../fork.ts'
-import { callOf, type Sent, send } from '../scripted-calls.ts'
+import { callOf, type Sent, send, withSession } from '../scripted-calls.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { evalOf, sceneOn, withLongRuns } from './scene.ts'
 
@@ -175,19 +175,24 @@ describe('a long script', () => {
     assert.equal(await promptly(callOf('GET', keyOf(0))), 'abcd')
   })
 
-  it('does not keep its shard from aborting the transaction of a coordinator that has stopped', async () => {
-    const { leader, other, key, keyOf, promptly, runs } = slowShard(2)
-    const { coordinator } = other!.node!.router.transactions
-    const { onStage } = coordinator
-    coordinator.onStage = () => new Promise(() => {})
-    send(other!, callOf('MSET', keyOf(0), 'lost', keyOf(2), 'lost'))
-    await pass(100)
-    coordinator.onStage = onStage
-    const script = send(leader, evalOf(increment, key))
-    await pass(3_000)
-    assert.equal(await promptly(callOf('APPEND', keyOf(0), 'a')), '1')
-    assert.deepEqual([await finished(script), runs.count], ['1', 1])
-  })
+  for (const [hasSession, length] of [
+    [true, '1'],
+    [false, '5'],
+  ] as const)
+    it(`does not keep its shard from ending the transaction of a coordinator that has stopped, ${hasSession ? 'with' : 'without'} a session`, async () => {
+      const { leader, other, key, keyOf, promptly, runs } = slowShard(2)
+      const { coordinator } = other!.node!.router.transactions
+      const { onStage } = coordinator
+      coordinator.onStage = () => new Promise(() => {})
+      const mset = callOf('MSET', keyOf(0), 'late', keyOf(2), 'late')
+      send(other!, hasSession ? withSession(other!.node!, mset) : mset)
+      await pass(100)
+      coordinator.onStage = onStage
+      const script = send(leader, evalOf(increment, key))
+      await pass(3_000)
+      assert.equal(await promptly(callOf('APPEND', keyOf(0), 'a')), length)
+      assert.deepEqual([await finished(script), runs.count], ['1', 1])
+    })
 })
 
 describe('a long read', () => {
@@ -313,7 +318,11 @@ describe('a large transaction', () => {
   it('does not make the calls that wait for its keys time out while its pieces take turns', async t => {
     const usual = { ...transactionLimits }
     t.after(() => Object.assign(transactionLimits, usual))
-    Object.assign(transactionLimits, { inFlightArgumentsMax: 100, largePieceBytes: 100 })
+    Object.assign(transactionLimits, {
+      inFlightArgumentsMax: 100,
+      unpausedArgumentsMax: 200,
+      largePieceBytes: 100,
+    })
     const { leader, keyOf, promptly } = slowShard(0)
     const { steps } = leader.node!.router.transactions
     const finish = steps.finish.bind(steps)

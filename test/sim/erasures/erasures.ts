@@ -98,7 +98,7 @@ export class Erasures {
       const { coordinator } = node.router.transactions
       const { onStage } = coordinator
       coordinator.onStage = stage => {
-        if (stage !== 'prepared') return onStage(stage)
+        if (stage !== 'prepared' && stage !== 'committed') return onStage(stage)
         coverage.see('imageBesideLocks')
         prepared.resolve()
         return new Promise(resolve => clock.soon(lockedMs, resolve))

@@ -18,6 +18,8 @@ const statesByStep = {
 const downMsMax = 2_000
 const duplicateMsMax = 1_000
 const repeatRate = 0.7
+/** Keeps the crashes at steps about as frequent as those at stages. */
+const stepsPerStage = 16
 const copyInFlight = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a copy is in flight' }))
 
 export class CoordinatorFaults {
@@ -52,8 +54,15 @@ export class CoordinatorFaults {
     // A step that is sent again leaves a copy in the network, which may arrive after its transaction has ended.
     const call = steps.call.bind(steps)
     steps.call = async (shard, command, args, deadline, session = null) => {
-      if (command.access !== 'write' || this.random.next() >= this.duplicationRate)
-        return call(shard, command, args, deadline, session)
+      if (command.access !== 'write') return call(shard, command, args, deadline, session)
+      // The sender is a coordinator, or a leader that finishes or resolves a transaction.
+      this.crashSometimes(machine, 'senderLostAtStep')
+      if (this.random.next() >= this.duplicationRate) {
+        const outcome = await call(shard, command, args, deadline, session)
+        const leader = this.cluster.machines.find(each => each.node?.host.group(shard)?.isLeader)
+        if (leader !== undefined) this.crashSometimes(leader, 'leaderLostAfterStep')
+        return outcome
+      }
       const delayMs = this.random.next() ** 4 * duplicateMsMax
       clock.soon(delayMs, () => void call(shard, command, args, undefined, session))
       const outcome = await call(shard, command, args, deadline, session)
@@ -70,6 +79,14 @@ export class CoordinatorFaults {
     this.rate = 0
     this.lockedRate = 0
     this.duplicationRate = 0
+  }
+
+  private crashSometimes(machine: SimMachine, state: Sometimes): void {
+    if (this.random.next() >= this.rate / stepsPerStage) return
+    const downMs = this.random.next() * downMsMax
+    this.cluster.world.at(0, () => {
+      if (this.rate > 0 && this.injector.crash(machine, downMs)) this.cluster.coverage.see(state)
+    })
   }
 
   /** The coordinator continues when the result resolves. */

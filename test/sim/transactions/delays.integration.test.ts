@@ -7,7 +7,8 @@ import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import { plainCall } from '../../../src/cluster/node/ports.ts'
 import { commands } from '../../../src/core/commands/table.ts'
-import { commit } from '../../../src/core/commands/transactions/commands.ts'
+import { commit, prepare } from '../../../src/core/commands/transactions/commands.ts'
+import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
 import { keys, start } from './two-shards.ts'
@@ -17,12 +18,14 @@ const free = locked.replace('key', 'free')
 const { abandonedMs } = transactionLimits
 afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
 
-/** Makes every COMMIT of the node take this much longer, as on an overloaded machine. */
+/** Makes the primary piece of each of the node's transactions take this much longer, as on an overloaded machine. */
 function delayCommits({ router }: Node, ms: number): void {
   const { shards, transactions } = router
   const start = shards.start.bind(shards)
   shards.start = (part, call, done) => {
-    if (part.command !== commit || call.hops > 0) return start(part, call, done)
+    const isPrimary =
+      part.command === commit || (part.command === prepare && decodePrepare(part.args).shards!.length > 0)
+    if (!isPrimary || call.hops > 0) return start(part, call, done)
     const late = { ...call, timeoutMs: Math.max(1, call.timeoutMs - ms) }
     void sleep(transactions.steps.options.clock, ms).then(() => start(part, late, done))
   }
@@ -86,7 +89,7 @@ describe('a transaction that waits for a lock for longer than a lease', () => {
 
   /** Its coordinator neither leads the shard of the lock nor coordinates the holder. */
   async function startWaiting() {
-    const scene = await start(3)
+    const scene = await start(3, true)
     const { world, machines } = scene.cluster
     delayCommits(scene.first, heldMs)
     const holder = scene.mset('new')
@@ -120,7 +123,7 @@ describe('a transaction that waits for a lock for longer than a lease', () => {
 
 describe('a lock that is not released', () => {
   async function startStuck() {
-    const scene = await start(3)
+    const scene = await start(3, true)
     transactionLimits.abandonedMs = Number.MAX_SAFE_INTEGER
     const { world, machines } = scene.cluster
     return {
@@ -214,7 +217,9 @@ describe('a lock that is not released', () => {
 
     resume()
     await world.run(world.nowMs + 5_000)
-    assert.ok([...leader().state.range('', '\u00ff')].length < 50)
+    const count = (from: string, to: string) => [...leader().state.range(from, to)].length
+    // A session has two rows of its own, and one that says when it is due.
+    assert.ok(count('', '\u00ff') - 1.5 * count('s', 't') < 50)
   })
 
   it('makes FLUSHALL wait without writing entries, also if the lock is shared', async () => {

@@ -8,7 +8,7 @@
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { keyIn } from '../fork.ts'
-import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
+import { callOf, type Sent, send, settle, withSession } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { oneOf, valuesOf } from './calls.ts'
 
@@ -117,7 +117,8 @@ class Outage {
           ? callOf('MSET', key, 'value', failingKey, 'value')
           : callOf('MSETNX', key, 'value', failingKey, 'value')
       const coordinator = oneOf(random, through)
-      return { key, failingKey, coordinator, sent: send(coordinator, call) }
+      const sent = send(coordinator, random.next() < 0.5 ? withSession(coordinator.node!, call) : call)
+      return { key, failingKey, coordinator, sent }
     })
     this.mixed.push(...started)
     return started

@@ -3,7 +3,10 @@
  * still unchanged, and only then does the late one change. The read must not combine the early old and the late new value.
  */
 
+import { toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
+import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
+import { TotalOrder } from '../../../src/cluster/node/total-order/total-order.ts'
 import { readPiece } from '../../../src/core/commands/transactions/commands.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
@@ -40,7 +43,36 @@ const changes: readonly Change[] = [
 export async function overtakeReads(scene: Scene): Promise<string | null> {
   for (const [i, change] of changes.entries())
     if (await isTorn(scene, change, i)) return `a read of two shards was torn by ${JSON.stringify(change)}`
-  return null
+  return (await isReordered(scene))
+    ? 'the second read of a pipeline saw an earlier state than the first'
+    : null
+}
+
+/** The same for two calls of one connection, of which the first is the late one. */
+async function isReordered({ cluster, leader, key, run }: Scene): Promise<boolean> {
+  const { node, clock } = leader
+  if (node === null) return false
+  const [late, early] = [key(0, 'late in a pipeline'), key(1, 'early in a pipeline')]
+  const { shards } = node.router
+  const { start } = shards
+  const release = deferred<void>()
+  shards.start = (part, call, done) => {
+    const proceed = () => start.call(shards, part, call, done)
+    if (part.command.name === 'GET' && toUtf8(part.args[0]!) === late) void release.promise.then(proceed)
+    else proceed()
+  }
+  const ordered = {
+    order: new CallOrder(),
+    totalOrder: new TotalOrder({ takeSequence: () => null, isBackedUp: () => false }),
+  }
+  const reads = [late, early].map(each => send(leader, { ...callOf('GET', each), ...ordered }))
+  await cluster.world.run(cluster.world.nowMs + 100)
+  const isWritten = (await run('SET', early, 'new')).outcome === 'done'
+  await run('SET', late, 'new')
+  clock.soon(0, () => release.resolve())
+  await settle(cluster, reads)
+  shards.start = start
+  return isWritten && reads[0]!.text === 'new' && reads[1]!.outcome === 'done' && reads[1]!.text !== 'new'
 }
 
 async function isTorn(scene: Scene, { setUp, read, by }: Change, number: number): Promise<boolean> {

@@ -4,12 +4,13 @@ import { deferred } from '../../../src/base/lib/deferred.ts'
 import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
-import { callOf, send, settle } from '../scripted-calls.ts'
+import { callOf, send, settle, withSession } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { valuesOf } from './calls.ts'
 import { failAfterWriting } from './failed-commands.ts'
 import { delayEarlierStep } from './late-steps.ts'
 import { overtakeReads } from './overtaken-reads.ts'
+import { disturbParallelCommits } from './parallel-commits.ts'
 import { repliesIn, type Scene, sceneOn } from './scene.ts'
 import { timeLimits } from './transactions.ts'
 
@@ -18,13 +19,15 @@ const expiryMs = 100
 /** Returns what went wrong, or null. */
 export async function checkRaces(cluster: SimCluster): Promise<string | null> {
   for (const play of [
-    pushDuringTrial,
+    (scene: Scene) => pushDuringTrial(scene, false),
+    (scene: Scene) => pushDuringTrial(scene, true),
     sweepWhilePrepared,
     overtakeReads,
     failAfterWriting,
     commitLate,
     loseCommitResponse,
     delayEarlierStep,
+    disturbParallelCommits,
   ]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)
@@ -34,11 +37,16 @@ export async function checkRaces(cluster: SimCluster): Promise<string | null> {
 }
 
 /** The source of a move changes between the trial and PREPARE. */
-async function pushDuringTrial({ cluster, leader, key, run }: Scene): Promise<string | null> {
-  const [source, destination] = [key(0, 'source'), key(1, 'destination')]
+async function pushDuringTrial(
+  { cluster, leader, key, run }: Scene,
+  hasSession: boolean,
+): Promise<string | null> {
+  const [source, destination] = [key(0, `source ${hasSession}`), key(1, `destination ${hasSession}`)]
   await run('RPUSH', source, 'first')
+  if (leader.node === null) return null
+  const move = callOf('RPOPLPUSH', source, destination)
   const push = send(leader, callOf('RPUSH', source, 'second'))
-  await settle(cluster, [push, send(leader, callOf('RPOPLPUSH', source, destination))])
+  await settle(cluster, [push, send(leader, hasSession ? withSession(leader.node, move) : move)])
   // The destination is read first, so an element that is moved late is not seen twice.
   const [moved, left] = [await run('LINDEX', destination, '0'), await run('LINDEX', source, '0')]
   return moved.text === 'first' && left.text === 'first' ? `${source} was copied instead of moved` : null
@@ -79,7 +87,7 @@ async function commitLate({ cluster, leader, key, run }: Scene): Promise<string 
     const resume = deferred<void>()
     Object.assign(transactionLimits, timeLimits[name])
     coordinator.onStage = step => (step === 'prepared' ? resume.promise : undefined)
-    const sent = send(leader, callOf('MSET', keys[0], 'set', keys[1], 'set'))
+    const sent = send(leader, withSession(node, callOf('MSET', keys[0], 'set', keys[1], 'set')))
     await world.run(world.nowMs + expiryMs)
     coordinator.onStage = onStage
     // This read waits for the lock.
@@ -95,7 +103,7 @@ async function commitLate({ cluster, leader, key, run }: Scene): Promise<string 
 }
 
 /** COMMIT is applied, but its response is lost while the coordinator still has time. */
-async function loseCommitResponse({ leader, key, run }: Scene): Promise<string | null> {
+async function loseCommitResponse({ cluster, leader, key, run }: Scene): Promise<string | null> {
   if (leader.node === null) return null
   const keys = [key(0, 'lost response'), key(1, 'lost response')] as const
   const { shards } = leader.node.router
@@ -105,7 +113,9 @@ async function loseCommitResponse({ leader, key, run }: Scene): Promise<string |
     const outcome = await call.call(shards, part, each)
     return part.command.name === 'TXN.COMMIT' ? lost : outcome
   }
-  await run('MSET', keys[0], 'set', keys[1], 'set')
+  await settle(cluster, [
+    send(leader, withSession(leader.node, callOf('MSET', keys[0], 'set', keys[1], 'set'))),
+  ])
   shards.call = call
   const { reply } = await run('MGET', ...keys)
   const isPartial = reply !== null && new Set(valuesOf(reply)).size > 1

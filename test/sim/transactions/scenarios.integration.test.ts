@@ -15,13 +15,14 @@ import { keys, start } from './two-shards.ts'
 const { abandonedMs } = transactionLimits
 afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
 
-for (const [step, value] of [
-  ['prepared', 'old'],
-  ['committed', 'new'],
+for (const [step, value, hasSessions] of [
+  ['prepared', 'old', true],
+  ['committed', 'new', true],
+  ['committed', 'new', false],
 ] as const)
-  describe(`a transaction whose coordinator stops once it is ${step}`, () => {
+  describe(`a transaction ${hasSessions ? 'with' : 'without'} a session whose coordinator stops once it is ${step}`, () => {
     it('moves to new replicas in a snapshot, passes verify, and is resolved by them', async () => {
-      const { cluster, first, finished, read, strand } = await start(1)
+      const { cluster, first, finished, read, strand } = await start(1, hasSessions)
       const { world, machines } = cluster
       transactionLimits.abandonedMs = Number.MAX_SAFE_INTEGER
       await strand(step)
@@ -43,7 +44,7 @@ for (const [step, value] of [
     })
 
     it('makes a backup start over, and is resolved before a barrier', async () => {
-      const { cluster, finished, strand } = await start(3)
+      const { cluster, finished, strand } = await start(3, hasSessions)
       const other = cluster.machines[1]!.node!
       await strand(step)
       assert.equal(await finished(copyAll(cluster, other, false)), null)

@@ -55,8 +55,8 @@ export async function tryEnd(
 }
 
 /**
- * Waits until every shard has applied the end of a transaction, which must be past its commit point. Each shard has locked the
- * producer before that point, and releases it with the end. Readers therefore never have to wait for these locks.
+ * Waits until every shard has applied the end of a transaction, which must be past its commit point. By then each shard has applied
+ * it, or has locked the producer until it does. Readers therefore never have to wait for these locks.
  */
 export async function awaitEnded(calls: ProducerCalls, id: Bytes, ended: Transaction): Promise<void> {
   const { shardCount } = calls
@@ -66,13 +66,10 @@ export async function awaitEnded(calls: ProducerCalls, id: Bytes, ended: Transac
   ]
   const byShard = new Map(slots.map(slot => [shardOfSlot(slot, shardCount), slot]))
   const own = shardOfSlot(slotOf(id), shardCount)
-  // The commit point is the entry of the highest shard.
-  const primary = Math.max(own, ...byShard.keys())
-  byShard.delete(primary)
   const transaction = refOf(ended)
   await Promise.all([
     ...Array.from(byShard.values(), slot => calls.run(awaitEnd, keyOfSlot(slot), { transaction })),
-    own !== primary && !byShard.has(own) && calls.run(getId, id, {}),
+    !byShard.has(own) && calls.run(getId, id, {}),
   ])
 }
 

@@ -6,6 +6,7 @@ import { exec } from '../../../core/commands/server/exec.ts'
 import { keysOf } from '../../../core/commands/shared/scatter.ts'
 import { unitsOf } from '../../../core/commands/shared/work.ts'
 import type { Call, CallReceiver, OrderHost } from '../ports.ts'
+import { mayTouchAnyKey } from '../transactions/lock-gate.ts'
 
 /** A call that waits in a total order, or runs. */
 export interface Member {
@@ -16,6 +17,8 @@ export interface Member {
   shape: Shape | null
   /** It needs its revision, or its batch has timed out and a second one probably would too. */
   mustRunAlone: boolean
+  /** It is a read whose result was out of order (reads.ts). */
+  isRepeated: boolean
 }
 
 /** What decides with which other calls a call can run. */
@@ -31,6 +34,8 @@ export interface Shape {
   readonly isPlain: boolean
   /** The keys that it may write, if they are in one shard. Alone, it would then be a change of its own to each. */
   readonly writtenKeys: readonly Bytes[]
+  /** The keys of a plain read in one shard that uses no others, and otherwise null. */
+  readonly readKeys: readonly Bytes[] | null
   /** Its estimated work (commands/shared/work.ts). */
   readonly units: number
   readonly bytes: number
@@ -46,6 +51,7 @@ const unknownShape: Shape = {
   mayPublish: false,
   isPlain: false,
   writtenKeys: [],
+  readKeys: null,
   units: 0,
   bytes: 0,
 }
@@ -72,9 +78,10 @@ function findShape(call: Call, host: OrderHost): Shape {
   let mayPublish = false
   let units = 0
   const written: Bytes[] = []
+  let keys: readonly Bytes[] = []
   for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
     const command = host.commands.get(name)!
-    const keys = keysOf(command, args)
+    keys = keysOf(command, args)
     if (keys.length === 0) return unknownShape
     for (const key of keys) shards.push(shardOfSlot(slotOf(key), shardCount))
     if (command.access === 'write') for (const key of keys) written.push(key)
@@ -93,7 +100,9 @@ function findShape(call: Call, host: OrderHost): Shape {
   const isDivided = outer.gather !== undefined && outer.preconditions === undefined
   const isPlain = !hasScript && outer.operations === undefined && (onlyShard !== null || isDivided)
   const writtenKeys = onlyShard === null ? [] : written
-  return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, writtenKeys, units, bytes }
+  const isRead = isPlain && onlyShard !== null && outer.access === 'read' && !mayTouchAnyKey(outer, call.args)
+  const readKeys = isRead ? keys : null
+  return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, writtenKeys, readKeys, units, bytes }
 }
 
 /** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */

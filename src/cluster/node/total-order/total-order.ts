@@ -2,8 +2,8 @@
  * Makes the calls of one connection take effect in the order of their arrival, in whichever shards their keys are.
  *
  * Invariant: the running calls are either all in one shard, whose order they keep (routing/call-order.ts), or they are one *batch*,
- * which is a transaction and takes effect at one instant (batch.ts). Nothing else starts until they have ended. Whatever has taken
- * effect is therefore a prefix of the calls, apart from those that have failed.
+ * which takes effect at one instant: as a transaction (batch.ts), or as reads that are checked afterward (reads.ts). Nothing else
+ * starts until they have ended. Whatever has taken effect is therefore a prefix of the calls, apart from those that have failed.
  *
  *     arrived    a1 · a2 a3 · b1 c1 a4 PUBLISH b2 · c2
  *     runs as    a1 a2 a3, overlapping · one batch of b1 c1 a4 b2 · PUBLISH · c2
@@ -22,6 +22,7 @@ import type { Call, CallQueue, CallReceiver, CallResult, OrderHost } from '../po
 import type { PublishPosition } from '../routing/publish-ticket.ts'
 import { type BatchedCall, runBatch } from './batch.ts'
 import { type Member, shapeOf } from './member.ts'
+import { startReads } from './reads.ts'
 
 export interface OrderedConnection {
   /** Returns null if too many writes are pending. The batch then gets a single attempt. */
@@ -67,7 +68,7 @@ export class TotalOrder implements CallQueue {
   add(host: OrderHost, call: Call, receiver: CallReceiver): void {
     this.host = host
     const mustRunAlone = this.connection.needsRevision?.(call) === true
-    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone })
+    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone, isRepeated: false })
     this.resume()
   }
 
@@ -126,7 +127,7 @@ export class TotalOrder implements CallQueue {
     const members = this.waiting.length === 1 ? [first] : this.nextMembers(first)
     this.callsMax = Math.min(orderedBatchLimits.callsMax, this.callsMax * growth)
     if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
-    else this.startBatch(members)
+    else if (!this.startReads(members)) this.startBatch(members)
     return true
   }
 
@@ -196,6 +197,22 @@ export class TotalOrder implements CallQueue {
         receive(error as Error)
       }
     }
+  }
+
+  /** Returns false if the calls need a transaction. */
+  private startReads(members: readonly Member[]): boolean {
+    if (members.some(({ shape, isRepeated }) => shape!.readKeys === null || isRepeated)) return false
+    this.batch = members
+    const isStarted = startReads(this.host!, members, outcomes => {
+      this.batch = null
+      this.resume()
+      this.remove(outcomes)
+      for (const [i, member] of members.entries())
+        if (i < outcomes.length) member.receiver.receive(outcomes[i]!)
+        else member.isRepeated = true
+    })
+    if (!isStarted) this.batch = null
+    return isStarted
   }
 
   /** Starts nothing if some of the calls fail at once, because the others may then need no batch. */
@@ -274,7 +291,7 @@ export class TotalOrder implements CallQueue {
   }
 
   /** Removes the first waiting calls, and leaves the messages between them. */
-  private remove({ length }: readonly Member[]): void {
+  private remove({ length }: readonly unknown[]): void {
     let left = length
     this.waiting = this.waiting.filter(({ kind }) => kind === 'message' || left-- <= 0)
   }

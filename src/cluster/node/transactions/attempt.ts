@@ -1,3 +1,5 @@
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -11,12 +13,23 @@ import {
   type Read,
   readResponse,
 } from '../../../core/commands/transactions/messages.ts'
+import { conflict } from '../../../core/commands/transactions/participant.ts'
 import type { Piece } from '../../../core/commands/transactions/piece.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
-import { type KeyLocks, noLocks, type Participants } from '../../../core/keyspace/transactions/rows.ts'
+import {
+  aborted,
+  type KeyLocks,
+  noLocks,
+  noShards,
+  type Participants,
+  pieceSteps,
+} from '../../../core/keyspace/transactions/rows.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome } from '../routing/call-outcome.ts'
+import type { Trace } from '../slow-log/trace.ts'
+import type { Finisher } from './finisher.ts'
 import type { Lease } from './leases.ts'
+import { isOnStream } from './lock-gate.ts'
 import {
   type Facts,
   type Finish,
@@ -28,11 +41,10 @@ import {
   startPreparing,
   type Verdict,
 } from './next-steps.ts'
-import type { StepScope } from './steps.ts'
-import { Rejected, type Steps } from './steps.ts'
+import { Rejected, type Resolution, type StepScope, type Steps } from './steps.ts'
 import { argumentsOf, extendDeadline, widthOf } from './width.ts'
 
-/** The points between the steps of the protocol. `committed` is before any FINISH. */
+/** The points between the steps of the protocol. `prepared` is before COMMIT, and `committed` before any FINISH. */
 export type Stage = 'locked' | 'prepared' | 'committed' | 'finished'
 
 /** What the attempts of one transaction share. */
@@ -56,14 +68,17 @@ export interface ShardPiece {
   readonly shard: number
   readonly piece: Piece
   readonly locks?: KeyLocks
+  /** In a parallel commit, the encoded replies that the piece must give. */
+  readonly expected?: Bytes
 }
 
 export interface PrepareOptions {
-  /** 0 only locks, and 1 stores the pieces. */
-  readonly step: 0 | 1
+  readonly step: (typeof pieceSteps)[keyof typeof pieceSteps]
   readonly mayWait: boolean
   readonly isDry: boolean
   readonly frees: boolean
+  /** Gets the size of the participants' replies so far. The error that it may return rejects the transaction. */
+  readonly checkReplies?: ((bytes: number) => RoundhouseError | null) | undefined
 }
 
 /** With less time than this, another attempt is pointless. */
@@ -76,7 +91,7 @@ const finishWait = { factor: 4, msMin: 2_000 } as const
 type Send = (state: Pending) => Promise<CallOutcome<Verdict>>[]
 
 /**
- * One run of two-phase commit, under its own transaction ID. It sends the requests and keeps their responses. next-steps.ts
+ * One run of the commit protocol, under its own transaction ID. It sends the requests and keeps their responses. next-steps.ts
  * makes every decision, and commands/transactions/participant.ts is the shards' side.
  */
 export class Attempt {
@@ -86,9 +101,12 @@ export class Attempt {
   readonly transactionState: TransactionState
   /** The revision of each prepared piece. */
   readonly prepared = new Map<number, number>()
+  /** The pieces of a parallel commit that have met a lock. */
+  readonly conflicting: ShardPiece[] = []
   /** The shards that may hold locks. */
   private readonly contacted = new Set<number>()
   private readonly steps: Steps
+  private readonly finisher: Finisher
   private readonly lease: Lease
   /** When its ID expires, on the monotonic clock. */
   private readonly expiresMs: number
@@ -99,11 +117,17 @@ export class Attempt {
   private isLarge = false
   /** The pieces that a commit applies. */
   private participants: Participants = new Map()
+  /** The participants' shards if this is a parallel commit. */
+  private parallelShards: readonly number[] | null = null
+  /** Whether a piece appends to a stream, for which a consumer may be waiting. */
+  private hasRecords = false
+  private replyBytes = 0
   /** The latest result from the primary shard. */
   private result: CallResult | null = null
 
-  constructor(steps: Steps, state: TransactionState, primary: number) {
+  constructor(steps: Steps, finisher: Finisher, state: TransactionState, primary: number) {
     this.steps = steps
+    this.finisher = finisher
     this.transactionState = state
     this.primary = primary
     const id = Buffer.alloc(16)
@@ -127,19 +151,71 @@ export class Attempt {
    * the error of a shard that is unavailable.
    */
   async prepare(pieces: readonly ShardPiece[], options: PrepareOptions): Promise<Map<number, Bytes>> {
-    const byShard = new Map(pieces.map(each => [each.shard, each]))
-    const shards = [...byShard.keys()]
-    // A transaction that cannot commit must not lock keys in healthy shards, not even briefly.
-    this.steps.requireQuorums([...shards, this.primary])
-    const { held } = this.steps.leases
-    held.add(this.lease)
+    this.begin(pieces)
     const replies = new Map<number, Bytes>()
-    const facts = { hasSession: false, needsReplies: false }
+    await this.prepareAll(pieces, options, replies)
+    const stopped = this.transactionState.onStage(options.step === pieceSteps.locks ? 'locked' : 'prepared')
+    if (stopped !== undefined) {
+      // A coordinator that has stopped renews nothing.
+      const { held } = this.steps.leases
+      held.delete(this.lease)
+      await stopped
+      held.add(this.lease)
+    }
+    return replies
+  }
+
+  /**
+   * Commits the pieces by preparing them all, and returns their encoded replies. Returns null if the attempt was aborted and
+   * another may succeed. No piece waits for a lock, so there is no order to keep. Throws like `prepare`.
+   */
+  async commitInParallel(
+    pieces: readonly ShardPiece[],
+    { frees, checkReplies }: Pick<PrepareOptions, 'frees' | 'checkReplies'>,
+  ): Promise<Map<number, Bytes> | null> {
+    const { primary, transactionState } = this
+    const others = pieces.filter(({ shard }) => shard !== primary)
+    const own = pieces.find(({ shard }) => shard === primary)!
+    const options = { step: pieceSteps.parallel, mayWait: false, isDry: false, frees, checkReplies }
+    const replies = new Map<number, Bytes>()
+    this.begin(pieces)
+    this.parallelShards = others.map(({ shard }) => shard)
+    // Without the primary piece, the earlier ones commit nothing.
+    const earlier = others.splice(0, Math.max(0, pieces.length - this.width))
+    if (earlier.length > 0) await this.prepareAll(earlier, options, replies)
+    transactionState.mayBeApplied = true
+    const state = await this.run({ name: 'completing' }, withoutSession, ({ name }) =>
+      name === 'resolving'
+        ? [this.resolve(emptyBytes)]
+        : [...others, own].map(each => this.prepareOne(each, options, false, replies)),
+    )
+    if (state.name !== 'done') return this.withoutResult(state)
+    // A resolver was faster than the abort.
+    if (replies.size < pieces.length)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    return replies
+  }
+
+  private begin(pieces: readonly ShardPiece[]): void {
+    // A transaction that cannot commit must not lock keys in healthy shards, not even briefly.
+    this.steps.requireQuorums([...pieces.map(({ shard }) => shard), this.primary])
+    this.steps.leases.held.add(this.lease)
     const count = argumentsOf(pieces)
-    this.width = Math.min(this.width, widthOf(this.steps.options, shards.length, count))
+    this.width = Math.min(this.width, widthOf(this.steps.options, pieces.length, count))
     this.isLarge = count > transactionLimits.unpausedArgumentsMax
-    const first = startPreparing(shards, options.mayWait, Math.min(this.width, shards.length))
-    const state = await this.run(first, facts, state => {
+    this.hasRecords ||= pieces.some(({ piece }) =>
+      piece.operations.some(({ command }) => isOnStream({ name: command })),
+    )
+  }
+
+  private async prepareAll(
+    pieces: readonly ShardPiece[],
+    options: PrepareOptions,
+    replies: Map<number, Bytes>,
+  ): Promise<void> {
+    const byShard = new Map(pieces.map(each => [each.shard, each]))
+    const first = startPreparing([...byShard.keys()], options.mayWait, Math.min(this.width, pieces.length))
+    const state = await this.run(first, withoutSession, state => {
       if (state.name === 'releasing') return state.shards.map(shard => this.release(shard))
       assert(state.name === 'preparing', 'nothing is committed while preparing')
       const mayWait = state.mayWait && state.shards.length === 1
@@ -147,14 +223,6 @@ export class Attempt {
     })
     if (state.name === 'aborted') throw state.error
     if (state.name === 'failed') throw state.failure.error
-    const stopped = this.transactionState.onStage(options.step === 0 ? 'locked' : 'prepared')
-    if (stopped !== undefined) {
-      // A coordinator that has stopped renews nothing.
-      held.delete(this.lease)
-      await stopped
-      held.add(this.lease)
-    }
-    return replies
   }
 
   /**
@@ -175,8 +243,12 @@ export class Attempt {
     const state = await this.run({ name: 'committing' }, facts, ({ name }) => [
       name === 'resolving' ? this.resolve(request.note) : this.sendCommit(args, session),
     ])
-    if (state.name === 'done') return this.result
-    transactionState.mayBeApplied &&= state.name === 'failed' && state.failure.status === 'unknown'
+    return state.name === 'done' ? this.result : this.withoutResult(state)
+  }
+
+  /** Throws unless another attempt may succeed. */
+  private withoutResult(state: State): null {
+    this.transactionState.mayBeApplied &&= state.name === 'failed' && state.failure.status === 'unknown'
     if (state.name === 'failed') throw state.failure.error
     return null
   }
@@ -197,21 +269,27 @@ export class Attempt {
       const outcomes = await Promise.all(send(this.state))
       const hasTime = this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
       const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
-      const isCommitPoint = this.state.name === 'committing' && finish === 'commit'
+      const isParallel = this.state.name === 'completing'
+      const isCommitPoint = (isParallel || this.state.name === 'committing') && finish === 'commit'
+      if (isCommitPoint && isParallel)
+        this.participants = new Map(
+          [...this.parallelShards!, this.primary].map(shard => [shard, this.prepared.get(shard)!]),
+        )
       this.state = state
       if (finish !== undefined) this.steps.leases.held.delete(this.lease)
       if (isCommitPoint) await this.transactionState.onStage('committed')
-      if (finish !== undefined) this.finish(finish)
+      if (finish !== undefined) this.finish(finish, !isParallel)
     }
     return this.state
   }
 
   private async prepareOne(
-    { shard, piece, locks = noLocks }: ShardPiece,
-    { step, isDry, frees }: PrepareOptions,
+    given: ShardPiece,
+    { step, isDry, frees, checkReplies }: PrepareOptions,
     mayWait: boolean,
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
+    const { shard, piece, locks = noLocks, expected = emptyBytes } = given
     const { id, primary: primaryShard, transactionState } = this
     if (this.isLarge) await this.steps.pause()
     const args = encodePrepare({
@@ -224,14 +302,22 @@ export class Attempt {
       primaryShard,
       step,
       locks,
+      shards: (shard === primaryShard && this.parallelShards) || noShards,
+      expected,
     })
     this.contacted.add(shard)
     const outcome = await this.steps.call(shard, prepare, args, transactionState)
+    if (outcome.status === 'rejected' && step === pieceSteps.parallel && hasCode(outcome.error, 'CONFLICT'))
+      this.conflicting.push(given)
     if (outcome.status !== 'applied') return outcome
     transactionState.revisions.set(shard, outcome.result.revision)
     const response = readResponse(outcome.result.reply, 1)
     if (response instanceof Error) return { status: 'rejected', error: new Rejected(response) }
+    if (response.numbers[0] === 0) return { status: 'rejected', error: conflict('what it read has changed') }
     this.prepared.set(shard, response.numbers[0]!)
+    if (shard !== primaryShard) this.replyBytes += response.bytes.length
+    const error = checkReplies?.(this.replyBytes)
+    if (error != null) return { status: 'rejected', error: new Rejected(error) }
     replies.set(shard, response.bytes)
     if (transactionState.renewedDeadline !== undefined) this.noteProgress()
     return ok
@@ -271,7 +357,7 @@ export class Attempt {
 
   private async resolve(note: Bytes): Promise<CallOutcome<Verdict>> {
     const { id, primary, transactionState } = this
-    const outcome = await this.steps.resolve(primary, id, transactionState.trace)
+    const outcome = await this.abortUnlessCommitted(transactionState.trace)
     if (outcome.status !== 'applied') return outcome
     const { isCommitted, isForgotten, logClockMs, revision } = outcome.result
     transactionState.primaryClockMs = logClockMs
@@ -281,25 +367,45 @@ export class Attempt {
     return applied('committed')
   }
 
+  /** The attempt must not have been acknowledged. */
+  private async abortUnlessCommitted(trace?: Trace): Promise<CallOutcome<Resolution>> {
+    const { id, primary, steps } = this
+    if (this.parallelShards === null) return await steps.resolve(primary, id, trace)
+    const outcome = await steps.decide(primary, id, aborted, trace)
+    if (outcome.status === 'applied') this.participants = outcome.result.participants
+    return outcome
+  }
+
   /** Runs in the background. A piece that it fails to reach is left to the leader that holds it (resolver.ts). */
-  private finish(how: Finish): void {
-    const { id, steps, contacted } = this
-    const finishAll = async (isCommitted: boolean) => {
-      const finishOne = (shard: number) => {
-        const revision = (isCommitted && this.participants.get(shard)) || 0
-        return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
-      }
-      // Dropping a piece takes no time.
-      const isPaced = isCommitted && contacted.size > this.width
-      const outcomes = await (isPaced ? this.paced(finishOne) : Promise.all([...contacted].map(finishOne)))
-      if (outcomes.every(({ status }) => status === 'applied'))
-        await this.transactionState.onStage('finished')
-    }
-    if (how !== 'resolve') void finishAll(how === 'commit')
-    else if (contacted.size > 0)
-      void steps.resolve(this.primary, id).then(async outcome => {
-        if (outcome.status === 'applied') await finishAll(outcome.result.isCommitted)
+  private finish(how: Finish, isRecorded = true): void {
+    if (how !== 'resolve') void this.finishAll(how === 'commit', isRecorded)
+    else if (this.contacted.size > 0)
+      void this.abortUnlessCommitted().then(async outcome => {
+        if (outcome.status === 'applied') await this.finishAll(outcome.result.isCommitted, true)
       })
+  }
+
+  private async finishAll(isCommitted: boolean, isRecorded: boolean): Promise<void> {
+    const { id, primary, participants, steps, contacted } = this
+    const finishOne = (shard: number) => {
+      const revision = (isCommitted && participants.get(shard)) || 0
+      return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
+    }
+    // Only this way of finishing can record the outcome.
+    const isHeld =
+      isCommitted &&
+      (!isRecorded ||
+        (steps.level >= featureLevels.parallelCommits && isSmall(this.transactionState, this.isLarge)))
+    const isAwaited = (shard: number) => this.hasRecords || steps.options.isWatched?.(shard) === true
+    const holding = isHeld
+      ? this.finisher.finishAll({ id, primary, participants, isRecorded }, isAwaited)
+      : true
+    const rest = [...contacted].filter(shard => !isHeld || !participants.has(shard))
+    // Dropping a piece takes no time.
+    const isPaced = isCommitted && !isHeld && contacted.size > this.width
+    const outcomes = await (isPaced ? this.paced(finishOne) : Promise.all(rest.map(finishOne)))
+    if ((await holding) && outcomes.every(({ status }) => status === 'applied'))
+      await this.transactionState.onStage('finished')
   }
 
   /** Finishes `width` shards at a time. A lease keeps the leaders of the others from finishing them all at once. */
@@ -324,5 +430,9 @@ export class Attempt {
   }
 }
 
+/** Whether all pieces may be applied at once. The limits of a batch bound its work. */
+export const isSmall = ({ batch }: StepScope, isLarge: boolean): boolean => batch !== undefined || !isLarge
+
+const withoutSession = { hasSession: false, needsReplies: false }
 const ok = applied<Verdict>('ok')
 const abandoned = new Error('the attempt was abandoned')

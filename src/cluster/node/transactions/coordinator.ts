@@ -1,5 +1,6 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { incrementItems, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
@@ -22,13 +23,16 @@ import {
 import { Split } from '../../../core/commands/transactions/split.ts'
 import { limits, readLimits } from '../../../core/keyspace/limits.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
-import { Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
+import { Attempt, isSmall, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
 import { Contention, queueKeysOf } from './contention.ts'
 import { withDraws } from './draws.ts'
+import type { Finisher } from './finisher.ts'
+import { HotKeys } from './hot-keys.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readRevisions, readSnapshot } from './snapshot.ts'
 import { Rejected, type StepScope, type Steps } from './steps.ts'
@@ -36,6 +40,7 @@ import { usableReplica } from './trial/local-shard.ts'
 import type { Procedure } from './trial/ports.ts'
 import { TrialScope } from './trial/scope.ts'
 import { TrialRun } from './trial/trial.ts'
+import { argumentsOf } from './width.ts'
 
 export interface SplitRun extends StepScope {
   readonly split: Split
@@ -75,6 +80,8 @@ const optimisticAttemptsMax = 2
 const optimisticArgumentsMax = 16_384
 /** Its attempts that lock only its first key. */
 const firstKeyAttemptsMax = 2
+/** The attempts that commit in the shard of a hot key. They cannot wait for a lock there, and so could starve. */
+const hotKeyAttemptsMax = 3
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
 export class Coordinator {
@@ -82,12 +89,15 @@ export class Coordinator {
   onStage: (stage: Stage) => void | Promise<void> = () => {}
   readonly recent: RecentWrites
   readonly contention = new Contention()
+  readonly hotKeys = new HotKeys()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   readonly admission: Admission
   private readonly steps: Steps
+  private readonly finisher: Finisher
 
-  constructor(steps: Steps) {
+  constructor(steps: Steps, finisher: Finisher) {
     this.steps = steps
+    this.finisher = finisher
     this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
     this.admission = new Admission(steps.options.clock)
   }
@@ -121,37 +131,57 @@ export class Coordinator {
 
   runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
     const state = this.progressOf(run)
-    return this.repeat(state, async () => {
-      const attempt = new Attempt(this.steps, state, run.split.primaryShard)
+    const { split } = run
+    // A retry needs the same primary shard, whose session must store the others' replies. A read is here only if its keys keep changing.
+    const isFree = !run.isRetried && split.statements.some(({ command }) => isWriting(command))
+    const mayChoose = isFree && split.statements.length <= transactionLimits.unpausedArgumentsMax
+    return this.repeat(state, async count => {
+      const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
+      const primary = hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.shardCount()!)
+      const attempt = new Attempt(this.steps, this.finisher, state, primary)
       try {
-        return await this.attemptSplit(run, attempt)
+        return await this.attemptSplit(run, attempt, isFree && count === 0 && hot === null)
       } catch (error) {
         if (!(error instanceof Rejected)) throw error
         attempt.abandon()
         const retried = run.isRetried &&
           run.session !== null && { session: run.session, primary: attempt.primary }
         const stored = await this.reject(error.error, retried || null, state)
-        return stored && storedResultOf(run.split, stored)
+        return stored && storedResultOf(split, stored)
       } finally {
         attempt.abandon()
+        for (const { piece } of attempt.conflicting)
+          this.hotKeys.note(addLocksOf(piece.operations, this.steps.options.commands).keys())
       }
     })
   }
 
-  private async attemptSplit(run: SplitRun, attempt: Attempt): Promise<SplitResult | null> {
+  private async attemptSplit(
+    run: SplitRun,
+    attempt: Attempt,
+    mayBeParallel: boolean,
+  ): Promise<SplitResult | null> {
     const { split, session, takes } = run
     // Claiming its keys in the queue was a pass of its own.
     if (split.statements.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
     const planned = this.piecesOf(split, run.isIndependent, run.batch?.isStepwise)
     const drawing = withDraws(this.steps, planned, attempt.transactionState)
     const pieces = drawing === null ? planned : await drawing
-    const others = pieces.slice(0, -1)
+    const others = pieces.filter(({ shard }) => shard !== attempt.primary)
     const frees = this.frees(pieces)
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
     const isChecked =
       split.mayOverflow && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
+    if (mayBeParallel && !isChecked && this.fitsParallel(run, pieces)) {
+      const replies = await attempt.commitInParallel(pieces, { frees, checkReplies: tooLargeError })
+      if (replies === null) return null
+      const revision = attempt.prepared.get(attempt.primary)!
+      this.noteCommitted(attempt, pieces, revision)
+      const { revisions } = attempt.transactionState
+      return { replies: await this.steps.pass(combine(split, replies)), revision, revisions }
+    }
     const replies = await attempt.prepare(isChecked ? pieces : others, {
-      step: 1,
+      step: pieceSteps.piece,
       mayWait: true,
       isDry: false,
       frees,
@@ -167,9 +197,10 @@ export class Coordinator {
     const value = run.isRetried ? Buffer.concat(shards.map(shard => replies.get(shard)!)) : null
     const isStored = value !== null && (takes || value.length <= limits.sessionReplyBytesMax)
     const note = isStored ? encodeReplies([{ kind: 'value', value }]) : emptyBytes
-    const { piece } = pieces.at(-1)!
-    // The primary is the highest shard, so it may wait without breaking the order of locking.
-    const request = { piece, mayWait: true, isDry: false, frees, takes, expected: emptyBytes, note }
+    const { piece } = pieces.find(({ shard }) => shard === attempt.primary)!
+    // Only the highest shard may wait without breaking the order of locking.
+    const mayWait = attempt.primary === split.primaryShard
+    const request = { piece, mayWait, isDry: false, frees, takes, expected: emptyBytes, note }
     const result = await attempt.commit(request, shards, session)
     if (result === null) return null
     const committed = committedIn(result.reply)
@@ -185,6 +216,11 @@ export class Coordinator {
       revision: result.revision,
       revisions: attempt.transactionState.revisions.set(attempt.primary, result.revision),
     }
+  }
+
+  private fitsParallel(scope: StepScope, pieces: readonly ShardPiece[]): boolean {
+    const isLarge = argumentsOf(pieces) > transactionLimits.unpausedArgumentsMax
+    return this.steps.level >= featureLevels.parallelCommits && pieces.length > 1 && isSmall(scope, isLarge)
   }
 
   private piecesOf(split: Split, isIndependent: boolean, isStepwise = false): ShardPiece[] {
@@ -229,7 +265,7 @@ export class Coordinator {
       const isLarge = scope.argumentCount > optimisticArgumentsMax
       let attempt: Attempt | null = null
       const start = (shards: Iterable<number>) => {
-        attempt ??= new Attempt(this.steps, state, run.retried?.primary ?? Math.max(...shards))
+        attempt ??= new Attempt(this.steps, this.finisher, state, run.retried?.primary ?? Math.max(...shards))
         return attempt
       }
       try {
@@ -262,7 +298,7 @@ export class Coordinator {
 
   private async lock(attempt: Attempt, footprint: Footprint): Promise<void> {
     const pieces = [...footprint].map(([shard, locks]) => ({ shard, piece: emptyPiece, locks }))
-    const options = { step: 0, mayWait: true, isDry: false, frees: true } as const
+    const options = { step: pieceSteps.locks, mayWait: true, isDry: false, frees: true } as const
     await attempt.prepare(pieces.sort(byShard), options)
   }
 
@@ -323,12 +359,28 @@ export class Coordinator {
     }
     const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writtenKeys.size > 0)
     const attempt = start((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
+    const frees = isDry || this.frees(pieces)
+    const expectedOf = (shard: number) => trial.pieces.get(shard)!.expected
+    const mayBeParallel =
+      retried === null &&
+      !isReadOnly &&
+      pieces.some(({ shard }) => shard === attempt.primary) &&
+      // The log has the expected replies of a parallel commit.
+      pieces.every(({ shard }) => expectedOf(shard).length < transactionLimits.largePieceBytes)
+    if (mayBeParallel && this.fitsParallel(state, pieces)) {
+      const expecting = pieces.map(({ shard, piece }) => ({ shard, piece, expected: expectedOf(shard) }))
+      const replies = await attempt.commitInParallel(expecting, { frees })
+      if (replies === null && attempt.conflicting.length > 0) throw conflict('a key is locked')
+      if (replies === null) return null
+      const revision = attempt.prepared.get(attempt.primary)!
+      this.noteCommitted(attempt, pieces, revision)
+      return { reply: result, revision, lagMs: 0 }
+    }
     const reading = pieces.filter(each => each.shard !== attempt.primary && !writing.includes(each))
     const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading
     const others = pieces.filter(each => each.shard !== attempt.primary && !checked.includes(each))
     const prepared = checked.length === 0 ? others : pieces.filter(each => !checked.includes(each))
-    const frees = isDry || this.frees(pieces)
-    const replies = await attempt.prepare(prepared, { step: 1, mayWait: false, isDry, frees })
+    const replies = await attempt.prepare(prepared, { step: pieceSteps.piece, mayWait: false, isDry, frees })
     if (!isRepeated(replies)) return null
     // All other keys, also those at the primary shard, are locked from before this snapshot until the transaction ends. It can
     // therefore take effect at the instant of the snapshot, whatever happens to these keys afterward (as in Silo).
@@ -367,7 +419,7 @@ export class Coordinator {
     if (retried === null) throw error
     const flags = { mayWait: false, isDry: true, frees: true, takes: true }
     const request = { ...flags, piece: emptyPiece, expected: emptyBytes, note: noteOf(error) }
-    return new Attempt(this.steps, state, retried.primary).commit(request, [], retried.session)
+    return new Attempt(this.steps, this.finisher, state, retried.primary).commit(request, [], retried.session)
   }
 
   /** Repeats an attempt that returns null or throws CONFLICT. */
@@ -457,14 +509,17 @@ function noteOf(result: Reply | RoundhouseError): Bytes {
   return encodeReplies(result instanceof Error ? [nil, rejectedReply(result)] : [result])
 }
 
-/** Throws REPLY_TOO_LARGE. The margin covers the framing of a reply that is within the limit. */
-function checkTotal(replies: ReadonlyMap<number, Bytes>, max: number = limits.replyBytesMax): void {
+/** The margin covers the framing of a reply that is within the limit. */
+function tooLargeError(bytes: number, max: number = limits.replyBytesMax): RoundhouseError | null {
+  if (bytes <= max + 512 * 1024) return null
+  return new RoundhouseError('REPLY_TOO_LARGE', { max, hint: 'ask for fewer keys at once' })
+}
+
+/** Throws REPLY_TOO_LARGE. */
+function checkTotal(replies: ReadonlyMap<number, Bytes>, max?: number): void {
   const bytes = [...replies.values()].reduce((sum, { length }) => sum + length, 0)
-  if (bytes > max + 512 * 1024)
-    throw new RoundhouseError('REPLY_TOO_LARGE', {
-      max,
-      hint: 'ask for fewer keys at once',
-    })
+  const error = tooLargeError(bytes, max)
+  if (error !== null) throw error
 }
 
 function* combine(split: Split, replies: ReadonlyMap<number, Bytes>): Pausable<Reply[]> {

@@ -38,6 +38,14 @@ export interface GatedCall {
   readonly done: (outcome: CallOutcome) => void
 }
 
+/** The FINISH requests that wait at this node (finisher.ts). */
+export interface HeldFinishes {
+  /** Sends those that can share the shard's next entry at no further cost. */
+  releaseReady(shard: number): void
+  /** Returns false if there were none. */
+  releaseAll(shard: number): boolean
+}
+
 interface Needs {
   readonly locks: Map<string, boolean>
   /** The transaction that the request belongs to, or ''. */
@@ -71,6 +79,7 @@ export class LockGate {
   /** Only shards with requests in the gate have a queue. */
   private readonly queues = new Map<Replica, ShardQueue>()
   readonly counters = { waits: 0 }
+  finishes: HeldFinishes | null = null
 
   constructor(clock: Clock, table: CommandTable) {
     this.clock = clock
@@ -86,7 +95,7 @@ export class LockGate {
   }
 
   enter(replica: Replica, call: GatedCall): void {
-    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this.counters)
+    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this)
     this.queues.set(replica, queue)
     queue.enter(call)
   }
@@ -94,6 +103,10 @@ export class LockGate {
   /** Called when the replica has applied entries. */
   progressed(replica: Replica): void {
     if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
+  }
+
+  hasWaiters(replica: Replica): boolean {
+    return this.queues.get(replica)?.hasWaiters === true
   }
 
   /** The IDs of the transactions whose PREPARE has had to wait in the shard and is not settled yet. */
@@ -121,7 +134,7 @@ class ShardQueue {
   private readonly replica: Replica
   private readonly clock: Clock
   private readonly table: CommandTable
-  private readonly counters: LockGate['counters']
+  private readonly gate: Pick<LockGate, 'counters' | 'finishes'>
   /** The keys of the waiting requests. */
   private wanted = new KeyClaims<Waiter>()
   private areAllKeysWanted = false
@@ -141,11 +154,15 @@ class ShardQueue {
   /** Otherwise requests have waited only for a new leader to apply its log. */
   private hasMetLock = false
 
-  constructor(replica: Replica, clock: Clock, table: CommandTable, counters: LockGate['counters']) {
+  constructor(replica: Replica, clock: Clock, table: CommandTable, gate: ShardQueue['gate']) {
     this.replica = replica
     this.clock = clock
     this.table = table
-    this.counters = counters
+    this.gate = gate
+  }
+
+  get hasWaiters(): boolean {
+    return this.waiting.length > 0
   }
 
   get isIdle(): boolean {
@@ -186,17 +203,24 @@ class ShardQueue {
       wantsAllKeys: false,
       sinceMs: null,
     }
+    if (!isRead) this.gate.finishes?.releaseReady(this.replica.group)
     const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (queue !== undefined) {
       queue.behind++
       waiter.sinceMs = this.clock.now()
       this.waiting.push(waiter)
-    } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
+    } else if (!this.isBlocked(waiter) || (this.hurry() && !this.isBlocked(waiter)))
+      this.submit(waiter, false)
     // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
     else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
-      this.counters.waits++
+      this.gate.counters.waits++
       this.wait(waiter)
     } else waiter.done(lockConflict())
+  }
+
+  /** No request waits for a FINISH that is only held back. Returns whether there was one. */
+  private hurry(): boolean {
+    return this.gate.finishes?.releaseAll(this.replica.group) === true
   }
 
   private finish({ located, submit, done }: GatedCall): void {
@@ -246,6 +270,7 @@ class ShardQueue {
     if (waiter.located.command === prepare) this.delayedPrepares.add(waiter)
     this.areAllKeysWanted ||= waiter.wantsAllKeys
     this.lead(waiter)
+    this.hurry()
   }
 
   private endWait(waiter: Waiter): void {
@@ -321,7 +346,7 @@ class ShardQueue {
   }
 
   private waitInPlace(waiter: Waiter): void {
-    this.counters.waits++
+    this.gate.counters.waits++
     this.wait(waiter)
     this.waiting.sort((a, b) => a.arrival - b.arrival)
     this.advanceSoon()
@@ -405,7 +430,7 @@ export function needsGate(command: Command): boolean {
   return isOnAllKeys(command) || isOnStream(command)
 }
 
-export const isOnStream = ({ name }: Command) => name.startsWith('STREAM.')
+export const isOnStream = ({ name }: Pick<Command, 'name'>) => name.startsWith('STREAM.')
 
 const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
 

@@ -1,9 +1,9 @@
 /**
- * The coordinator's side of two-phase commit, as a pure function from a state and the outcomes of its requests to the next
+ * The coordinator's side of the commit protocol, as a pure function from a state and the outcomes of its requests to the next
  * steps. attempt.ts sends the requests, and docs/internals/transactions.md explains the protocol.
  *
- * Invariant: a piece is dropped only if no COMMIT can take effect, because none was sent or because the primary shard has
- * recorded the outcome. A COMMIT that is still on its way can therefore never commit a transaction that has lost a piece.
+ * Invariant: a piece is dropped only if the transaction cannot commit, because some piece was never sent or because the primary
+ * shard has recorded the outcome. A piece that is still on its way can therefore never commit a transaction that has lost another.
  */
 
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
@@ -26,7 +26,9 @@ export type Pending =
   | { readonly name: 'releasing'; readonly shards: readonly number[]; readonly next: State }
   /** COMMIT at the primary shard. */
   | { readonly name: 'committing' }
-  /** RESOLVE at the primary shard, after COMMIT has ended with `cause`. */
+  /** PREPARE at the remaining shards of a parallel commit, of which the primary shard is the last. */
+  | { readonly name: 'completing' }
+  /** RESOLVE at the primary shard, or DECIDE in a parallel commit, after the last step has ended with `cause`. */
   | { readonly name: 'resolving'; readonly cause: Failure }
   /** COMMIT again, to get the replies that the session has stored. */
   | { readonly name: 'fetching' }
@@ -95,6 +97,8 @@ export function nextSteps(state: Pending, outcomes: Outcomes, facts: Facts): Nex
     }
     case 'committing':
       return afterCommit(outcomes[0]!, facts)
+    case 'completing':
+      return afterCompleting(outcomes, facts)
     case 'resolving':
       return afterResolve(state.cause, outcomes[0]!, facts)
     case 'fetching':
@@ -159,6 +163,19 @@ function afterCommit(outcome: CallOutcome<Verdict>, { hasSession, hasTime }: Fac
         ? { state: { name: 'resolving', cause: outcome } }
         : { state: failed(outcome), finish: 'resolve' }
   }
+}
+
+function afterCompleting(outcomes: Outcomes, { hasTime }: Facts): NextSteps {
+  const failures = outcomes.filter(isFailure)
+  if (failures.length === 0) return { state: { name: 'done' }, finish: 'commit' }
+  const unsent = failures.find(({ status }) => status === 'notSent')
+  if (unsent !== undefined) return { state: failed(unsent), finish: 'abort' }
+  const primary = outcomes.at(-1)!
+  if (primary.status === 'unknown' && !hasTime) return { state: failed(primary), finish: 'resolve' }
+  // Another copy of a rejected PREPARE may still succeed, so only a recorded abort makes a failure final.
+  const cause =
+    failures.find(failure => failure.status === 'rejected' && !isConflict(failure)) ?? failures[0]!
+  return { state: { name: 'resolving', cause } }
 }
 
 function afterResolve(cause: Failure, outcome: CallOutcome<Verdict>, facts: Facts): NextSteps {

@@ -3,11 +3,13 @@ import { forget, list } from '../../../core/commands/transactions/commands.ts'
 import { decodeIds, encodeIds } from '../../../core/commands/transactions/messages.ts'
 import type { OverdueLocks } from '../../../core/gossip/member.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
-import { deadlineOf, outcomesIn } from '../../../core/keyspace/transactions/rows.ts'
+import type { Holder } from '../../../core/keyspace/transactions/locks.ts'
+import { deadlineOf, outcomesIn, pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { renewalMs } from './leases.ts'
 import type { LockGate } from './lock-gate.ts'
+import { recover } from './recovery.ts'
 import type { Steps } from './steps.ts'
 
 /** The outcomes that one entry removes. */
@@ -44,6 +46,8 @@ export class Resolver {
   private hasNewPieces = true
   private reviewedMs = 0
   private readonly resolving = new Set<string>()
+  /** By ID. The pieces of a transaction share one, because it may ask all their shards. */
+  private readonly recoveries = new Map<string, ReturnType<typeof recover>>()
   private readonly forgetting = new Set<number>()
   private forgottenMs = 0
 
@@ -103,15 +107,15 @@ export class Resolver {
     const waits = new Map<string, number>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
-      for (const [id, { primaryShard, writeBytes }] of replica.locks.holders.entries()) {
+      for (const [id, holder] of replica.locks.holders.entries()) {
         const name = `${replica.group} ${id}`
         const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: this.waits.get(name) ?? -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
         // The pieces of a large transaction take turns (width.ts), so the calls that wait for its locks are in a queue that moves.
-        if (this.renewed.has(id) && writeBytes >= transactionLimits.largePieceBytes) replica.noteBusy()
+        if (this.renewed.has(id) && holder.writeBytes >= transactionLimits.largePieceBytes) replica.noteBusy()
         if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
-          void this.resolve(name, replica.group, primaryShard, id)
+          void this.resolve(name, replica.group, id, holder)
       }
       // In a busy shard, a PREPARE may wait beyond its deadline, after which a live coordinator sends no renewals.
       for (const id of replica.suspendsDeadlines ? [] : this.gate.delayedPrepares(replica)) {
@@ -126,18 +130,31 @@ export class Resolver {
   }
 
   /** If a shard is unavailable, the next review tries again. */
-  private async resolve(name: string, shard: number, primary: number, id: string): Promise<void> {
+  private async resolve(
+    name: string,
+    shard: number,
+    id: string,
+    { primaryShard: primary, step }: Holder,
+  ): Promise<void> {
     if (this.resolving.has(name) || this.resolving.size >= resolutionsInFlightMax) return
     // Pieces that cannot be resolved must not use up the limit.
     if (this.steps.isUnreachable(primary)) return
     this.resolving.add(name)
-    const resolved = await this.steps.resolve(primary, id)
+    if (!this.recoveries.has(id))
+      this.recoveries.set(
+        id,
+        recover(this.steps, primary, id).finally(() => this.recoveries.delete(id)),
+      )
+    const resolved = await this.recoveries.get(id)!
     if (resolved.status === 'applied') {
-      const revision = resolved.result.participants.get(shard) ?? 0
+      const { participants } = resolved.result
+      const revision = participants.get(shard) ?? 0
       const { status } = await this.steps.finish(shard, {
         id,
         verdict: revision > 0 ? 'commit' : 'abort',
         revision,
+        // The coordinator may still be sending this PREPARE. Without a record here, it would commit the new piece as well.
+        participants: revision > 0 && step === pieceSteps.parallel ? participants : undefined,
       })
       if (status === 'applied') this.counters.resolved++
     }

@@ -2,6 +2,7 @@
 
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
+import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
@@ -11,6 +12,7 @@ import { hasGroup } from '../../../core/commands/redis-streams/xread.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import {
   commit,
+  decide,
   draw,
   finish,
   forget,
@@ -21,18 +23,21 @@ import {
 } from '../../../core/commands/transactions/commands.ts'
 import {
   decodeCommit,
+  decodeDecide,
   decodeDraw,
   decodeFinish,
   decodePrepare,
   decodeRead,
+  encodeDecide,
   encodeFinish,
   encodeIds,
   type Finish,
   markAsOfBatch,
   readResponse,
+  standings,
 } from '../../../core/commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../../core/commands/transactions/transfer.ts'
-import { decodeOutcome, type Outcome } from '../../../core/keyspace/transactions/rows.ts'
+import { aborted, decodeOutcome, type Outcome, readShards } from '../../../core/keyspace/transactions/rows.ts'
 import { levelIn } from '../../../core/metadata/feature-level.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import type { SizeCheckOptions } from '../eviction/size-check.ts'
@@ -50,6 +55,8 @@ export interface TransactionOptions extends ShardCallsOptions, Pick<SizeCheckOpt
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs?: () => number
   readonly recentWritesBytesMax?: number | undefined
+  /** Whether a watch or a blocked pop on any node may be waiting for changes of the shard. */
+  readonly isWatched?: (shard: number) => boolean
 }
 
 /** A piece was rejected, or a procedure failed. Unlike a failure to reach a shard, this is the transaction's result. */
@@ -66,6 +73,8 @@ export class Rejected extends Error {
 export interface Resolution extends Outcome {
   /** The primary shard has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
   readonly isForgotten: boolean
+  /** Set instead of an outcome if the shard has a piece of a parallel commit. See `PreparedPiece`. */
+  readonly prepared: { readonly revision: number; readonly shards: readonly number[] } | null
   readonly logClockMs: number
   readonly revision: number
 }
@@ -186,10 +195,27 @@ export class Steps {
     return this.shards.isPartitioned(shard)
   }
 
+  /** The node that most likely leads the shard, which may be this one. */
+  leaderOf(shard: number): string | undefined {
+    const { host, nodeId, candidates } = this.options
+    const replica = host.group(shard)
+    return replica?.isLeader === true ? nodeId : (replica?.leaderNode ?? candidates(shard)[0])
+  }
+
   /** Throws NO_LEADER if a call to one of the shards would. */
   requireQuorums(shards: readonly number[]): void {
     for (const shard of shards)
       if (this.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
+  }
+
+  /** Counts work that leads to further steps as one in flight. */
+  async during<Result>(work: Promise<Result>): Promise<Result> {
+    this.inFlight++
+    try {
+      return await work
+    } finally {
+      this.inFlight--
+    }
   }
 
   /** Waits for the steps in flight, so that a node that stops leaves no locks for the resolver. */
@@ -202,15 +228,20 @@ export class Steps {
     return this.call(shard, finish, encodeFinish(request), scope)
   }
 
-  /** Returns the transaction's outcome. If it had none, it is now aborted. */
-  async resolve(primary: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
-    const outcome = await this.call(primary, resolve, encodeIds([id]), { ...unscoped, trace })
-    if (outcome.status !== 'applied') return outcome
-    const { reply, revision } = outcome.result
-    const response = readResponse(reply, 2)
-    if (response instanceof Error) return { status: 'rejected', error: response }
-    const [logClockMs = 0, forgotten] = response.numbers
-    return applied({ ...decodeOutcome(response.bytes), isForgotten: forgotten === 1, logClockMs, revision })
+  /** Returns the shard's outcome of the transaction. If it had none, and no piece of a parallel commit, it now has an abort. */
+  resolve(shard: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    return this.call(shard, resolve, encodeIds([id]), { ...unscoped, trace }).then(resolutionOf)
+  }
+
+  /** Returns the outcome of a parallel commit, which is the proposed one unless it had another. */
+  decide(
+    primary: number,
+    id: string,
+    { isCommitted, participants }: Outcome,
+    trace?: Trace,
+  ): Promise<CallOutcome<Resolution>> {
+    const args = encodeDecide({ id, isCommitted, participants })
+    return this.call(primary, decide, args, { ...unscoped, trace }).then(resolutionOf)
   }
 
   /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */
@@ -225,6 +256,7 @@ export class Steps {
     )
       throw invalid(command.name, 'one request for one data shard')
     if (command === finish) decodeFinish(args)
+    if (command === decide) decodeDecide(args)
     const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
     const isLarge = args[0]!.length > unpausedBytesMax
     if (isLarge) await this.pause()
@@ -243,4 +275,24 @@ export class Steps {
     if (command.name !== name || command.operations !== undefined || command.mayBeAtomic === false)
       throw invalid(`${name} in a transaction`, 'commands on keys')
   }
+}
+
+function resolutionOf(outcome: CallOutcome): CallOutcome<Resolution> {
+  if (outcome.status !== 'applied') return outcome
+  const { reply, revision } = outcome.result
+  const response = readResponse(reply, 2)
+  if (response instanceof Error) return { status: 'rejected', error: response }
+  const [logClockMs = 0, index = 0] = response.numbers
+  const standing = standings[index]
+  const reader = new ByteReader(response.bytes)
+  const prepared = standing === 'prepared' ? { revision: reader.varint(), shards: readShards(reader) } : null
+  const { isCommitted, participants } = prepared === null ? decodeOutcome(response.bytes) : aborted
+  return applied({
+    isCommitted,
+    participants,
+    isForgotten: standing === 'forgotten',
+    prepared,
+    logClockMs,
+    revision,
+  })
 }

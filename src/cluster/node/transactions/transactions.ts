@@ -25,6 +25,7 @@ import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { Coordinator, type ProcedureRun, type SplitResult } from './coordinator.ts'
 import { drawnCountOf } from './draws.ts'
+import { Finisher } from './finisher.ts'
 import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
@@ -58,6 +59,7 @@ export class Transactions {
   readonly steps: Steps
   readonly coordinator: Coordinator
   readonly resolver: Resolver
+  readonly finisher: Finisher
   private readonly options: TransactionOptions
   private readonly shards: ShardCalls
   private readonly scheduler: Scheduler
@@ -67,7 +69,9 @@ export class Transactions {
     this.options = options
     this.shards = shards
     this.steps = new Steps(options, shards)
-    this.coordinator = new Coordinator(this.steps)
+    this.finisher = new Finisher(this.steps, shards.gate)
+    shards.gate.finishes = this.finisher
+    this.coordinator = new Coordinator(this.steps, this.finisher)
     this.scheduler = new Scheduler(this.coordinator, this.steps)
     this.resolver = new Resolver(this.steps, shards.gate)
   }
@@ -92,7 +96,10 @@ export class Transactions {
     this.resolver.renew(this.steps.leases.renew())
     this.resolver.review()
     this.coordinator.recent.age()
-    if (++this.reviews % reviewsPerContention === 0) this.coordinator.contention.age()
+    if (++this.reviews % reviewsPerContention === 0) {
+      this.coordinator.contention.age()
+      this.coordinator.hotKeys.age()
+    }
     this.scheduler.review()
   }
 

@@ -45,8 +45,8 @@ export interface WatchesOptions extends StartPositionsOptions, LongPollsOptions 
   readonly host: Pick<Host, 'readable' | 'all' | 'touch'>
   /** Overrides `watchLimits.nodeBytesMax`. */
   readonly ringsBytesMax?: number | undefined
-  /** A watch has opened that makes `reportsExpiries` true. */
-  readonly onExpiryListener?: () => void
+  /** A watch is about to open. */
+  readonly onOpen?: (shards: readonly number[], reportsExpiries: boolean) => void
 }
 
 export const watchLimits = {
@@ -129,6 +129,10 @@ export class Watches implements WatchService, WatchOwner {
     return this.watches.size
   }
 
+  get watchedShards(): Iterable<number> {
+    return this.shards.keys()
+  }
+
   get reportsExpiries(): boolean {
     return this.expiryListeners.size > 0
   }
@@ -150,6 +154,7 @@ export class Watches implements WatchService, WatchOwner {
     const given = from === null ? null : positionsFrom(from, shards, shardCount)
     const isCounted = options.isInternal !== true
     if (isCounted) this.reserve(shards.length)
+    this.options.onOpen?.(shards, options.ignoresExpiry !== true)
     try {
       const positions =
         given === null
@@ -159,10 +164,9 @@ export class Watches implements WatchService, WatchOwner {
       const watch = this.start(target, positions, options)
       if (isCounted) this.counted.add(watch)
       if (options.isPrompt) this.prompt.add(watch)
-      if (options.ignoresExpiry !== true) {
-        this.expiryListeners.add(watch)
-        this.options.onExpiryListener?.()
-      }
+      if (options.ignoresExpiry !== true) this.expiryListeners.add(watch)
+      // Finding the positions may have outlasted the announcement.
+      this.options.onOpen?.(shards, options.ignoresExpiry !== true)
       return watch
     } catch (error) {
       if (isCounted) this.release(shards.length)

@@ -234,6 +234,11 @@ export class Replica {
     return this.machine.locks
   }
 
+  /** See `StateMachine.hasChanged`. */
+  hasChanged(key: string, sinceRevision: number, sinceMs: number): boolean {
+    return this.machine.hasChanged(key, sinceRevision, sinceMs)
+  }
+
   get sizes(): DatabaseSizes {
     return this.machine.sizes
   }

@@ -53,7 +53,7 @@ export function checkBrief(
 ): RoundhouseError | null {
   const { command, args } = operations[0]!
   const { piece } = command === prepare.name ? decodePrepare(args) : decodeCommit(args)
-  if (!piece.operations.some(each => dependsOnData(table.get(each.command)!))) return null
+  if (!piece.operations.some(each => dependsOnData(table.get(each.command)!, each.args))) return null
   // A copy of a COMMIT that was applied gets its replies from the session.
   if (session !== null && machine.checkSession(session, machine.logClockMs).kind !== 'new') return null
   const trying: Command = { ...readPiece, run: keyspace => participantOf(keyspace).tryOut(piece) }
@@ -62,5 +62,9 @@ export function checkBrief(
 }
 
 /** The arguments of any other command bound its work and its reply. */
-const dependsOnData = ({ access, takes, isReplyLong, mayBeLarge }: Command) =>
-  access === 'read' || takes === true || isReplyLong === true || mayBeLarge === true
+const dependsOnData = (
+  { access, takes, isReplyLong, mayBeLarge, isBlind }: Command,
+  args: readonly Bytes[],
+) =>
+  isBlind?.(args) !== true &&
+  (access === 'read' || takes === true || isReplyLong === true || mayBeLarge === true)

@@ -11,7 +11,7 @@ const admitted: ReadonlySet<string> = new Set([
   'SHARD.HOLD', 'SHARD.RELEASE', 'KEY.RAISE', 'IMAGE.OPEN', 'IMAGE.MERGE', 'IMAGE.PRUNE', 'IMAGE.CLOSE', 'STREAM.LOAD', 'STREAM.LOADED',
   'STREAM.INFO', 'STREAM.GONE', 'STREAM.DROP', 'GROUP.LIST', 'GROUP.LOAD', 'GROUP.RESET', 'GROUP.DELETE', 'FENCE.SET',
   // The end of the transactions that were prepared before the hold.
-  'TXN.FINISH', 'TXN.RESOLVE', 'TXN.FORGET', 'TXN.LIST',
+  'TXN.FINISH', 'TXN.RESOLVE', 'TXN.DECIDE', 'TXN.FORGET', 'TXN.LIST',
   // The archive must continue, and confirms each leader with a read of nothing.
   'SHARD.CONFIRM',
   // Upkeep, which deletes only what is due in either state. Eviction is missing, because a database is larger until it is pruned.

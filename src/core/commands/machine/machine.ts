@@ -206,6 +206,11 @@ export class StateMachine {
     return this.participant.removals.revisions
   }
 
+  /** Whether a key of database 0 may have changed or expired since an earlier revision and log clock. */
+  hasChanged(key: string, sinceRevision: number, sinceMs: number): boolean {
+    return this.participant.hasChanged(key, sinceRevision, sinceMs, this.clockMs)
+  }
+
   /** Raft index of the last VERIFY entry applied by this instance, or 0. */
   get marked(): number {
     return this.markedIndex

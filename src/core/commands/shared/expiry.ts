@@ -50,6 +50,9 @@ export function absoluteMs(
   throw new RoundhouseError('INVALID_EXPIRE', { command, what: `${amount} is too far ahead` })
 }
 
+/** Whether `absoluteMs` accepts the amount in every unit and at every time. */
+export const isAlwaysValid = (amount: bigint): boolean => amount < 2n ** 42n
+
 /** Reads a time that `prepare` wrote. */
 export function readAbsoluteMs(bytes: Bytes): number {
   const ms = parseSafeInteger(bytes)

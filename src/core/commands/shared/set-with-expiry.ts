@@ -1,6 +1,6 @@
 import { type Command, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
-import { absoluteMs, parseExpiry, readAbsoluteMs, type TimeUnit } from './expiry.ts'
+import { absoluteMs, isAlwaysValid, parseExpiry, readAbsoluteMs, type TimeUnit } from './expiry.ts'
 import { integerBytes } from './integer.ts'
 import { done } from './replies.ts'
 
@@ -13,6 +13,7 @@ export function setWithExpiry(name: string, unit: TimeUnit, unitName: string): C
     redis: { since: unit.ms === 1n ? '2.6.0' : '2.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
     events: 'set expire',
     rights: writeOnly,
+    isBlind: args => isAlwaysValid(parseExpiry(name, args[1]!)),
     check: args => void parseExpiry(name, args[1]!),
     prepare: ([key, amount, value], context) => [
       key!,

@@ -3,7 +3,14 @@ import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toUpperName } from '../../../base/lib/bytes.ts'
 import { write } from '../command.ts'
 import { hasWord, readWrite, writeOnly } from '../rights.ts'
-import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs, type TimeUnit } from '../shared/expiry.ts'
+import {
+  absoluteMs,
+  expiryUnits,
+  isAlwaysValid,
+  parseExpiry,
+  readAbsoluteMs,
+  type TimeUnit,
+} from '../shared/expiry.ts'
 import { integerBytes, revisionOf } from '../shared/integer.ts'
 import { done, notDone, valueOrNil } from '../shared/replies.ts'
 
@@ -19,6 +26,12 @@ export const set = write({
   rights: args => (args.length > 2 && hasWord(args, 2, ['GET', 'IFEQ']) ? readWrite : writeOnly),
   events: args => (args.length > 2 && expires(args) ? 'set expire' : 'set'),
   takes: true,
+  isBlind(args) {
+    const { expiry, condition, get } = optionsOf(args)
+    return (
+      condition === null && !get && (expiry === null || expiry === 'keep' || isAlwaysValid(expiry.amount))
+    )
+  },
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
   check(args) {
     optionsOf(args)

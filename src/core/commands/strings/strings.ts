@@ -67,6 +67,7 @@ const mset = write({
   keys: 'alternate',
   redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'ok' },
   gather: () => done,
+  isBlind: () => true,
   run(keyspace, args) {
     for (let i = 0; i < args.length; i += 2) keyspace.putString(args[i]!, args[i + 1]!, null)
     return done

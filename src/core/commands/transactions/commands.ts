@@ -1,11 +1,13 @@
 /** The steps of transactions across shards. Only nodes send them; participant.ts implements them. */
 
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { runToEnd } from '../../../base/lib/pausable.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { type Command, read, write } from '../command.ts'
 import {
   decodeCommit,
+  decodeDecide,
   decodeDraw,
   decodeFinish,
   decodeIds,
@@ -54,10 +56,22 @@ export const finish = write({
 export const resolve = write({
   ...step,
   name: 'TXN.RESOLVE',
-  summary: 'Returns the outcome of a transaction, and aborts it if it has none',
+  summary: 'Returns the outcome of a transaction, and aborts it unless it has committed or may have',
   frees: true,
   run: (keyspace, [id]) =>
     participantOf(keyspace).resolve(toLatin1(id!).padEnd(transactionIdBytes).slice(0, transactionIdBytes)),
+})
+
+export const decide = write({
+  ...step,
+  name: 'TXN.DECIDE',
+  summary: 'Records the outcome of a parallel commit unless it has one, and returns the outcome',
+  since: featureLevels.parallelCommits,
+  frees: true,
+  run(keyspace, args) {
+    const request = decodeDecide(args)
+    return participantOf(keyspace).resolve(request.id, request)
+  },
 })
 
 export const forget = write({
@@ -93,7 +107,7 @@ export const list = read({
   run: keyspace => ({ kind: 'value', value: encodeIds(participantOf(keyspace).locks.holders.keys())[0]! }),
 })
 
-const steps: readonly Command[] = [prepare, commit, finish, resolve, forget, readPiece, draw, list]
+const steps: readonly Command[] = [prepare, commit, finish, resolve, decide, forget, readPiece, draw, list]
 
 export const stepsByName: ReadonlyMap<string, Command> = new Map(steps.map(each => [each.name, each]))
 

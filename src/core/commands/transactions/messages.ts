@@ -10,14 +10,19 @@ import type { SessionUse } from '../../keyspace/sessions.ts'
 import {
   flagDrawn,
   type KeyLocks,
+  noShards,
+  type Outcome,
   type Participants,
+  pieceSteps,
   readLocks,
   readParticipants,
+  readShards,
   transactionArena,
   transactionIdBytes,
   workFlagsAt,
   writeLocks,
   writeParticipants,
+  writeShards,
 } from '../../keyspace/transactions/rows.ts'
 import type { Reply } from '../command.ts'
 import { rejectionIn } from '../server/exec.ts'
@@ -41,6 +46,9 @@ export interface Prepare extends PieceRequest {
   readonly step: number
   /** Keys to lock in addition to those that the piece accesses. */
   readonly locks: KeyLocks
+  /** Only in a parallel commit. See `PreparedPiece.shards` and `Commit.expected`. */
+  readonly shards?: readonly number[]
+  readonly expected?: Bytes
   /**
    * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
    * applied here, nothing is prepared and the response has revision 0.
@@ -70,7 +78,23 @@ export interface Finish {
   readonly id: string
   readonly verdict: (typeof verdicts)[number]
   readonly revision: number
+  /** All pieces of a parallel commit that the primary shard may not have recorded yet. The shard then records it too. */
+  readonly participants?: Participants | undefined
 }
+
+export interface Decide extends Outcome {
+  readonly id: string
+}
+
+/** The first numbers of the response to RESOLVE and DECIDE are the log clock and the index of one of these. */
+export const standings = [
+  /** The outcome follows. */
+  'decided',
+  /** The shard has neither an outcome nor a piece, and the deadline has passed. It may have removed the outcome. */
+  'forgotten',
+  /** It has a piece of a parallel commit and no outcome. The piece's revision and its `shards` follow. */
+  'prepared',
+] as const
 
 const sessionIdBytes = 16
 
@@ -123,7 +147,7 @@ function readRequest(reader: ByteReader): PieceRequest {
 }
 
 /** Throws INVALID_ARGUMENT. */
-function decode<Request>(args: readonly Bytes[], read: (reader: ByteReader) => Request): Request {
+export function decode<Request>(args: readonly Bytes[], read: (reader: ByteReader) => Request): Request {
   try {
     const reader = new ByteReader(args[0] ?? emptyBytes)
     const request = read(reader)
@@ -140,7 +164,10 @@ export function encodePrepare(request: Prepare): Bytes[] {
   writer.varint(request.primaryShard)
   writer.varint(request.step)
   writeLocks(writer, request.locks)
-  if (request.unless !== undefined) {
+  if (request.step === pieceSteps.parallel) {
+    writeShards(writer, request.shards ?? noShards)
+    writer.sized(request.expected ?? emptyBytes)
+  } else if (request.unless !== undefined) {
     writer.raw(request.unless.id)
     writer.varint(request.unless.sequence)
   }
@@ -153,8 +180,12 @@ export function decodePrepare(args: readonly Bytes[]): Prepare {
     const primaryShard = reader.varint()
     const step = reader.varint()
     const locks = readLocks(reader)
-    const unless = reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() }
-    return { id, mayWait, isDry, frees, takes, piece, primaryShard, step, locks, unless }
+    const isParallel = step === pieceSteps.parallel
+    const shards = isParallel ? readShards(reader) : noShards
+    const expected = isParallel ? reader.sized() : emptyBytes
+    const unless =
+      isParallel || reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() }
+    return { id, mayWait, isDry, frees, takes, piece, primaryShard, step, locks, shards, expected, unless }
   })
 }
 
@@ -197,11 +228,12 @@ export function encodeDraw(piece: Piece): Bytes[] {
 
 export const decodeDraw = (args: readonly Bytes[]): Piece => decode(args, readPiece)
 
-export function encodeFinish({ id, verdict, revision }: Finish): Bytes[] {
+export function encodeFinish({ id, verdict, revision, participants }: Finish): Bytes[] {
   const writer = new ByteWriter()
   writer.latin1(id)
   writer.byte(verdicts.indexOf(verdict))
   writer.varint(revision)
+  if (participants !== undefined) writeParticipants(writer, participants)
   return [writer.finish(transactionArena)]
 }
 
@@ -210,8 +242,25 @@ export function decodeFinish(args: readonly Bytes[]): Finish {
     const id = reader.latin1(transactionIdBytes)
     const verdict = verdicts[reader.byte()]
     if (verdict === undefined) throw new Malformed('unknown verdict')
-    return { id, verdict, revision: reader.varint() }
+    const revision = reader.varint()
+    return { id, verdict, revision, participants: reader.isAtEnd ? undefined : readParticipants(reader) }
   })
+}
+
+export function encodeDecide({ id, isCommitted, participants }: Decide): Bytes[] {
+  const writer = new ByteWriter()
+  writer.latin1(id)
+  writer.byte(isCommitted ? 1 : 0)
+  writeParticipants(writer, participants)
+  return [writer.finish(transactionArena)]
+}
+
+export function decodeDecide(args: readonly Bytes[]): Decide {
+  return decode(args, reader => ({
+    id: reader.latin1(transactionIdBytes),
+    isCommitted: reader.byte() !== 0,
+    participants: readParticipants(reader),
+  }))
 }
 
 export function encodeIds(ids: Iterable<string>): Bytes[] {

@@ -12,13 +12,18 @@ import { ExpiryWindow } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { Locks } from '../../keyspace/transactions/locks.ts'
 import {
+  aborted,
   deadlineOf,
   encodeOutcome,
   encodePrepared,
   type KeyLocks,
+  noShards,
+  type Outcome,
   outcomeIn,
+  pieceSteps,
   transactionArena,
   withoutLocks,
+  writeShards,
 } from '../../keyspace/transactions/rows.ts'
 import {
   expiresWithin,
@@ -38,11 +43,14 @@ import {
   type Prepare,
   type Read,
   responseOf,
+  standings,
 } from './messages.ts'
 import {
   addLock,
+  addLocksOf,
   encodeReplies,
   hasDrawn,
+  isBlind,
   isRejection,
   isWriting,
   type Piece,
@@ -64,14 +72,16 @@ const headerCode = prefixes.header.charCodeAt(0)
 const preparedCode = prefixes.prepared.charCodeAt(0)
 
 /**
- * A shard's side of two-phase commit. A transaction has one piece per shard, and one shard is its *primary shard*.
+ * A shard's side of the commit protocol (docs/internals/transactions.md). A transaction has one piece per shard, and commits when
+ * the last of them is in its log. One shard is its *primary shard*, whose record of the outcome is final.
  *
- * 1. PREPARE, at each other shard, runs the piece without applying it, locks the keys that it accessed, and stores it.
- * 2. COMMIT, at the primary shard, applies the primary piece and records the outcome. This entry is the commit point.
- * 3. FINISH applies a stored piece, or drops it, and releases its locks.
+ * - PREPARE runs a piece without applying it, locks the keys that it accessed, and stores it.
+ * - The primary piece is either prepared with the others and lists their shards, in a *parallel commit*, or follows them as
+ *   COMMIT, which applies it and records the outcome at once.
+ * - FINISH applies a stored piece, or drops it, and releases its locks.
  *
- * RESOLVE asks the primary shard for the outcome, and records an abort if there is none. Any node can therefore end a
- * transaction, and the coordinator has no state that matters.
+ * RESOLVE asks a shard for the outcome, and records an abort if it has none and lacks its piece. DECIDE records what all shards of a
+ * parallel commit have responded. Any node can therefore end a transaction, and the coordinator has no state that matters.
  *
  * Invariant: from PREPARE to FINISH, nothing changes a locked key and no linearizable read sees an exclusively locked
  * one. The whole transaction therefore appears to happen at its commit point.
@@ -133,10 +143,12 @@ export class Participant {
 
   // --- The protocol -----------------------------------------------------------------------------------------------------
 
-  /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
+  /** Responds with the piece's revision and replies, or with its rejection. The revision is 0 if it has stored nothing. Throws LOCKED, CONFLICT, OVERLOADED. */
   *prepare(request: Prepare): Pausable<Reply> {
-    const { id, primaryShard, step, isDry, unless } = request
+    const { id, primaryShard, step, shards = noShards, expected = emptyBytes, isDry, unless } = request
     if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
+    // This piece could complete the transaction, which RESOLVE has ruled out if it has found the piece missing.
+    if (step === pieceSteps.parallel && this.hasEnded(id)) throw conflict('it was aborted')
     const held = this.locks.holders.get(id)
     if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
     const isRepeated = held?.step === step
@@ -144,21 +156,34 @@ export class Participant {
     const storedMs = isRepeated && held.writeBytes > 0 ? this.storedPiece(id).timeMs : 0
     const piece = this.timed(request.piece, storedMs)
     for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
-    const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
     let replies: Bytes
-    try {
-      replies = yield* runner.runAll(piece)
-    } catch (error) {
-      return replyOf(error)
-    }
+    let accessed: KeyLocks
+    if (isBlind(request.piece, this.table)) {
+      accessed = addLocksOf(piece.operations, this.table)
+      for (const key of accessed.keys()) this.locks.check(key, !isDry, id)
+      replies = encodeReplies(piece.operations.map(() => done))
+    } else
+      try {
+        const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
+        replies = yield* runner.runAll(piece)
+        accessed = runner.locks
+      } catch (error) {
+        return replyOf(error)
+      }
+    // The coordinator of a parallel commit cannot check this, because the transaction may commit without it.
+    if (expected.length > 0 && !equalBytes(expected, replies)) return responseOf([0], emptyBytes)
+    if (expected.length > 0) replies = emptyBytes
     // The coordinator may already have reported the stored revision to the primary shard, so a duplicate must not change it.
     if (isRepeated) return responseOf([held.revision], replies)
-    const locks = locksAfter(request, held?.locks, runner.locks)
+    const locks = locksAfter(request, held?.locks, accessed)
     this.checkCapacity(locks.size)
     const { revision } = this.keyspace
     const writes = isDry ? emptyBytes : this.writesOf(piece)
     if (writes.length >= transactionLimits.largePieceBytes) yield
-    this.rows.put(prefixes.prepared + id, encodePrepared({ primaryShard, revision, step, locks, writes }))
+    this.rows.put(
+      prefixes.prepared + id,
+      encodePrepared({ primaryShard, revision, step, shards, locks, writes }),
+    )
     return responseOf([revision], replies)
   }
 
@@ -183,11 +208,15 @@ export class Participant {
    * Cannot fail. The piece runs with its own time, seed and level, on keys that have not changed, so it does what it did
    * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
    */
-  *finish({ id, verdict, revision }: Finish): Pausable<Reply> {
+  *finish({ id, verdict, revision, participants }: Finish): Pausable<Reply> {
     const held = this.locks.holders.get(id)
     if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
     // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
-    if (verdict === 'commit' && held.revision === revision && held.writeBytes > 0) {
+    const isApplied = verdict === 'commit' && held.revision === revision
+    // Without this record, RESOLVE would take the piece for one that was never prepared.
+    if (isApplied && participants !== undefined)
+      this.rows.put(prefixes.outcome + id, encodeOutcome({ isCommitted: true, participants }))
+    if (isApplied && held.writeBytes > 0) {
       const piece = this.storedPiece(id)
       const runner = this.runner()
       runner.isCommitted = true
@@ -201,20 +230,33 @@ export class Participant {
     return done
   }
 
-  /** Responds with the log clock, whether the outcome may have been removed, and the outcome. */
-  resolve(id: string): Reply {
+  /** See `standings` for the response. A parallel commit that has its piece here and no outcome gets `proposed`. */
+  resolve(id: string, proposed: Outcome | null = null): Reply {
     const row = prefixes.outcome + id
+    const respond = (standing: (typeof standings)[number], bytes: Bytes) =>
+      responseOf([this.keyspace.keys.logNowMs, standings.indexOf(standing)], bytes)
     const known = this.rows.get(row)
-    const outcome = known ?? encodeOutcome({ isCommitted: false, participants: new Map() })
-    const isOver = this.isOver(id)
-    // Recording the abort keeps a slow coordinator from committing after a participant has dropped its piece.
-    if (known === undefined && !isOver) this.rows.put(row, outcome)
-    return responseOf([this.keyspace.keys.logNowMs, known === undefined && isOver ? 1 : 0], outcome)
+    if (known !== undefined) return respond('decided', known)
+    const held = this.locks.holders.get(id)
+    const isParallel = held?.step === pieceSteps.parallel
+    if (isParallel && proposed === null) {
+      const writer = new ByteWriter()
+      writer.varint(held.revision)
+      writeShards(writer, held.shards)
+      return respond('prepared', writer.finish())
+    }
+    const outcome = encodeOutcome(isParallel ? proposed! : aborted)
+    if (!isParallel && this.isOver(id)) return respond('forgotten', outcome)
+    // Recording an abort keeps a slow coordinator from committing after a participant has dropped its piece.
+    this.rows.put(row, outcome)
+    return respond('decided', outcome)
   }
 
   /** The caller has checked that no participant still needs these outcomes. */
   forget(ids: readonly string[]): Reply {
-    for (const id of ids) if (this.isOver(id)) this.rows.delete(prefixes.outcome + id)
+    // A parallel commit that has lost its abort and still has all its pieces would count as committed.
+    const isNeeded = (id: string) => this.locks.holders.get(id)?.step === pieceSteps.parallel
+    for (const id of ids) if (this.isOver(id) && !isNeeded(id)) this.rows.delete(prefixes.outcome + id)
     return done
   }
 
@@ -232,8 +274,7 @@ export class Participant {
     let isChanged = false
     runner.onLock = (key, isExclusive, isFirst) => {
       guard(key, isExclusive, isFirst)
-      isChanged ||=
-        this.removals.lastChange(headers, key) > sinceRevision || expiresWithin(headers, key, sinceMs, nowMs)
+      isChanged ||= this.hasChanged(key, sinceRevision, sinceMs, nowMs, headers)
     }
     try {
       const replies = isLastOnly
@@ -259,6 +300,19 @@ export class Participant {
     return drawnReply(lists)
   }
 
+  /** Whether a key may have changed or expired since an earlier revision and log clock. */
+  hasChanged(
+    key: string,
+    sinceRevision: number,
+    sinceMs: number,
+    nowMs: number,
+    headers: HeaderRows = withLastHeader(this.rows),
+  ): boolean {
+    return (
+      this.removals.lastChange(headers, key) > sinceRevision || expiresWithin(headers, key, sinceMs, nowMs)
+    )
+  }
+
   /** Runs a piece regardless of locks, and changes nothing. The encoded replies serve only to estimate those of a real run. */
   tryOut(piece: Piece): Reply {
     return {
@@ -275,6 +329,11 @@ export class Participant {
   private hasApplied(write: NonNullable<Prepare['unless']>): boolean {
     const { sessions, keys, level } = this.keyspace
     return sessions.check({ ...write, ackedBelow: 0 }, keys.logNowMs, level).kind === 'repeated'
+  }
+
+  /** After the deadline an outcome may have been removed, and the log clock never goes back. */
+  private hasEnded(id: string): boolean {
+    return this.isOver(id) || this.rows.get(prefixes.outcome + id) !== undefined
   }
 
   private isOver(id: string): boolean {

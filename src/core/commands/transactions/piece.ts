@@ -179,6 +179,20 @@ export function isWriting({ access, isGuard }: Command): boolean {
   return access === 'write' && isGuard !== true
 }
 
+/**
+ * Whether the replies and locks of the piece are known without running it. A piece with its own time may conflict with an expiry,
+ * and a large one may exceed the limit of a write.
+ */
+export function isBlind({ timeMs, level, operations }: Piece, table: CommandTable): boolean {
+  if (level < featureLevels.blindPieces) return false
+  let bytes = 0
+  for (const operation of operations) {
+    if (table.get(operation.command)?.isBlind?.(operation.args) !== true) return false
+    bytes += bytesOfOperation(operation)
+  }
+  return timeMs === 0 && bytes < transactionLimits.largePieceBytes
+}
+
 /** Adds the locks that the declared keys of the operations need to `locks`. */
 export function addLocksOf(
   operations: readonly Operation[],

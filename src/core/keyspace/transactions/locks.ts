@@ -141,11 +141,19 @@ export class Locks {
 
   private hold(
     id: string,
-    { primaryShard, revision, step, writes }: Omit<PreparedPiece, 'locks'>,
+    { primaryShard, revision, step, shards, writes }: Omit<PreparedPiece, 'locks'>,
     locks: KeyLocks,
   ): void {
     const mayBeLong = workFlagsAt(writes, 0) !== 0
-    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length, mayBeLong })
+    this.holders.set(id, {
+      primaryShard,
+      revision,
+      step,
+      shards,
+      locks,
+      writeBytes: writes.length,
+      mayBeLong,
+    })
   }
 
   /** Throws LOCKED if a transaction other than `own` excludes this access. */

@@ -9,11 +9,12 @@ import { endOf, prefixes, readCount, systemRows } from '../rows/rows.ts'
  * The rows of transactions across shards (commands/transactions/participant.ts has the protocol).
  *
  * ```
- *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes
- *  'u' id(16)      at the primary shard, the outcome: committed(1) · varint count · each: varint shard · varint revision
+ *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes · [shards]
+ *  'u' id(16)      the outcome: committed(1) · varint count · each: varint shard · varint revision
  *  'c' transacted  the revision of the last entry that applied a piece with writes (8)
  *
  *  locks           varint count · each: exclusive(1) · sized key
+ *  shards          only in step 2 (from level 14): varint count · each: varint shard
  * ```
  *
  * An ID is a latin1 string of 16 characters. It starts with the transaction's deadline in ms since 1970 (six bytes,
@@ -31,13 +32,26 @@ export const noLocks: KeyLocks = new Map()
 /** Holds the requests, prepared pieces and dry runs of all shards, which become garbage within milliseconds. */
 export const transactionArena = new Arena()
 
+/** A transaction may first lock keys, and then replace that row with its piece. */
+export const pieceSteps = {
+  locks: 0,
+  /** The piece awaits a COMMIT at the primary shard. */
+  piece: 1,
+  /** The transaction has committed as soon as each of its shards has such a piece. */
+  parallel: 2,
+} as const
+
+export const noShards: readonly number[] = []
+
 export interface PreparedPiece {
   /** The shard that decides the outcome. */
   readonly primaryShard: number
   /** The revision of the entry that prepared the piece. It tells the piece from a late duplicate. */
   readonly revision: number
-  /** A transaction may first lock keys (step 0) and then replace that row with its piece (step 1). */
+  /** One of `pieceSteps`. */
   readonly step: number
+  /** At the primary shard of a parallel commit, the other shards with pieces. Otherwise empty. */
+  readonly shards: readonly number[]
   readonly locks: KeyLocks
   /** The encoded operations that a commit applies (commands/transactions/piece.ts). Empty if there are none. */
   readonly writes: Bytes
@@ -57,13 +71,21 @@ export function deadlineOf(id: string): number {
   return ms
 }
 
-export function encodePrepared({ primaryShard, revision, step, locks, writes }: PreparedPiece): Bytes {
+export function encodePrepared({
+  primaryShard,
+  revision,
+  step,
+  shards = noShards,
+  locks,
+  writes,
+}: Omit<PreparedPiece, 'shards'> & Partial<PreparedPiece>): Bytes {
   const writer = new ByteWriter()
   writer.varint(primaryShard)
   writer.varint(revision)
   writer.varint(step)
   writeLocks(writer, locks)
   writer.sized(writes)
+  if (step === pieceSteps.parallel) writeShards(writer, shards)
   return writer.finish(transactionArena)
 }
 
@@ -75,6 +97,7 @@ export function decodePrepared(bytes: Bytes): PreparedPiece {
     step: reader.varint(),
     locks: readLocks(reader),
     writes: reader.sized(),
+    shards: reader.isAtEnd ? noShards : readShards(reader),
   }
 }
 
@@ -86,7 +109,8 @@ export function withoutLocks(prepared: Bytes): Omit<PreparedPiece, 'locks'> {
     reader.byte()
     reader.skip(reader.varint())
   }
-  return { primaryShard, revision, step, writes: reader.sized() }
+  const writes = reader.sized()
+  return { primaryShard, revision, step, writes, shards: reader.isAtEnd ? noShards : readShards(reader) }
 }
 
 /** Decodes the locks of a piece one by one. */
@@ -117,6 +141,18 @@ export function readLocks(reader: ByteReader): KeyLocks {
   }
   return locks
 }
+
+export function writeShards(writer: ByteWriter, shards: readonly number[]): void {
+  writer.varint(shards.length)
+  for (const shard of shards) writer.varint(shard)
+}
+
+export function readShards(reader: ByteReader): readonly number[] {
+  const count = reader.count()
+  return count === 0 ? noShards : Array.from({ length: count }, () => reader.varint())
+}
+
+export const aborted: Outcome = { isCommitted: false, participants: new Map() }
 
 export function encodeOutcome({ isCommitted, participants }: Outcome): Bytes {
   const writer = new ByteWriter()

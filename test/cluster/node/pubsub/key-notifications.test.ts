@@ -6,8 +6,8 @@ import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import type { Peers } from '../../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../../src/cluster/node/pubsub/channels.ts'
 import { KeyNotifications } from '../../../../src/cluster/node/pubsub/key-notifications.ts'
+import { Listeners } from '../../../../src/cluster/node/watch/listeners.ts'
 import type { OpenWatch, WatchResult, WatchService } from '../../../../src/cluster/node/watch/ports.ts'
-import { PromptExpiry } from '../../../../src/cluster/node/watch/prompt-expiry.ts'
 import type { Change } from '../../../../src/core/keyspace/watch/changes.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -150,20 +150,21 @@ describe('expired keys', () => {
     const clock = new ManualClock()
     const swept = { a: 0, b: 0 }
     let hasListeners = true
-    const nodes = new Map<string, PromptExpiry>()
+    const nodes = new Map<string, Listeners>()
     const peers: Pick<Peers, 'request'> = {
-      request: async (address, method) => {
+      request: async (address, method, body) => {
         assert.equal(method, 'KEYS.HEARD')
-        nodes.get(address)!.noteRemoteListeners()
+        nodes.get(address)!.receive(JSON.parse(body))
         return '{}'
       },
     }
     const node = (name: 'a' | 'b', others: string[], isResponsive: () => boolean) =>
-      new PromptExpiry({
+      new Listeners({
         clock,
         peers,
         others: () => others,
-        hasListeners: isResponsive,
+        reportsExpiries: isResponsive,
+        watchedShards: () => (isResponsive() ? [7] : []),
         sweep: () => void swept[name]++,
       })
     nodes.set(
@@ -174,11 +175,17 @@ describe('expired keys', () => {
       'b',
       node('b', ['a'], () => false),
     )
-    nodes.get('a')!.start()
+    nodes.get('a')!.noteWatch([7], true)
+    assert.ok(nodes.get('b')!.isWatched(7))
     await clock.pass(10_000)
     assert.ok(swept.a >= 50 && swept.b >= 50, JSON.stringify(swept))
+    assert.deepEqual(
+      [6, 7].map(shard => nodes.get('b')!.isWatched(shard)),
+      [false, true],
+    )
     hasListeners = false
     await clock.pass(5_000)
+    assert.ok(!nodes.get('b')!.isWatched(7))
     const after = { ...swept }
     await clock.pass(5_000)
     assert.deepEqual(swept, after)

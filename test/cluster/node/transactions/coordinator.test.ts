@@ -67,6 +67,7 @@ class TwoShards {
       call: (part, call) => step(part, call).then(applied, failureOf),
       isPartitioned: _ => false,
       busy: { has: _ => false },
+      gate: {},
     } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, shards)
   }

@@ -31,6 +31,7 @@ const preparing = (shards: number[], mayWait = true, later: number[] = [], width
 })
 const releasing: Pending = { name: 'releasing', shards: [2], next: preparing([1], true, [2]) }
 const committing: Pending = { name: 'committing' }
+const completing: Pending = { name: 'completing' }
 const resolving = (cause: FailureName): Pending => ({ name: 'resolving', cause: failures[cause] })
 const fetching: Pending = { name: 'fetching' }
 
@@ -75,6 +76,15 @@ const table: readonly (readonly [state: Pending, outcomes: string, next: string,
     [committing, 'unknown', 'resolving unknown'],
     [committing, 'unknown', 'failed unknown; resolve', { hasTime: false }],
 
+    [completing, 'ok ok', 'done; commit'],
+    [completing, 'conflict ok', 'resolving rejected'],
+    [completing, 'unknown rejected', 'resolving rejected'],
+    [completing, 'unknown ok', 'resolving unknown', { hasTime: false }],
+    [completing, 'ok unknown', 'resolving unknown'],
+    [completing, 'ok unknown', 'failed unknown; resolve', { hasTime: false }],
+    [completing, 'notSent unknown', 'failed notSent; abort'],
+    [completing, 'ok notSent', 'failed notSent; abort'],
+
     [resolving('unknown'), 'committed', 'done; commit'],
     [resolving('unknown'), 'committed', 'fetching; commit', { hasSession }],
     [resolving('unknown'), 'committed', 'done; commit', { hasSession, needsReplies: false }],
@@ -103,6 +113,7 @@ describe('the next steps of a coordinator', () => {
       const facts = { hasSession: (bits & 1) > 0, needsReplies: (bits & 2) > 0, hasTime: (bits & 4) > 0 }
       const inDoubt: NextSteps[] = [
         nextSteps(committing, [failures.unknown], facts),
+        nextSteps(completing, [failures.conflict, failures.unknown], facts),
         ...Object.values(failures).map(failure => nextSteps(resolving('unknown'), [failure], facts)),
       ]
       for (const { state, finish } of inDoubt) {

@@ -510,9 +510,10 @@ describe('transactions across shards', () => {
     const old = new Set([...outcomesIn(state)].map(([id]) => id))
     const outcomes = () => [...outcomesIn(nodeOf(0).host.readable(3)!.state)].filter(([id]) => !old.has(id))
     const stopped = stopAt(0, 'committed')
-    const first = atomic(0, `SET ${a} 1; SET ${directory} 1`)
+    const session = () => ({ id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 })
+    const first = atomic(0, `SET ${a} 1; SET ${directory} 1`, session())
     const resume = await stopped
-    await atomic(1, `SET ${b} 1; SET ${directory} 1`)
+    await atomic(1, `SET ${b} 1; SET ${directory} 1`, session())
     await until('both outcomes are here', () => outcomes().length === 2, 20_000)
     await until('one outcome is removed', () => outcomes().length === 1, 20_000)
     assert.deepEqual([...outcomes()[0]![1].participants.keys()], [0])

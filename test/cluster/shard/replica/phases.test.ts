@@ -76,6 +76,7 @@ const probes: readonly (readonly [name: string, column: keyof Rules, probe: (sce
   ['COMMIT', 'step', scene => fateOf(op('TXN.COMMIT', 'request'), scene)],
   ['FINISH', 'write', scene => fateOf(op('TXN.FINISH', 'request'), scene)],
   ['RESOLVE', 'resolve', scene => fateOf(op('TXN.RESOLVE', 'id'), scene)],
+  ['DECIDE', 'resolve', scene => fateOf(op('TXN.DECIDE', 'request'), scene)],
   [
     'VERIFY',
     'verify',

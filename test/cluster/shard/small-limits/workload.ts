@@ -14,12 +14,13 @@ import { keysOf } from '../../../../src/core/commands/shared/scatter.ts'
 import { commands, parseCall, parseSpanningCall } from '../../../../src/core/commands/table.ts'
 import {
   encodeCommit,
+  encodeDecide,
   encodeDraw,
   encodePrepare,
   encodeRead,
 } from '../../../../src/core/commands/transactions/messages.ts'
 import { encodeRecord } from '../../../../src/core/keyspace/streams/record.ts'
-import { noLocks } from '../../../../src/core/keyspace/transactions/rows.ts'
+import { aborted, noLocks } from '../../../../src/core/keyspace/transactions/rows.ts'
 import { encodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
 import { consumerRequest } from '../../../core/commands/consumer-request.ts'
 import { producerRequest } from '../../../core/commands/producer-request.ts'
@@ -61,6 +62,7 @@ const words: Readonly<Record<string, string>> = {
   ),
   SHA: createHash('sha1').update('return(1)').digest('hex'),
   OLDID: toLatin1(sessionId(startMs)),
+  ABORT: toLatin1(encodeDecide({ id: toLatin1(sessionId(startMs)), ...aborted })[0]!),
   FENCES: JSON.stringify([
     { id: 1, namespace: 'n', name: 'f', shape, detect: ['enter', 'exit'], isInitial: false, events },
   ]),
@@ -109,6 +111,7 @@ const forms = `
   GROUP.LOAD g|l 1 0 # a -1 ; SCRIPT.GET|SCRIPT.HAS SHA ; SCRIPT.PUT k return(1) 0 ; SCRIPT.CLEAR ; SHARD.CHECK 0 ; IMAGE.OPEN k
   GETREV|KEY.REVISION|KEY.WATCH {k}s1|{k}s2 ; KEY.GUARD {k}s1|none 0 ; KEY.MATCH {k}s1 *|0 0|* ; KEY.STEPWISE {k}s1 ; KEY.RAISE ##### ; KEY.HASGROUP {k}x1 g
   KEY.LOAD {k}l1|{k}l2 WHOLE ; TXN.DUMP {k}s1|{k}h1|{k}l1|{k}z1 ; TXN.PUT {k}s2|{k}l2 del ; TXN.LIST ; TXN.RESOLVE|TXN.FORGET OLDID
+  TXN.DECIDE ABORT
   DATABASE.LIMIT ## 1|1|0 # 0 ; DATABASE.COUNT ## ; DATABASE.EVICT 0|99 999999999 {k}s2 {k}h2 ; DATABASE.SAMPLE ##
   DATABASE.CHECK|DATABASE.EVICTIONS|DATABASE.USAGE ; STREAM.GONE ; STREAM.INFO|STREAM.LOADED s/0 1|2 0 ; STREAM.RETAIN s/0 2 0 ### -
   STREAM.COMPRESSED s/0 1|2 0 BATCHES ; STREAM.PRODUCE.RESUME s/0 2 0 RECORDS 1# 0 # ; STREAM.COPY s/0 4 0 0|1|2 5 RECORD
@@ -150,7 +153,7 @@ export const omitted: readonly (readonly [names: string, reason: string])[] = [
 /** Their replies have a revision or the log clock, which batching changes, or depend on chance or on files. Only their success is compared. */
 export const varyingReplies: ReadonlySet<string> = new Set(
   `GETREV KEY.REVISION KEY.WATCH IMAGE.OPEN SHARD.CHECK DATABASE.SAMPLE STREAM.INFO STREAM.RETAIN STREAM.LOADED
-  TXN.PREPARE TXN.READ TXN.DRAW TXN.DUMP TXN.RESOLVE`.split(/\s+/),
+  TXN.PREPARE TXN.READ TXN.DRAW TXN.DUMP TXN.RESOLVE TXN.DECIDE`.split(/\s+/),
 )
 
 export const isDraw = ({ command }: Operation) => command.includes('RAND')

@@ -1,0 +1,64 @@
+/**
+ * Runs reads of one connection in several shards at the same time, each like a single call, and finds out which results keep their order.
+ *
+ * A read whose keys have not changed since before the start had the same result at the start, so all such reads take effect then.
+ * The first other one takes effect later, which is also in order. Those behind it may have been served before it, and must run again.
+ */
+import { toLatin1 } from '../../../base/lib/bytes.ts'
+import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
+import type { CallResult, OrderHost } from '../ports.ts'
+import type { Member } from './member.ts'
+
+/** The replies wait for each other outside of their connection's budget. Those beyond this size are dropped. */
+const heldBytesMax = 1024 * 1024
+
+/** A state of a shard that was committed before the start. */
+interface Start {
+  readonly revision: number
+  readonly logClockMs: number
+}
+
+/**
+ * `done` gets the outcomes of the first members, at least one. Returns false, and starts nothing, unless this node has a replica of
+ * each shard to compare with. Each member must have `readKeys`.
+ */
+export function startReads(
+  host: OrderHost,
+  members: readonly Member[],
+  done: (outcomes: readonly (CallResult | Error)[]) => void,
+): boolean {
+  const starts: Start[] = []
+  for (const { shape } of members) {
+    const replica = host.replicaOf(shape!.onlyShard!)
+    if (replica === null) return false
+    starts.push({ revision: replica.revision, logClockMs: replica.logClockMs })
+  }
+  const outcomes = new Array<CallResult | Error>(members.length)
+  let [left, validCount, heldBytes] = [members.length, members.length, 0]
+  for (const [i, member] of members.entries()) {
+    const receive = (outcome: CallResult | Error) => {
+      if (i > 0 && i < validCount && !(outcome instanceof Error)) {
+        heldBytes += bytesOfReply(outcome.reply)
+        if (heldBytes > heldBytesMax) validCount = i
+      }
+      if (i < validCount) outcomes[i] = outcome
+      if (i + 1 < validCount && !isUnchanged(host, member, starts[i]!, outcome)) validCount = i + 1
+      if (--left === 0) done(outcomes.slice(0, validCount))
+    }
+    try {
+      host.start(member.call, { receive })
+    } catch (error) {
+      receive(error as Error)
+    }
+  }
+  return true
+}
+
+function isUnchanged(host: OrderHost, { shape }: Member, start: Start, outcome: CallResult | Error): boolean {
+  // An error does not say which revision it has seen.
+  if (outcome instanceof Error) return false
+  if (outcome.revision === start.revision) return true
+  const replica = host.replicaOf(shape!.onlyShard!)
+  if (replica === null || replica.revision < outcome.revision) return false
+  return !shape!.readKeys!.some(key => replica.hasChanged(toLatin1(key), start.revision, start.logClockMs))
+}
