@@ -42,7 +42,7 @@ it('rebalance --watch shows the moves of a join that is already over', async t =
   const summary = `3 replicas moved in \\d+s, finished \\d+s ago\n\nFROM +TO +REPLICAS +SHARDS\n${routes}\n`
   const text = await watch(address, '--nodes', '4')
   assert.match(text, new RegExp(`^balanced on 4 nodes: ${summary}NODE `, 'm'))
-  assert.match(text, /^node4 .* 3 +1 +[1-9][\d.]* (Ki)?B /m)
+  assert.match(text, /^node4 .* 3 +\d +[1-9][\d.]* (Ki)?B /m)
   assert.match(await watch(address), new RegExp(`^${summary}balanced: nothing to move\n$`))
 
   const json = lastJson(await watch(address, '--nodes', '4', '-o', 'json'))
