@@ -38,8 +38,9 @@ export function startReads(
   for (const [i, member] of members.entries()) {
     const receive = (outcome: CallResult | Error) => {
       if (i > 0 && i < validCount && !(outcome instanceof Error)) {
-        heldBytes += bytesOfReply(outcome.reply)
-        if (heldBytes > heldBytesMax) validCount = i
+        const bytes = bytesOfReply(outcome.reply)
+        if (heldBytes + bytes > heldBytesMax) validCount = i
+        else heldBytes += bytes
       }
       if (i < validCount) outcomes[i] = outcome
       if (i + 1 < validCount && !isUnchanged(host, member, starts[i]!, outcome)) validCount = i + 1
