@@ -1,4 +1,7 @@
-/** Builds another commit from the Git history, with the dependencies and the compiler of this checkout. */
+/**
+ * Builds another commit from the Git history, with the dependencies and the compiler of this checkout. A package that only
+ * the previous release imports, such as `cli-table3`, therefore stays among the devDependencies.
+ */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join, resolve } from 'node:path'
