@@ -90,9 +90,10 @@ async function startsAlike(
   if (startOffset === range.startOffset || retentionBytes !== undefined) return true
   if (retentionMs === undefined || startOffset < range.startOffset) return retentionMs !== undefined
   const lacking = startOffset < range.endOffset ? startOffset : range.endOffset
-  if (lacking === range.startOffset) return true
-  const at = { stream: name, partition: range.partition, offset: Number(lacking) - 1 }
-  const last = await firstRecord(from, at, Number(range.endOffset))
+  const at = { stream: name, partition: range.partition, offset: Number(range.startOffset) }
+  // The offsets of aborted records have no age in the copy if no record precedes them, so its retention removes them at once.
+  if ((await firstRecord(from, at, Number(lacking))) === undefined) return true
+  const last = await firstRecord(from, { ...at, offset: Number(lacking) - 1 }, Number(range.endOffset))
   // Kafka has no time of the append, and its retention uses the producer's.
   return (
     last !== undefined && (last.timestampMs || (last.producerTimestampMs ?? 0n)) + retentionMs <= Date.now()

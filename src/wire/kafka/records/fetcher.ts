@@ -110,7 +110,8 @@ export class Fetcher {
       const next = this.progress.get(cursor)?.next
       const offset = next ?? cursor.fetchOffset
       if (error !== null) this.fail(cursor, error)
-      else if (next === undefined && (offset < start || offset > end))
+      // The read rejects an offset before the start, unless only aborted records were deleted after it.
+      else if (next === undefined && (offset < 0 || offset > end))
         this.fail(
           cursor,
           new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not within ${start} to ${end}`),
@@ -157,9 +158,12 @@ export class Fetcher {
     // The topic's configs may have changed since the session found it.
     const { stream, partition, id } = watched.location
     const location = await this.streams.find(stream, partition, id)
-    let found = await this.readAt(location, next, bytesMax, location.compression !== 'uncompressed')
-    if (this.context.version < zstdVersion && hasZstd(found.stored))
-      found = await this.readAt(location, next, bytesMax, false)
+    // A replica that is behind may still have deleted records.
+    const isLinearizable = next < watched.start
+    const readAt = (keepsBatches: boolean) =>
+      this.readAt(location, next, bytesMax, { keepsBatches, isLinearizable })
+    let found = await readAt(location.compression !== 'uncompressed')
+    if (this.context.version < zstdVersion && hasZstd(found.stored)) found = await readAt(false)
     watched.reached(found)
     if (isAtEnd(found, next)) {
       this.isComplete = true
@@ -191,11 +195,11 @@ export class Fetcher {
     location: PartitionLocation,
     offset: number,
     bytesMax: number,
-    keepsBatches: boolean,
+    { keepsBatches, isLinearizable }: { readonly keepsBatches: boolean; readonly isLinearizable: boolean },
   ): Promise<ReadRecords> {
     const options = {
       bytesMax: Math.max(0, bytesMax - batchAt.records),
-      isLinearizable: false,
+      isLinearizable,
       keepsBatches,
       isUncommitted: !this.isReadCommitted,
       timeoutMs: this.timeoutMs,

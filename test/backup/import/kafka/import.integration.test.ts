@@ -9,6 +9,7 @@ import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
 import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { lineFor } from '../../../../src/tools/cli/server/user-add.ts'
+import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { offsetCommitSchema, offsetFetchSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
 import { batchAt, batchAttributes } from '../../../../src/wire/kafka/records/batch-format.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
@@ -230,6 +231,30 @@ it('an import from Kafka fails instead of turning on a retention that would over
   await source.commit('slow', 'wide', 139)
   await exits(0, '--overwrite')
   assert.equal((await target.client.streams.describe('wide')).retentionBytes, bytesMax)
+})
+
+it('an import from Kafka is complete, and its groups continue, after retention has removed leading aborted records', async t => {
+  const { source, target, exits } = await pairOf(t)
+  await source.create('failed', { 'retention.ms': '3600000' })
+  const producer = new RawProducer(source.kafka, 'failed')
+  await producer.init()
+  for (const number of [0, 1])
+    assert.deepEqual([await producer.fill(number), await producer.end('abort')], ['NONE', 'NONE'])
+  await source.commit('reader', 'failed', 0)
+  await exits(0)
+  const isTrimmed = async () => (await target.client.streams.describe('failed')).parts[0]!.start === 2
+  await eventually('retention', deadlineMs, isTrimmed)
+  await exits(0, '--compare')
+  const fetchFirst = async () => {
+    const topics = [{ name: 'failed', partitions: [{ partition: 0, fetchOffset: 0 }] }]
+    return (await target.kafka.call(fetchSchema, { topics })).topics[0]!.partitions[0]!
+  }
+  assert.equal((await fetchFirst()).errorCode, 0)
+  await target.send('failed', batchOf(['next', 'last']))
+  const { offset, value } = recordsOf((await fetchFirst()).records)[0]!
+  assert.deepEqual([offset, value], [2, 'next'])
+  await target.client.streams.truncate('failed', { partition: 0, before: 3 })
+  assert.equal((await fetchFirst()).errorCode, errorCodes.OFFSET_OUT_OF_RANGE)
 })
 
 it('an import from Kafka does not keep a key whose tombstone the source has removed meanwhile', async t => {
