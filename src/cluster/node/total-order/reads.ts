@@ -19,13 +19,13 @@ interface Start {
 }
 
 /**
- * `done` gets the outcomes of the first members, at least one. Returns false, and starts nothing, unless this node has a replica of
- * each shard to compare with. Each member must have `readKeys`.
+ * `done` gets the outcomes of the first members, at least one, and whether only its size has excluded the next. Returns false, and
+ * starts nothing, unless this node has a replica of each shard to compare with. Each member must have `readKeys`.
  */
 export function startReads(
   host: OrderHost,
   members: readonly Member[],
-  done: (outcomes: readonly (CallResult | Error)[]) => void,
+  done: (outcomes: readonly (CallResult | Error)[], isFull: boolean) => void,
 ): boolean {
   const starts: Start[] = []
   for (const { shape } of members) {
@@ -34,17 +34,18 @@ export function startReads(
     starts.push({ revision: replica.revision, logClockMs: replica.logClockMs })
   }
   const outcomes = new Array<CallResult | Error>(members.length)
-  let [left, validCount, heldBytes] = [members.length, members.length, 0]
+  let [left, validCount, heldBytes, isFull] = [members.length, members.length, 0, false]
   for (const [i, member] of members.entries()) {
     const receive = (outcome: CallResult | Error) => {
       if (i > 0 && i < validCount && !(outcome instanceof Error)) {
         const bytes = bytesOfReply(outcome.reply)
-        if (heldBytes + bytes > heldBytesMax) validCount = i
+        if (heldBytes + bytes > heldBytesMax) [validCount, isFull] = [i, true]
         else heldBytes += bytes
       }
       if (i < validCount) outcomes[i] = outcome
-      if (i + 1 < validCount && !isUnchanged(host, member, starts[i]!, outcome)) validCount = i + 1
-      if (--left === 0) done(outcomes.slice(0, validCount))
+      if (i + 1 < validCount && !isUnchanged(host, member, starts[i]!, outcome))
+        [validCount, isFull] = [i + 1, false]
+      if (--left === 0) done(outcomes.slice(0, validCount), isFull)
     }
     try {
       host.start(member.call, { receive })

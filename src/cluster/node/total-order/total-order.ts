@@ -203,13 +203,15 @@ export class TotalOrder implements CallQueue {
   private startReads(members: readonly Member[]): boolean {
     if (members.some(({ shape, isRepeated }) => shape!.readKeys === null || isRepeated)) return false
     this.batch = members
-    const isStarted = startReads(this.host!, members, outcomes => {
+    const isStarted = startReads(this.host!, members, (outcomes, isFull) => {
       this.batch = null
       this.resume()
       this.remove(outcomes)
+      // A transaction would read such large replies once more, and then be rejected.
+      if (isFull) this.callsMax = outcomes.length
       for (const [i, member] of members.entries())
         if (i < outcomes.length) member.receiver.receive(outcomes[i]!)
-        else member.isRepeated = true
+        else member.isRepeated = !isFull
     })
     if (!isStarted) this.batch = null
     return isStarted

@@ -22,7 +22,7 @@ export interface WatchOptions {
   readonly isLenient?: true
   /** The node itself is the caller and bounds the number of its watches, which do not count toward the limits of clients. */
   readonly isInternal?: true
-  /** The watch does not need expiries to be reported promptly (prompt-expiry.ts). */
+  /** The watch does not need expiries to be reported promptly (listeners.ts). */
   readonly ignoresExpiry?: true
   /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
   readonly isPrompt?: boolean | undefined

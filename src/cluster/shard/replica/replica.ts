@@ -234,9 +234,15 @@ export class Replica {
     return this.machine.locks
   }
 
-  /** See `StateMachine.hasChanged`. */
+  /** See `StateMachine.hasChanged`. A key that cannot be read may have changed. */
   hasChanged(key: string, sinceRevision: number, sinceMs: number): boolean {
-    return this.machine.hasChanged(key, sinceRevision, sinceMs)
+    try {
+      return this.machine.hasChanged(key, sinceRevision, sinceMs)
+    } catch (error) {
+      if (!isError(error)) throw error
+      if (error.code === 'CORRUPT') this.halt(error.message)
+      return true
+    }
   }
 
   get sizes(): DatabaseSizes {
