@@ -24,6 +24,16 @@ describe('the watched keys of a connection', () => {
     assert.deepEqual([stored.get('k999'), stored.get('k1000'), watched.size], [1, 2, 1_001])
   })
 
+  it('are incomplete after a failed WATCH, until each of its keys is watched', async () => {
+    const watched = new WatchSet()
+    await assert.rejects(watched.add(0, keys(0, 2), () => Promise.reject(new Error('no leader'))))
+    await watched.add(1, keys(0, 2), tokens(1))
+    await watched.add(0, keys(0, 1), tokens(1))
+    assert.equal(watched.isIncomplete, true)
+    await watched.add(0, keys(1, 2), tokens(1))
+    assert.deepEqual([watched.size, watched.isIncomplete], [4, false])
+  })
+
   it('are limited in all databases together, before any is read', async () => {
     const watched = new WatchSet()
     await watched.add(0, keys(0, commandLimits.operationsMax), tokens(1))
