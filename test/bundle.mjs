@@ -47,6 +47,7 @@ const programs = [
   'test/tools/cli/fake-node-program.ts',
   'test/client/locks/holder-program.ts',
   'test/base/lib/logging-child.ts',
+  'test/base/net/names-child.ts',
   'test/server/collection-child.ts',
   'test/storage/data-directory-child.ts',
   'test/storage/journal/journal-child.ts',

@@ -9,11 +9,8 @@ import { type Clock, resultOr, systemClock } from '../lib/clock.ts'
 
 export type Lookup = (name: string) => Promise<readonly LookupAddress[]>
 
-/**
- * Runs on the threads of libuv, which keeps half of them free for the disk. ADDRCONFIG omits the addresses that this machine cannot
- * use. Node.js would otherwise abandon a usable address after 250 ms in order to try those.
- */
-export const lookupInProcess: Lookup = name => lookup(name, { all: true, hints: ADDRCONFIG })
+/** Runs on the threads of libuv, which keeps half of them free for the disk. */
+export const lookupInProcess: Lookup = name => lookup(name, { all: true })
 
 /** A dial waits this long for a lookup before it uses the previous result. */
 const patienceMs = 50
@@ -61,14 +58,20 @@ export class Names {
 
 export const names = new Names(lookupInProcess, systemClock)
 
-/** Returns the IP addresses of a host, or none if the lookup fails. */
+/**
+ * For distant hosts. ADDRCONFIG omits the IP versions that this machine has no address of, for which Node.js would abandon a usable
+ * address after 250 ms. It does not suit the names of nodes, because it also omits or rewrites the loopback addresses of those versions.
+ */
+const distantNames = new Names(name => lookup(name, { all: true, hints: ADDRCONFIG }), systemClock)
+
+/** Returns the distinct IP addresses of a host, or none if the lookup fails. */
 export async function addressesOf(host: string): Promise<string[]> {
-  return (await names.resolve(host).catch(() => [])).map(({ address }) => address)
+  return [...new Set((await names.resolve(host).catch(() => [])).map(({ address }) => address))]
 }
 
 /** The `lookup` options of a socket that connects to a node, and of one that cannot check whom it has reached. */
 export const lookupNode = socketLookup(name => names.resolveOrRecall(name))
-export const lookupHost = socketLookup(name => names.resolve(name))
+export const lookupHost = socketLookup(name => distantNames.resolve(name))
 
 function socketLookup(resolve: Lookup): LookupFunction {
   return (name, { all }, done) =>
