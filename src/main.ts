@@ -1,4 +1,4 @@
-#!/usr/bin/env -S UV_THREADPOOL_SIZE=16 node --max-semi-space-size=64
+#!/usr/bin/env -S env UV_THREADPOOL_SIZE=16 node --max-semi-space-size=64
 /**
  * The executable's entry point. It chooses the concrete adapters and connects the subcommands to the process: standard
  * streams, signals and exit status.
@@ -8,7 +8,8 @@
  * writes 10 to 18% more expensive. V8 accepts this flag only at process start.
  *
  * It also sizes libuv's thread pool, which starts before any module runs. Half of the threads may wait for DNS, so with the default
- * of four, the slow lookups of two stopped nodes' names would delay all others.
+ * of four, the slow lookups of two stopped nodes' names would delay all others. The second `env` is for pnpm, whose launcher
+ * takes the word after `-S` for a program.
  *
  * A full collection runs when the heap has grown fourfold, the largest factor that V8 chooses by itself. V8 counts socket
  * buffers as growth even when they are dead, so by default a busy node collected a 26 MiB heap five times per second.
