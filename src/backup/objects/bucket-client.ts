@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
 import { S3 } from '@aws-sdk/client-s3'
 import { ConfiguredRetryStrategy } from '@smithy/core/retry'
-import type { RetryStrategyV2, StandardRetryToken } from '@smithy/types'
+import type { RetryErrorInfo, RetryStrategyV2, SdkError, StandardRetryToken } from '@smithy/types'
 import { lookupHost } from '../../base/net/names.ts'
 import { httpsAgentOf } from './https-agent.ts'
 
@@ -74,13 +74,21 @@ function retryStrategyOf({ retryMs = 100, signal }: BucketOptions): RetryStrateg
   return {
     acquireInitialRetryToken: scope => fresh().acquireInitialRetryToken(scope),
     async refreshRetryTokenForRetry(token, error) {
-      const next = await fresh().refreshRetryTokenForRetry(token as StandardRetryToken, error)
+      const next = await fresh().refreshRetryTokenForRetry(token as StandardRetryToken, widened(error))
       // The SDK's own timer would keep a canceled program running.
       await pause(retryMs * 2 ** (next.getRetryCount() - 2) * (1 + Math.random()), null, { signal })
       return next
     },
     recordSuccess() {},
   }
+}
+
+/** The SDK retries only four statuses above 499, and only some network errors. Cloudflare, for one, reports outages as 520 to 527. */
+function widened(failure: RetryErrorInfo): RetryErrorInfo {
+  const { $metadata, syscall } = (failure.error ?? {}) as Partial<SdkError & NodeJS.ErrnoException>
+  const mayPass =
+    failure.errorType === 'SERVER_ERROR' ? $metadata?.httpStatusCode !== 501 : syscall !== undefined
+  return mayPass ? { ...failure, errorType: 'TRANSIENT' } : failure
 }
 
 async function createClient(options: BucketOptions): Promise<S3> {

@@ -138,6 +138,8 @@ const rejectsCredentials = (error: unknown) =>
 function isDamaged(error: unknown): boolean {
   const { name, code, $metadata } = error as Partial<S3ServiceException> & { code?: string }
   if ($metadata === undefined) return name !== 'CredentialsProviderError' && code !== 'ERR_SETTING'
+  // Node.js could not parse the response as HTTP.
+  if (code?.startsWith('HPE_')) return true
   // A 409 means that another conditional write or a deletion of the same object was in progress.
   return ['BadDigest', 'IncompleteBody'].includes(name!) || [200, 408, 409].includes(statusOf(error))
 }

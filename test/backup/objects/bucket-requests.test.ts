@@ -30,6 +30,20 @@ it('repeats an upload that arrived incomplete, or whose error response did', asy
   assert.equal(responses.length, 0)
 })
 
+it('repeats a request after a malformed response, and after any server error but 501', async () => {
+  const write = () =>
+    open().send('write a', (s3, limit) => s3.putObject({ Bucket: 'backups', Key: 'a', Body: 'x' }, limit))
+  const failing =
+    (status: number): RequestListener =>
+    (_, response) =>
+      response.writeHead(status).end(`error code: ${status}`)
+  responses.push(...[507, 520, 524].map(failing), request => request.socket.end('garbage\r\n\r\n'))
+  await write()
+  assert.equal(responses.length, 0)
+  responses.push(failing(501))
+  await assert.rejects(write(), { reason: 'NotImplemented' })
+})
+
 it('reports an unknown host or missing credentials, but waits for them in a running job', async () => {
   for (const facts of [
     { code: 'ENOTFOUND', $metadata: { attempts: 8 } },
