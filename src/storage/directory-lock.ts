@@ -3,7 +3,7 @@
  * exits, even on kill -9, and it also works between containers that share a volume. It does not work across kernels: over
  * NFS, another machine's lock is invisible.
  *
- * Release 0.13.0 ignores that lock. It listens on the Unix socket `LOCK` instead, so on Linux the holder does that too,
+ * Release 0.13.0 ignores that lock. It listens on the Unix socket `LOCK` instead, so the holder does that too,
  * by the same steps (the flag principle in Herlihy, Shavit, The Art of Multiprocessor Programming §2):
  *
  * 1. Raise a flag by listening on `LOCK.<32 digits>`.
@@ -21,8 +21,8 @@ import { isNoSpace } from './no-space.ts'
 const lockName = 'LOCK'
 /** Only the holder of the flock uses this flag. A contender of release 0.13.0 yields to it, because its name is the smallest. */
 const ownFlag = `${lockName}.${'0'.repeat(32)}`
-/** sockaddr_un holds 108 bytes, including the NUL. Longer paths are silently truncated. */
-const addressBytesMax = 107
+/** sockaddr_un holds 104 bytes on macOS and 108 on Linux, including the NUL. Longer paths are silently truncated. */
+const addressBytesMax = 103
 const heldReason = 'another process holds it'
 
 export type LockResult =
@@ -47,8 +47,9 @@ export async function lockDirectory(directory: string): Promise<LockResult> {
   }
   try {
     if (!tryLock(descriptor)) throw new Rejected(heldReason)
-    if (process.platform !== 'linux') return { kind: 'locked', release: close }
     const isShort = Buffer.byteLength(join(directory, ownFlag)) <= addressBytesMax
+    // Only Linux has a short name for every directory.
+    if (!isShort && process.platform !== 'linux') return { kind: 'locked', release: close }
     await takeSocket(server.unref(), isShort ? directory : `/proc/self/fd/${descriptor}`)
     const path = join(directory, lockName)
     const { ino } = lstatSync(path)

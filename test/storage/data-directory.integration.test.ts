@@ -428,6 +428,19 @@ describe('the lock of a data directory', () => {
     }
   })
 
+  it('is not taken from a holder of release 0.13.0 on other systems than Linux either', async t => {
+    const path = mkdtempSync('/tmp/lock-')
+    const other = await listening(join(path, 'LOCK'))
+    const { platform } = process
+    t.after(() => {
+      Object.defineProperty(process, 'platform', { value: platform })
+      other.close()
+      rmSync(path, { recursive: true })
+    })
+    Object.defineProperty(process, 'platform', { value: 'darwin' })
+    assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason: 'another process holds it' })
+  })
+
   it('has the socket that release 0.13.0 checks, and removes dead flags', async () => {
     const path = newDirectory()
     for (const digit of '0f') await leaveDeadSocket(join(path, `LOCK.${digit.repeat(32)}`))
