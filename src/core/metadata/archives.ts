@@ -99,6 +99,4 @@ const remove = defineGuarded<{ id: string }>(
   },
 )
 
-export const archiveCommands: readonly Command[] = [open, gap, remove].map(command => ({
-  ...command,
-}))
+export const archiveCommands: readonly Command[] = [open, gap, remove]

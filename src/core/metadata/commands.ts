@@ -296,18 +296,16 @@ const setState = defineGuarded<StateRequest>(
 )
 
 /** Cancels a leave. The node takes its share of the replicas again, but the pins that it had are gone. */
-const stay: Command = {
-  ...defineGuarded('META.STAY', nodeIdOf, { nodeId: text }, (keyspace, { nodeId }) => {
-    const nodes = loadNodes(keyspace)
-    const known = nodes.find(node => node.nodeId === nodeId)
-    if (known === undefined) throw unknownNode(nodeId, nodes)
-    if (known.state !== 'leaving') return json(known)
-    const node: NodeRecord = { ...known, state: 'member', cancels: (known.cancels ?? 0) + 1 }
-    storeNode(keyspace, node)
-    storeCluster(keyspace, loadCluster(keyspace))
-    return json(node)
-  }),
-}
+const stay: Command = defineGuarded('META.STAY', nodeIdOf, { nodeId: text }, (keyspace, { nodeId }) => {
+  const nodes = loadNodes(keyspace)
+  const known = nodes.find(node => node.nodeId === nodeId)
+  if (known === undefined) throw unknownNode(nodeId, nodes)
+  if (known.state !== 'leaving') return json(known)
+  const node: NodeRecord = { ...known, state: 'member', cancels: (known.cancels ?? 0) + 1 }
+  storeNode(keyspace, node)
+  storeCluster(keyspace, loadCluster(keyspace))
+  return json(node)
+})
 
 /** Whether a late plan names a replica that has left its group. Its node would create it again, without its votes. */
 function namesRemoved(
@@ -505,14 +503,16 @@ const pause = defineGuarded<{ isPaused: boolean }>(
   },
 )
 
-const setSpeed: Command = {
-  ...define<{ isFullSpeed: boolean }>('META.SPEED', { isFullSpeed: flag }, (keyspace, { isFullSpeed }) => {
+const setSpeed: Command = define<{ isFullSpeed: boolean }>(
+  'META.SPEED',
+  { isFullSpeed: flag },
+  (keyspace, { isFullSpeed }) => {
     const { isFullSpeed: wasFullSpeed = false, ...cluster } = loadCluster(keyspace)
     if (wasFullSpeed !== isFullSpeed)
       storeCluster(keyspace, { ...cluster, ...(isFullSpeed && { isFullSpeed }) })
     return json({})
-  }),
-}
+  },
+)
 
 /**
  * Raises the cluster's feature level to the highest that all members support when the entry is applied. If a node

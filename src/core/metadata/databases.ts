@@ -16,27 +16,25 @@ export interface DatabaseChange {
   readonly eviction?: EvictionPolicy | undefined
 }
 
-export const changeDatabase: Command = {
-  ...define<DatabaseChange>(
-    'META.DATABASE',
-    {
-      database: value => isDatabase(value as number),
-      maxBytes: optional(id),
-      eviction: optional(value => evictionPolicies.includes(value as EvictionPolicy)),
-    },
-    (keyspace, { database, maxBytes, eviction }) => {
-      const { databases = [], ...cluster } = loadCluster(keyspace)
-      const old = databases.find(each => each.database === database) ?? noLimit(database)
-      const limit: DatabaseLimit = {
-        database,
-        maxBytes: maxBytes ?? old.maxBytes,
-        eviction: eviction ?? old.eviction,
-        // The time is above the revisions that a forced meta shard has lost, and that the other shards still have.
-        revision: Math.max(old.revision + 1, keyspace.nowMs),
-      }
-      const all = [...databases.filter(each => each !== old), limit].sort((a, b) => a.database - b.database)
-      storeCluster(keyspace, { ...cluster, databases: all })
-      return json(limit)
-    },
-  ),
-}
+export const changeDatabase: Command = define<DatabaseChange>(
+  'META.DATABASE',
+  {
+    database: value => isDatabase(value as number),
+    maxBytes: optional(id),
+    eviction: optional(value => evictionPolicies.includes(value as EvictionPolicy)),
+  },
+  (keyspace, { database, maxBytes, eviction }) => {
+    const { databases = [], ...cluster } = loadCluster(keyspace)
+    const old = databases.find(each => each.database === database) ?? noLimit(database)
+    const limit: DatabaseLimit = {
+      database,
+      maxBytes: maxBytes ?? old.maxBytes,
+      eviction: eviction ?? old.eviction,
+      // The time is above the revisions that a forced meta shard has lost, and that the other shards still have.
+      revision: Math.max(old.revision + 1, keyspace.nowMs),
+    }
+    const all = [...databases.filter(each => each !== old), limit].sort((a, b) => a.database - b.database)
+    storeCluster(keyspace, { ...cluster, databases: all })
+    return json(limit)
+  },
+)

@@ -10,10 +10,8 @@ const lastIdKey = fromUtf8('producer')
  * from one counter. The counter keeps up with the clock, which gives each ID its creation time. The metadata's epoch stays
  * as it is, because no node needs a copy of the counter.
  */
-export const newProducerId: Command = {
-  ...define<object>('META.PRODUCER.ID', {}, keyspace => {
-    const id = Math.max((load<number>(keyspace, lastIdKey) ?? 0) + 1, keyspace.nowMs * producerIdsPerMs)
-    store(keyspace, lastIdKey, id)
-    return json(id)
-  }),
-}
+export const newProducerId: Command = define<object>('META.PRODUCER.ID', {}, keyspace => {
+  const id = Math.max((load<number>(keyspace, lastIdKey) ?? 0) + 1, keyspace.nowMs * producerIdsPerMs)
+  store(keyspace, lastIdKey, id)
+  return json(id)
+})

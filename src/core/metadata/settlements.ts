@@ -11,17 +11,15 @@ export interface Settlement {
   readonly isProbe?: boolean
 }
 
-export const settle: Command = {
-  ...define<Settlement>(
-    'META.SETTLE',
-    {
-      response: () => true,
-      error: optional(fits({ code: text, message: (value: unknown) => typeof value === 'string' })),
-      isProbe: optional(flag),
-    },
-    (_, settled) => {
-      if (settled.isProbe === true) throw new Withdrawal(json({}))
-      return json({ settled })
-    },
-  ),
-}
+export const settle: Command = define<Settlement>(
+  'META.SETTLE',
+  {
+    response: () => true,
+    error: optional(fits({ code: text, message: (value: unknown) => typeof value === 'string' })),
+    isProbe: optional(flag),
+  },
+  (_, settled) => {
+    if (settled.isProbe === true) throw new Withdrawal(json({}))
+    return json({ settled })
+  },
+)

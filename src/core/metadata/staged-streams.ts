@@ -179,6 +179,4 @@ function loadRestoring(keyspace: Keyspace, restoreId: string): ClusterRow {
   return cluster
 }
 
-export const stagingCommands: readonly Command[] = [stage, publish].map(command => ({
-  ...command,
-}))
+export const stagingCommands: readonly Command[] = [stage, publish]

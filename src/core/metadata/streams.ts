@@ -373,4 +373,4 @@ export function nextStreamOf(cluster: ClusterRow): number {
   return cluster.nextStream ?? 1
 }
 
-export const streamCommands: readonly Command[] = [...[create, remove, change, find], place, extend]
+export const streamCommands: readonly Command[] = [create, remove, change, find, place, extend]

@@ -126,13 +126,11 @@ export const isEventReport = fits<EventReport>({
   isObserved: optional(flag),
 })
 
-export const reportEvents: Command = {
-  ...define<{ reports: readonly EventReport[] }>(
-    'META.EVENTS',
-    { reports: list(isEventReport, reportsPerEntryMax) },
-    (keyspace, { reports }) => {
-      appendAll(keyspace, reports)
-      return json({})
-    },
-  ),
-}
+export const reportEvents: Command = define<{ reports: readonly EventReport[] }>(
+  'META.EVENTS',
+  { reports: list(isEventReport, reportsPerEntryMax) },
+  (keyspace, { reports }) => {
+    appendAll(keyspace, reports)
+    return json({})
+  },
+)
