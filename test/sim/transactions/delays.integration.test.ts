@@ -11,6 +11,7 @@ import { commit, prepare } from '../../../src/core/commands/transactions/command
 import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
+import { callOf } from '../scripted-calls.ts'
 import { keys, start } from './two-shards.ts'
 
 const [locked, other] = keys as [string, string]
@@ -201,7 +202,7 @@ describe('a lock that is not released', () => {
     const elements = Array.from({ length: 3_000 }, (_, i) => String(i))
     const [trimmed, deleted] = [`${locked}:list`, `${free}:list`]
     for (const list of [trimmed, deleted]) await finished(call(first, 'RPUSH', list, ...elements))
-    await finished(Promise.all(expiring.map(key => call(first, 'SET', key, 'x', 'PX', '2000'))))
+    await finished(Promise.all(expiring.map(key => first.execute(callOf('SET', key, 'x', 'PX', '2000')))))
     await finished(call(first, 'SET', free, 'x', 'PX', '2500'))
     const resume = await strand('prepared', async () => {
       await call(first, 'LTRIM', trimmed, '0', '0')
@@ -217,9 +218,7 @@ describe('a lock that is not released', () => {
 
     resume()
     await world.run(world.nowMs + 5_000)
-    const count = (from: string, to: string) => [...leader().state.range(from, to)].length
-    // A session has two rows of its own, and one that says when it is due.
-    assert.ok(count('', '\u00ff') - 1.5 * count('s', 't') < 50)
+    assert.ok([...leader().state.range('', '\u00ff')].length < 50)
   })
 
   it('makes FLUSHALL wait without writing entries, also if the lock is shared', async () => {

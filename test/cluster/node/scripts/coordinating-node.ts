@@ -52,6 +52,8 @@ export class CoordinatingNode extends ScriptedNode {
         delays: { shortestWaitMs: 0 },
       },
       shardCount: () => shardCount,
+      nodeId: 'coordinator',
+      candidates: () => [],
       metadata: () => ({ level: this.level, nodes: [] }),
       timeoutMsMax: 5_000,
     }
@@ -59,6 +61,7 @@ export class CoordinatingNode extends ScriptedNode {
       call: (part, call) => this.send(part, call).then(applied, failureOf),
       isPartitioned: _ => false,
       busy: { has: _ => false },
+      gate: {},
     } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, calls)
   }
