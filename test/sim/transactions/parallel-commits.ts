@@ -2,7 +2,7 @@
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { type CallOutcome, failureOf, notSent } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { finish, prepare } from '../../../src/core/commands/transactions/commands.ts'
-import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
+import { decodeFinish, decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { pieceSteps } from '../../../src/core/keyspace/transactions/rows.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
@@ -152,4 +152,36 @@ async function disturb(
   return allowed.includes(counts)
     ? null
     : `a transaction was ${sent.outcome}, and its keys were incremented ${counts} times`
+}
+
+/** An MSET passes the lock gate, as it can at a new leader, while an acknowledged transaction on its keys is not finished. */
+export async function overwriteUnfinished({ cluster, leader, key, run }: Scene): Promise<string | null> {
+  const keys = [key(participant, 'unfinished'), key(primary, 'unfinished')] as const
+  const nodes = cluster.machines.flatMap(({ node }) => node ?? [])
+  let first: string | undefined
+  const undo = nodes.map(({ router, host }) => {
+    const { steps } = router.transactions
+    const { call } = steps
+    steps.call = async (shard, command, args, ...rest) => {
+      if (command === prepare) first ??= decodePrepare(args).id
+      if (command === finish && decodeFinish(args).id === first) return unsent
+      return await call.call(steps, shard, command, args, ...rest)
+    }
+    const claims = [participant, primary].flatMap(shard => host.group(shard)?.locks.keys ?? [])
+    for (const each of claims) each.excludesAny = () => false
+    return () => {
+      steps.call = call
+      for (const each of claims) Reflect.deleteProperty(each, 'excludesAny')
+    }
+  })
+  const increments = keys.map(each => ['INCR', each] as const)
+  const earlier = await run(...together('KEY.EXEC', increments))
+  const later = send(leader, callOf('MSET', keys[0], '10', keys[1], '10'))
+  await cluster.world.run(cluster.world.nowMs + 100)
+  for (const each of undo) each()
+  await settle(cluster, [later])
+  const { reply } = await run('MGET', ...keys)
+  if (reply === null || earlier.outcome !== 'done' || later.outcome !== 'done') return null
+  const values = valuesOf(reply).join(' and ')
+  return values === '10 and 10' ? null : `an MSET of 10 that followed two increments has left ${values}`
 }

@@ -2,6 +2,7 @@
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
+import { prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle, withSession } from '../scripted-calls.ts'
@@ -10,7 +11,7 @@ import { valuesOf } from './calls.ts'
 import { failAfterWriting } from './failed-commands.ts'
 import { delayEarlierStep } from './late-steps.ts'
 import { overtakeReads } from './overtaken-reads.ts'
-import { disturbParallelCommits } from './parallel-commits.ts'
+import { disturbParallelCommits, overwriteUnfinished } from './parallel-commits.ts'
 import { repliesIn, type Scene, sceneOn } from './scene.ts'
 import { timeLimits } from './transactions.ts'
 
@@ -28,6 +29,7 @@ export async function checkRaces(cluster: SimCluster): Promise<string | null> {
     loseCommitResponse,
     delayEarlierStep,
     disturbParallelCommits,
+    overwriteUnfinished,
   ]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)
@@ -44,9 +46,20 @@ async function pushDuringTrial(
   const [source, destination] = [key(0, `source ${hasSession}`), key(1, `destination ${hasSession}`)]
   await run('RPUSH', source, 'first')
   if (leader.node === null) return null
+  const { node } = leader
+  const { steps } = node.router.transactions
+  const { call } = steps
+  let pushed: Promise<unknown> | undefined
+  steps.call = async (shard, command, ...rest) => {
+    if (command === prepare) {
+      pushed ??= node.execute(callOf('RPUSH', source, 'second')).catch(() => undefined)
+      await pushed
+    }
+    return await call.call(steps, shard, command, ...rest)
+  }
   const move = callOf('RPOPLPUSH', source, destination)
-  const push = send(leader, callOf('RPUSH', source, 'second'))
-  await settle(cluster, [push, send(leader, hasSession ? withSession(leader.node, move) : move)])
+  await settle(cluster, [send(leader, hasSession ? withSession(node, move) : move)])
+  steps.call = call
   // The destination is read first, so an element that is moved late is not seen twice.
   const [moved, left] = [await run('LINDEX', destination, '0'), await run('LINDEX', source, '0')]
   return moved.text === 'first' && left.text === 'first' ? `${source} was copied instead of moved` : null
