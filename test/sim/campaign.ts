@@ -197,10 +197,12 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   // Simulated clusters have few shards.
   transactionLimits.checkedPiecesMin = 2
-  // Half of the runs apply nearly every piece in increments.
-  if (swarm.clients % 4 === 0) Object.assign(transactionLimits, { largePieceBytes: 1, incrementItemsMax: 1 })
+  // All runs about transactions have the same number of clients.
+  const variant = swarm.transactions === null ? swarm.clients % 4 : seed % 3
+  // Some runs apply nearly every piece in increments. They have no blind pieces, and no trial commits in parallel.
+  if (variant === 0) Object.assign(transactionLimits, { largePieceBytes: 1, incrementItemsMax: 1 })
   // Others prepare and finish one shard after another.
-  if (swarm.clients % 4 === 1) transactionLimits.inFlightArgumentsMax = 1
+  if (variant === 1) transactionLimits.inFlightArgumentsMax = 1
   let result: RunResult
   try {
     result = await run(seed, swarm, mix, faults, logs)
