@@ -159,16 +159,26 @@ export async function overwriteUnfinished({ cluster, leader, key, run }: Scene):
   const keys = [key(participant, 'unfinished'), key(primary, 'unfinished')] as const
   const nodes = cluster.machines.flatMap(({ node }) => node ?? [])
   let first: string | undefined
+  // Only a piece that does not wait may pass. Any other request would meet the lock again and again.
+  let isOpen = false
   const undo = nodes.map(({ router, host }) => {
     const { steps } = router.transactions
     const { call } = steps
     steps.call = async (shard, command, args, ...rest) => {
-      if (command === prepare) first ??= decodePrepare(args).id
+      if (command === prepare && keys.some(each => Buffer.from(args[0]!).includes(each))) {
+        const { id, step } = decodePrepare(args)
+        first ??= id
+        isOpen = id !== first && step === pieceSteps.parallel
+      }
       if (command === finish && decodeFinish(args).id === first) return unsent
       return await call.call(steps, shard, command, args, ...rest)
     }
     const claims = [participant, primary].flatMap(shard => host.group(shard)?.locks.keys ?? [])
-    for (const each of claims) each.excludesAny = () => false
+    for (const each of claims) {
+      const excludesAny = each.excludesAny.bind(each)
+      each.excludesAny = (locks, isIgnored) =>
+        !(isOpen && keys.some(key => locks.has(key))) && excludesAny(locks, isIgnored)
+    }
     return () => {
       steps.call = call
       for (const each of claims) Reflect.deleteProperty(each, 'excludesAny')
