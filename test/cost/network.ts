@@ -165,7 +165,8 @@ export function simulateNetwork(): void {
       return this
     }
     const onListening = args.at(-1)
-    if (typeof onListening === 'function') after(0, onListening as () => void)
+    if (typeof onListening === 'function') this.once('listening', onListening as () => void)
+    after(0, () => this.emit('listening'))
     return this
   }
 }

@@ -12,6 +12,8 @@ const slotsPerMs = 10
 const epochMs = Date.UTC(2030, 0)
 /** Before a long jump, Node.js gets this many turns for callbacks that it schedules internally, as its HTTP/2 client does. */
 const quietTurnsMin = 3
+/** A run that waits for something that never happens would otherwise go on forever. */
+const runMsMax = 3_600_000
 
 const nextTurn = setImmediate
 const realRequests = () => (process as unknown as { _getActiveRequests(): unknown[] })._getActiveRequests()
@@ -94,6 +96,7 @@ function advance(): void {
   }
   const events = slots.get(slot)
   if (events === undefined) return
+  if (nowMs() > runMsMax) throw new Error('the run has not ended after an hour of simulated time')
   slots.delete(slot)
   quietTurns = 0
   // One callback each, so that promises settle between them.
