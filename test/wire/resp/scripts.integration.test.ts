@@ -178,6 +178,17 @@ describe('scripts on three nodes', () => {
     }
   })
 
+  it('that only read stay killed, also where a follower runs them', async () => {
+    for (const node of nodes.keys()) {
+      const caller = open(node)
+      await caller.get('endless-read')
+      const killed = assert.rejects(caller.eval_ro('while true do end', 1, 'endless-read'), /killed by user/)
+      await until('the script leaves the main thread', async () => (await longRuns()) === 1, 30_000)
+      assert.equal(await nodes[0].script('KILL'), 'OK')
+      await killed
+    }
+  })
+
   it("are dropped if they still wait at their caller's deadline, in one shard or several", async t => {
     const [key, other] = inTwoShards('late')
     const client = await connect(cluster.addresses)

@@ -327,7 +327,8 @@ export class ShardCalls {
           last.result.stampMs !== undefined && located.unknown !== null && call.session === null
         return isUncertain ? applied({ ...last.result, stampMs: 0 }) : last
       }
-      if (located.isAtFollower) {
+      // At the leader, a read that was killed would start again, and one that has met a limit would meet it again.
+      if (located.isAtFollower && !hasCode(last.error, 'SCRIPT_KILLED', 'SCRIPT_LIMIT')) {
         located.isAtFollower = false
         await ticket?.retry()
         if (this.isOver(located)) return endWith(located, outOfTime(located, last))

@@ -78,9 +78,9 @@ export class LeaderRuns {
   private readonly options: LeaderRunsOptions
   private readonly queue: WriteQueue
   private readonly batches: BatchRunner
-  /** When the current batch started, on the monotonic clock, if it is a long job. */
   /** The thread's idle time when the last batch started. */
   private idleMs = 0
+  /** When the current batch started, on the monotonic clock, if it is a long job. */
   private longSinceMs: number | null = null
 
   constructor(replica: ReplicaView, options: LeaderRunsOptions, queue: WriteQueue) {
