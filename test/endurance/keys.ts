@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Redis } from 'ioredis'
 import type { Client } from '../../src/client/entry.ts'
 import type { Task, Traffic, Workload } from './traffic.ts'
 
@@ -129,8 +130,26 @@ export async function largeCollections({ client }: Traffic): Promise<Workload> {
   }
 }
 
+/** More than a node's caches hold (src/cluster/node/scripts/bodies.ts), and how many are sent at a time. */
+const cacheFill = { oneShard: 22_000, acrossShards: 9_000, connections: 50 }
+
+/** The caches are bounded, but the load would take over an hour to fill them, and until then they would look like a leak. */
+async function fillScriptCaches(port: number): Promise<void> {
+  const { oneShard, acrossShards, connections } = cacheFill
+  const fill = async (first: number) => {
+    const redis = new Redis(port, '127.0.0.1')
+    for (let n = first; n < oneShard + acrossShards; n += connections) {
+      const keys = n < oneShard ? ['scripted:count'] : ['scripted:count', 'scripted:other']
+      assert.equal(await redis.eval(`return ${n}`, keys.length, ...keys), n)
+    }
+    await redis.quit()
+  }
+  await Promise.all(range(0, connections).map(fill))
+}
+
 /** Every script has a text of its own. A few are long enough to move to a thread, and a few span shards. */
-export function scripts({ client }: Traffic): Workload {
+export async function scripts({ client, port }: Traffic): Promise<Workload> {
+  await fillScriptCaches(port)
   let count = 0
   const step = async (n: number) => {
     const loop = n % 500 === 0 ? 'for i = 1, 6e6 do end' : ''

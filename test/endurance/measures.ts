@@ -20,6 +20,8 @@ export interface Reading {
 interface Probed {
   readonly timers: number
   readonly heapUsed: number
+  /** The part of the heap that holds compiled code. It grows for hours, as V8 optimizes functions that rarely run. */
+  readonly codeBytes: number
   readonly arrayBuffers: number
 }
 
@@ -47,9 +49,9 @@ const reading = (name: string, value: number, absolute: number, relative: number
 
 export async function processReadings({ id, pid, dataDir }: NodeProcess): Promise<Reading[]> {
   const socket = connect({ path: `${dataDir}.probe`, signal: AbortSignal.timeout(probeMsMax) })
-  const { timers, heapUsed, arrayBuffers } = (await json(socket)) as Probed
+  const { timers, heapUsed, codeBytes, arrayBuffers } = (await json(socket)) as Probed
   return [
-    reading(`${id} heap, MiB`, heapUsed / mib, 2, 0.03),
+    reading(`${id} heap without code, MiB`, (heapUsed - codeBytes) / mib, 2, 0.03),
     reading(`${id} buffers, MiB`, arrayBuffers / mib, 8, 0.1),
     // This includes the other threads and native code, but also pages that the allocator has not returned.
     reading(`${id} private memory, MiB`, memoryOfProcess(pid)!.privateMib, 16, 0.05),

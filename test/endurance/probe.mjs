@@ -4,6 +4,7 @@
  */
 import { rmSync } from 'node:fs'
 import { createServer } from 'node:net'
+import { getHeapCodeStatistics } from 'node:v8'
 import { isMainThread } from 'node:worker_threads'
 
 const pruneEvery = 1_000
@@ -39,7 +40,9 @@ if (isMainThread && process.argv.includes('serve')) {
     const timers = countTimers()
     globalThis.gc()
     const { heapUsed, arrayBuffers } = process.memoryUsage()
-    socket.on('error', () => {}).end(JSON.stringify({ timers, heapUsed, arrayBuffers }))
+    const code = getHeapCodeStatistics()
+    const codeBytes = code.code_and_metadata_size + code.bytecode_and_metadata_size
+    socket.on('error', () => {}).end(JSON.stringify({ timers, heapUsed, codeBytes, arrayBuffers }))
   })
     .listen(path)
     .unref()
