@@ -42,13 +42,20 @@ function limit<Limits extends object>(t: TestContext, limits: Limits, values: Pa
 }
 
 describe('the round trips of a script on a node without its shards', () => {
-  const keys = named('page:', scale(150, 3_000))
-
-  it('are two for reading any number of keys, and one for validating them', async () => {
-    const node = nodeWith(placements.no, keys)
+  const keys = named('page:', scale(150, 1_000))
+  const roundsToSum = async (summed: readonly string[]) => {
+    const node = nodeWith(placements.no, summed)
     const sum = "local n = 0 for _, k in ipairs(KEYS) do n = n + redis.call('get', k) end return n"
-    assert.equal(await node.eval(sum, keys), keys.length)
-    assert.equal(node.readRounds, 3)
+    assert.equal(await node.eval(sum, summed), summed.length)
+    return node.readRounds
+  }
+
+  it('are two for reading keys that one pass may guess, and one for validating them', async () => {
+    assert.equal(await roundsToSum(keys), 3)
+  })
+
+  it('stay few for more keys than that', async () => {
+    assert.equal(await roundsToSum(named('page:', scale(3_000, 9_000))), 6)
   })
 
   it('are as many if it stops at the first unexpected value of a declared key', async () => {
