@@ -126,10 +126,12 @@ export function contentsOf(state: ReplicaState): string[] {
   const { partitions } = new Keyspace(state)
   for (const stream of [1, 2, 3, 4, 5]) {
     const id = { stream, partition: 0 }
-    const start = partitions.find(id)?.start
-    if (start === undefined) continue
-    for (const record of partitions.read(id, start, 1e6, 1e9).records.views())
-      lines.push(`${stream} ${crc32(record)}`)
+    // A read ends where a checkpoint has.
+    for (let from = partitions.find(id)?.start; from !== undefined; ) {
+      const { records, next } = partitions.read(id, from, 1e6, 1e9)
+      for (const record of records.views()) lines.push(`${stream} ${crc32(record)}`)
+      from = next > from ? next : undefined
+    }
   }
   return lines
 }

@@ -48,6 +48,8 @@ for (let seed = 1; seed <= scale(1, 12); seed++)
       alive = setInterval(() => {}, 60_000)
       root = mkdtempSync(join(tmpdir(), 'roundhouse-limits-'))
       expected = await new StoredShard(join(root, 'usual'), usual).use(async shard => {
+        // A checkpoint would drop the first entry of a long log, which the other runs replay from its start.
+        shard.journal.compact = () => {}
         const results = await lead(shard, rounds())
         const { firstIndex, lastIndex } = shard.replica.raft
         const entries = shard.journal.entries(replicaId, firstIndex, lastIndex + 1, 2 ** 30)

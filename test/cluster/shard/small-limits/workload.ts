@@ -184,7 +184,7 @@ export class Workload {
     ])
     const rounds = times(count, i => {
       this.database = i % 4 === 3 ? 1 : 0
-      if (i % 20 === 9) return this.round(this.onLargeValues(this.pick(rewrites)))
+      if (i % 20 === 9) return this.round(this.rewrite(this.pick(rewrites)))
       if (i % 20 === 18) return this.round(this.onLargeValues(this.pick(rewrites.slice(0, 4))).map(scriptOf))
       if (i % 20 === 15) return this.round([], [operationOf(['FLUSHDB'])])
       return { ...this.mixedRound(), draws: i % 8 === 4 ? pools.map(key => operationOf(['SPOP', key])) : [] }
@@ -195,6 +195,13 @@ export class Workload {
   private round(writes: Round['writes'], calls: Round['calls'] = []): Round {
     this.nowMs += this.pick([1, 1_000, 40_000])
     return { nowMs: this.nowMs, database: this.database, writes, draws: [], calls }
+  }
+
+  /** The log gets the effects of BITOP, so another rewrite provides the batch that a replica must split. */
+  private rewrite(form: string): Operation[][] {
+    return (form.startsWith('BITOP') ? [form, 'APPEND @ a'] : [form]).flatMap(each =>
+      this.onLargeValues(each),
+    )
   }
 
   private onLargeValues(form: string): Operation[][] {
