@@ -14,7 +14,9 @@ export const previousCommit = '4166eb1c'
 const writesPerStep = 200
 
 export const roundhouse = (cluster: Cluster, ...args: string[]) =>
-  promisify(execFile)(process.execPath, [programPath(), ...args, '--node', cluster.anyNode()])
+  promisify(execFile)(process.execPath, [programPath(), ...args, '--node', cluster.anyNode()], {
+    env: { ...process.env, ...cluster.secured?.env },
+  })
 
 export const levelOf = async (cluster: Cluster) => (await cluster.status(cluster.awake[0]!)).featureLevel
 
@@ -32,7 +34,7 @@ export async function underLoad(
   const pick = cluster.anyNode
   const shape = { keys: 500, writers: 4, readers: 4, counters: 4, incrementers: 2, thinkMs: 10 }
   const keys = new Load(cluster.client, { ...shape, prefix: 'upgrade', pick })
-  const records = new RecordLoad({ random: new Prng(1), pick })
+  const records = new RecordLoad({ random: new Prng(1), pick, credentials: cluster.client.credentials })
   await keys.fill()
   await records.start()
   keys.start()

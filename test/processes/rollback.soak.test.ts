@@ -5,11 +5,12 @@ import { randomUUID } from 'node:crypto'
 import { it } from 'node:test'
 import { promisify } from 'node:util'
 import { levelMin, supportedLevel } from '../../src/base/feature-levels.ts'
-import { previousCommit, reachesLevel, underLoad } from '../compatibility/under-load.ts'
+import { levelOf, previousCommit, reachesLevel, underLoad } from '../compatibility/under-load.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
+import { Secured } from '../support/secured.ts'
 import { checkShards, loadShards } from './shard-data.ts'
 
 const skip = !hasCommit(previousCommit)
@@ -28,6 +29,23 @@ function send(node: NodeProcess, method: string, path: string, body?: string): P
     assert.ok(response.ok, text)
     return text
   })
+}
+
+/** One node is killed instead of stopped, so that the other release replays its journal. */
+async function restartEach(
+  cluster: Cluster,
+  program: string,
+  env: Record<string, string>,
+  afterEach: (node: NodeProcess) => Promise<void>,
+): Promise<void> {
+  for (const [i, node] of cluster.nodes.entries()) {
+    await (i === 1 ? node.kill() : node.stop())
+    node.program = program
+    node.env = env
+    node.start()
+    await cluster.settled()
+    await afterEach(node)
+  }
 }
 
 it('a cluster held by feature_level_max returns to the previous release under load', { skip }, async () => {
@@ -49,17 +67,8 @@ it('a cluster held by feature_level_max returns to the previous release under lo
       assert.equal(await send(node, 'GET', '/kv/n'), String(rounds))
       assert.equal((await send(node, 'GET', '/streams/s/records')).trim().split('\n').length, rounds)
     }
-    /** One node is killed instead of stopped, so that the other release replays its journal. */
-    const restartAll = async (program: string, env: Record<string, string>) => {
-      for (const [i, node] of cluster.nodes.entries()) {
-        await (i === 1 ? node.kill() : node.stop())
-        node.program = program
-        node.env = env
-        node.start()
-        await cluster.settled()
-        await work(node)
-      }
-    }
+    const restartAll = (program: string, env: Record<string, string>) =>
+      restartEach(cluster, program, env, work)
     await send(cluster.node(1), 'PUT', '/streams/s')
     await work(cluster.node(1))
 
@@ -79,6 +88,19 @@ it('a cluster held by feature_level_max returns to the previous release under lo
       await work(cluster.node(2))
     })
   })
+})
+
+it('a cluster with TLS, users and rules is upgraded under load, and returns', { skip }, async () => {
+  const old = buildCommit(previousCommit)
+  await Cluster.with({ nodes: 3, shardCount: 4, program: old, secured: new Secured() }, cluster =>
+    underLoad(cluster, async writesMore => {
+      await restartEach(cluster, programPath(), held, writesMore)
+      assert.equal(await levelOf(cluster), levelMin)
+      await restartEach(cluster, old, {}, writesMore)
+      await restartEach(cluster, programPath(), {}, writesMore)
+      await reachesLevel(cluster, supportedLevel)
+    }),
+  )
 })
 
 it('snapshots pass from the previous release to this one and back', { skip }, async () => {

@@ -10,6 +10,7 @@ import type { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
 import { Client } from './cluster-client.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from './cluster-node.ts'
 import { shortRunFlags } from './program.ts'
+import type { Secured } from './secured.ts'
 
 export interface ClusterOptions {
   readonly nodes?: number
@@ -26,6 +27,7 @@ export interface ClusterOptions {
   readonly program?: string
   /** How long the nodes may take to form the cluster. */
   readonly startMsMax?: number
+  readonly secured?: Secured
 }
 
 type SharedTest = (cluster: Cluster, t: TestContext) => Promise<void>
@@ -38,7 +40,8 @@ const reportLines = 25
 
 export class Cluster {
   readonly directory: string = temporaryDirectory()
-  readonly client: Client = new Client()
+  readonly secured: Secured | undefined
+  readonly client: Client
   readonly nodes: NodeProcess[] = []
   private readonly count: number
   private readonly flags: readonly string[]
@@ -50,6 +53,8 @@ export class Cluster {
 
   private constructor(options: ClusterOptions) {
     const { nodes = 3, shardCount = 16, flags = fastFlags, env = {}, runtime = shortRunFlags } = options
+    this.secured = options.secured
+    this.client = new Client(options.secured?.grpcCredentials())
     this.count = nodes
     this.portFlags = options.portFlags ?? []
     this.flags = ['--shard-count', String(shardCount), '--log-level', 'info', ...flags]
@@ -104,7 +109,7 @@ export class Cluster {
     const id = `node${this.nodes.length + 1}`
     const seeds = this.nodes.map(node => node.address).join(',')
     const joinFlags = seeds === '' ? ['--bootstrap'] : ['--seed', seeds]
-    const flags = [...this.flags, ...joinFlags]
+    const flags = [...this.flags, ...joinFlags, ...(this.secured?.flagsOf(id) ?? [])]
     for (const flag of this.portFlags) flags.push(flag, String(await freePort()))
     const node = new NodeProcess(id, await freePort(), join(this.directory, id), flags)
     node.env = this.env
