@@ -57,8 +57,9 @@ export const sections: readonly Section[] = [
     columns: same(
       'Operation',
       'Pipeline',
-      'Roundhouse, main port',
-      'Roundhouse, cluster port',
+      'Main port',
+      'Main port, unordered',
+      'Cluster port',
       'Redis Cluster',
       'Ratio',
     ),
@@ -98,7 +99,9 @@ export const sections: readonly Section[] = [
 export function writeSections(root: string, facts: Facts, suite: string, tables: readonly Table[]): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
   const { cores, cpu, node, date, isClean } = facts
-  const label = `Measured on ${date} with Roundhouse ${version}${isClean ? '' : ' (modified)'} and Node.js ${node}, on ${cores} cores of ${cpu}.`
+  const isAhead = readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\n')
+  const release = isAhead ? `${version} with the unreleased changes` : version
+  const label = `Measured on ${date} with Roundhouse ${release}${isClean ? '' : ' (modified)'} and Node.js ${node}, on ${cores} cores of ${cpu}.`
   for (const { page, position = 0, columns, keeps = () => true, detail } of sections.filter(
     each => each.suite === suite,
   )) {

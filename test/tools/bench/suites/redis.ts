@@ -21,24 +21,27 @@ interface Side extends Target {
 export const redis: Suite = {
   name: 'redis',
   summary: 'SET and GET in all slots, compared with Redis Cluster',
-  spaceNeeded: () => 2 * spaceNeeded(3, 400_000, 150),
+  spaceNeeded: () => 3 * spaceNeeded(3, 400_000, 150),
   async run(context) {
     const { program, signal } = context
     const theirs = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
+    const clusters: OwnCluster[] = []
+    const mainPortOf = async (flagsOf: (id: string) => string[]) => {
+      const cluster = await OwnCluster.start({ program, nodes: 3, shardCount, flagsOf, signal })
+      clusters.push(cluster)
+      return Number(cluster.nodes[0]!.address.split(':')[1])
+    }
     try {
       const ports = await Promise.all(theirs.map(freePort))
-      const flagsOf = (id: string) => ['--redis-cluster-port', `${ports[Number(id.at(-1)) - 1]}`]
-      const ours = await OwnCluster.start({ program, nodes: 3, shardCount, flagsOf, signal })
+      const ordered = await mainPortOf(id => ['--redis-cluster-port', `${ports[Number(id.at(-1)) - 1]}`])
+      const unordered = await mainPortOf(() => ['--redis-unordered-pipelines'])
       const sides: Side[] = [
-        {
-          name: 'Roundhouse, main port',
-          port: Number(ours.nodes[0]!.address.split(':')[1]),
-          isCluster: false,
-        },
-        { name: 'Roundhouse, cluster port', port: ports[0]!, isCluster: true },
+        { name: 'Main port', port: ordered, isCluster: false },
+        { name: 'Main port, unordered', port: unordered, isCluster: false },
+        { name: 'Cluster port', port: ports[0]!, isCluster: true },
         { name: 'Redis Cluster', port: theirs[0]!.port, isCluster: true },
       ]
-      const rows = await measured(context, sides).finally(() => ours.stop())
+      const rows = await measured(context, sides)
       const caption = `Calls per second, with ${loadText}; medians of ${context.options.rounds} alternating runs`
       const head = ['Operation', 'Pipeline', ...sides.map(({ name }) => name), 'Ratio']
       const notes = [
@@ -47,7 +50,7 @@ export const redis: Suite = {
       ]
       return { tables: [{ caption, head, rows }], charts: [], notes, data: rows }
     } finally {
-      await Promise.all(theirs.map(node => node.stop()))
+      await Promise.all([...clusters, ...theirs].map(each => each.stop()))
     }
   },
 }
@@ -67,8 +70,8 @@ async function measured({ options, print, signal }: Context, sides: readonly Sid
         print(`${name}: ${Math.round(perSecond)} per second, ${clientCpuUs.toFixed(1)} µs each in the client`)
         rates[i]!.push(perSecond)
       }
-    const [main, ours, theirs] = rates.map(median) as [number, number, number]
-    rows.push([calls.command, calls.pipeline, main, ours, theirs, ours / theirs])
+    const medians = rates.map(median)
+    rows.push([calls.command, calls.pipeline, ...medians, medians.at(-2)! / medians.at(-1)!])
   }
   return rows
 }
