@@ -100,7 +100,7 @@ export function writeSections(root: string, facts: Facts, suite: string, tables:
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
   const { cores, cpu, node, date, isClean } = facts
   const isAhead = readFileSync(join(root, 'CHANGELOG.md'), 'utf8').includes('\n## Unreleased\n')
-  const release = isAhead ? `${version} with the unreleased changes` : version
+  const release = isAhead ? `(unreleased, after ${version})` : version
   const label = `Measured on ${date} with Roundhouse ${release}${isClean ? '' : ' (modified)'} and Node.js ${node}, on ${cores} cores of ${cpu}.`
   for (const { page, position = 0, columns, keeps = () => true, detail } of sections.filter(
     each => each.suite === suite,
