@@ -28,6 +28,8 @@ const grownBytesMax = 256 * 2 ** 20
 const heapFlags = '--max-old-space-size=128 --max-semi-space-size=4'
 const alone = { nodes: 1, shardCount: 4, runtime: [], env: { NODE_OPTIONS: heapFlags } }
 const responseMsMax = 5_000
+/** In a flood of connections, the kernel may drop a segment and repeat it only seconds later. */
+const closeMsMax = 30_000
 
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
 const emptySettings = Buffer.from('000000040000000000', 'hex')
@@ -355,10 +357,10 @@ describe('a node', () => {
           const kind = number++ % 4
           if (kind === 1) socket.write(preface)
           if (kind === 2) socket.write(Buffer.concat([preface, emptySettings]))
-          const gone = closed(socket, responseMsMax)
+          const gone = closed(socket, closeMsMax)
           if (kind === 3) socket.resetAndDestroy()
           else socket.end()
-          assert.ok(await gone)
+          assert.ok(await gone, `a connection of kind ${kind} stays open`)
         }
         await many(connections / 2, open)
         const middle = isLinux ? residentBytes(node) : 0
