@@ -550,7 +550,8 @@ export class Streams implements StreamService {
       if (isLinearizable || result.stored.length > 0 || result.lagMs <= emptyLagMsMax) return result
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
-      if (isLinearizable) throw await this.withRange(error, location, from)
+      if (isLinearizable)
+        throw await this.unlessDeleted(await this.withRange(error, location, from), location)
     }
     // A lagging replica may not have the records that its leader has already served.
     return this.read(location, from, { ...options, isLinearizable: true })
@@ -677,6 +678,19 @@ export class Streams implements StreamService {
       session,
     )
     return this.options.router.execute(call)
+  }
+
+  /**
+   * The partition of a deleted stream looks empty, and its shard may drop it before this node learns of the deletion. A reader must not
+   * take that for a wrong offset, so the metadata shard decides.
+   */
+  private async unlessDeleted(
+    error: unknown,
+    { stream, partition, id }: PartitionLocation,
+  ): Promise<unknown> {
+    if (!isError(error, 'OFFSET_OUT_OF_RANGE') || error.facts.end > 0) return error
+    const current = await this.names.refresh(stream, { partition, id: id + 1 })
+    return current.id > id ? new RoundhouseError('NO_SUCH_STREAM', { stream }) : error
   }
 
   /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */

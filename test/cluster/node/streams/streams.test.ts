@@ -274,6 +274,21 @@ describe('reading', () => {
     })
   })
 
+  it('does not blame the offset if the shard has dropped a stream that this node still knows', async () => {
+    const bench = new Bench().know(stream('s', 7))
+    bench.onCall = (_, text) => {
+      if (text.startsWith('STREAM.INFO')) return texts(0, 0, 0, 0)
+      throw new RemoteError('OFFSET_OUT_OF_RANGE', 'somewhere else')
+    }
+    const location = await bench.node.find('s', 0)
+    bench.onMeta = async () => stream('s', 7)
+    await assert.rejects(bench.node.read(location, 9, reading), code('OFFSET_OUT_OF_RANGE'))
+    bench.onMeta = () => Promise.reject(new RemoteError('NO_SUCH_STREAM', 'deleted'))
+    await assert.rejects(bench.node.read(location, 9, reading), code('NO_SUCH_STREAM'))
+    bench.onMeta = async () => stream('s', 8)
+    await assert.rejects(bench.node.read(location, 9, reading), code('NO_SUCH_STREAM'))
+  })
+
   it('finds a stream by ID: never a recreated one, but a new one that this node does not know yet', async () => {
     const bench = new Bench().know(stream('s', 7))
     assert.equal((await bench.node.find('s', 0, 7)).id, 7)
