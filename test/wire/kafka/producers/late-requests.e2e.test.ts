@@ -8,6 +8,7 @@ import kafkajs from 'kafkajs'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { endTxnSchema, txnOffsetCommitSchema } from '../../../../src/wire/kafka/producers/schemas.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
+import { isFull } from '../../../support/scale.ts'
 import { javaArguments, noJava } from '../java.ts'
 import { debianPython, missing, run } from '../programs.ts'
 import { RawKafkaClient } from '../raw-client.ts'
@@ -103,7 +104,7 @@ describe('a delayed request', () => {
       ),
     )
 
-  it('does not commit what the Java client aborts', { skip: noJava }, () =>
+  it('does not commit what the Java client aborts', { skip: isFull ? noJava : 'npm run test:full' }, () =>
     assertAborted('java', () => run('java', javaArguments('Late.java', [address, 'java']))),
   )
 
