@@ -410,6 +410,9 @@ export class SimMachine {
     if (this.cluster.invariants !== null) this.scrubLater(clock)
     void node.ended.then(end => {
       if (this.node !== node) return
+      // Otherwise a bug that the node catches would look like one more crash.
+      if (end.kind === 'failed' && !isFromTheDisk(end.error))
+        cluster.violations.push(`${this.nodeId}: ${end.error.stack}`)
       this.end(end.kind === 'left' ? 'left' : end.error.message)
     })
     const skipTicks = node.host.skipTicks.bind(node.host)
