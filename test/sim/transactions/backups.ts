@@ -1,7 +1,7 @@
 /** Copies all shards as `backup` does, with and without a barrier. Copies that it would accept must have the right total. */
 
 import { maySplitTransaction } from '../../../src/backup/dump/transactions.ts'
-import { slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
+import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import { plainCall } from '../../../src/cluster/node/ports.ts'
@@ -35,9 +35,17 @@ export class BankBackups {
 
   /** Under load, some transaction always makes a backup without a barrier start over. Here each meets only one. */
   async finish(client: Client): Promise<void> {
-    const transfer = () =>
-      this.bank.transfer(client, oneOf(client.random, accounts), oneOf(client.random, accounts))
-    if (client.random.next() < 0.5) return await this.backUp(client, false, transfer)
+    const shardOf = (key: string) =>
+      shardOfSlot(slotOf(fromUtf8(key)), this.calls.cluster.settings.shardCount)
+    const inCopyOrder = accounts.toSorted((a, b) => shardOf(a) - shardOf(b))
+    const [first, last] = [inCopyOrder[0]!, inCopyOrder.at(-1)!]
+    const transfer = () => this.bank.transfer(client, first, last)
+    await this.backUp(client, false, async shard => {
+      if (shard !== shardOf(first)) return
+      await transfer()
+      // No piece is prepared afterward, so only the revisions show the transfer.
+      await this.calls.pause(stallMs)
+    })
     this.calls.coordinators.stallNextFinish(stallMs)
     const stalled = transfer()
     await this.calls.pause(stallMs / 4)
@@ -47,25 +55,25 @@ export class BankBackups {
   private async backUp(
     { random }: Client,
     hasBarrier: boolean,
-    between?: () => Promise<void>,
+    afterCopy?: (shard: number) => Promise<void>,
   ): Promise<void> {
     const { cluster } = this.calls
     const { node, clock } = oneOf(random, cluster.machines)
     if (node === null || clock.isPaused) return
     // A backup may fail while nodes do.
-    const copies = await withinTime(cluster, copyAll(cluster, node, hasBarrier, between)).catch(() => null)
+    const copies = await withinTime(cluster, copyAll(cluster, node, hasBarrier, afterCopy)).catch(() => null)
     if (copies === null) return
     cluster.coverage.see(hasBarrier ? 'barrierCopied' : 'shardsCopied')
     this.bank.checkTotal(`a backup ${hasBarrier ? 'with' : 'without'} a barrier`, valuesIn(copies, accounts))
   }
 }
 
-/** Returns null if `backup` would start over. `between` runs after the first shard is copied. */
+/** Returns null if `backup` would start over. */
 export async function copyAll(
   cluster: SimCluster,
   node: Node,
   hasBarrier: boolean,
-  between = async () => {},
+  afterCopy = async (_shard: number) => {},
 ): Promise<ReplicaState[] | null> {
   const { shardCount } = cluster.settings
   const shards = Array.from({ length: shardCount }, (_, shard) => shard)
@@ -83,7 +91,7 @@ export async function copyAll(
       return null
     }
     copies.push(rows)
-    if (shard === 0) await between()
+    await afterCopy(shard)
   }
   return copies
 }

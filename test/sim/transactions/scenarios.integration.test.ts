@@ -116,7 +116,9 @@ describe('a backup without a barrier', () => {
   it('starts over only if a transaction commits while it copies', async () => {
     const { cluster, first, finished, mset } = await start(3)
     assert.deepEqual(valuesIn((await finished(copyAll(cluster, first, false)))!, keys), ['old', 'old'])
-    const between = async () => void (await mset('new'))
-    assert.equal(await finished(copyAll(cluster, first, false, between)), null)
+    const afterCopy = async (shard: number) => {
+      if (shard === 0) await mset('new')
+    }
+    assert.equal(await finished(copyAll(cluster, first, false, afterCopy)), null)
   })
 })
