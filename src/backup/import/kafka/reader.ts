@@ -4,6 +4,7 @@ import { pause } from '../../../base/lib/clock.ts'
 import { fetchSchema } from '../../../wire/kafka/records/fetch.ts'
 import { readCommitted } from '../../../wire/kafka/records/fetcher.ts'
 import { listOffsetsSchema } from '../../../wire/kafka/records/list-offsets.ts'
+import { configTable } from '../../../wire/kafka/topics/config-table.ts'
 import type { Failures } from '../failures.ts'
 import type { Page, Position, StreamReader } from '../streams/ports.ts'
 import { readBytes } from '../streams/reads.ts'
@@ -25,6 +26,7 @@ export interface KafkaReaderOptions {
 /** The timestamps with which ListOffsets returns the ends of a partition. */
 const [earliest, latest] = [-2, -1]
 const readUncommitted = 0
+const tombstoneConfig = 'delete.retention.ms'
 /** Only records that exist are fetched, so a broker waits only for its remote storage. */
 const fetchWaitMs = 5_000
 /** Enough for a marker and a small batch. A broker always returns the first batch whole. */
@@ -72,6 +74,10 @@ export class KafkaStreams implements StreamReader {
       })
     })
     return { stream: topic.stream, partitions }
+  }
+
+  tombstoneMsOf({ kafkaConfigs }: Stream): number {
+    return Number(kafkaConfigs[tombstoneConfig] ?? configTable.get(tombstoneConfig)!.fallback)
   }
 
   async read(at: Position, isSingle = false): Promise<Page> {

@@ -10,7 +10,6 @@ import { amount } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
-import { configTable } from '../../../wire/kafka/topics/config-table.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import type { VanishedRule } from '../follow/vanished.ts'
@@ -43,8 +42,6 @@ const noKeys: KeyReader = {
 
 /** This keeps the process within 256 MiB. */
 const partitionsAtOnce = 8
-
-const tombstoneConfig = 'delete.retention.ms'
 
 const alwaysOmitted = 'users, ACLs, quotas, and the state of idempotent and transactional producers'
 
@@ -174,11 +171,6 @@ export class KafkaSource implements Source {
       ledger: ledgerOf(source),
       partitionsAtOnce,
       isCopied: isSelected,
-      tombstoneMsOf(name) {
-        const { compactAfterMs, kafkaConfigs } = from.topics.get(name)?.stream ?? {}
-        const text = kafkaConfigs?.[tombstoneConfig] ?? configTable.get(tombstoneConfig)!.fallback
-        return compactAfterMs === undefined ? undefined : Number(text)
-      },
       check({ name, partitions }) {
         const { error = null } = from.topics.get(name) ?? {}
         if (error !== null) throw error

@@ -13,8 +13,6 @@ export interface StreamsContext extends StreamSides {
   check?(stream: Stream): void
   /** Throws to keep the copies of `gone` streams that the source no longer has. */
   beforeDeleting?(gone: readonly string[], copiedCount: number): void
-  /** How long the source keeps the tombstones of a stream. Undefined if the stream is not compacted. */
-  tombstoneMsOf?(stream: string): number | undefined
   /** Lowers the number of partitions that are copied together, and with it the memory. */
   readonly partitionsAtOnce?: number
   readonly signal: AbortSignal

@@ -1,16 +1,13 @@
 /** A restore aborts the Kafka transactions that were open in its backup. This finds those that the source committed later. */
 import type { Record } from '../../../base/gen/log/v1/log.ts'
 import type { StreamReader, StreamSides } from './ports.ts'
-import { readerOf } from './reads.ts'
+import { readerOf, tombstoneMsMin } from './reads.ts'
 
 interface Search extends StreamSides {
   readonly stream: string
   readonly partition: number
   readonly signal: AbortSignal
 }
-
-/** Compaction keeps a tombstone at least this long. */
-const tombstoneMs = 24 * 3_600_000
 
 /**
  * Returns the offset of a record in the range that the copy wrongly lacks. It reads the copy, and the source only at the
@@ -37,7 +34,7 @@ export async function missingRecord(
 }
 
 const isOldTombstone = ({ isNull, value, timestampMs }: Record): boolean =>
-  (isNull ?? value.length === 0) && timestampMs <= Date.now() - tombstoneMs
+  (isNull ?? value.length === 0) && timestampMs <= Date.now() - tombstoneMsMin
 
 /** The cursor returns the first record at or after an offset. Its offsets must not decrease. */
 function cursorOf(

@@ -32,8 +32,6 @@ export interface PartitionOptions extends StreamSides {
   /** The stream at the destination. */
   readonly copy: Stream
   readonly signal: AbortSignal
-  /** How long the source keeps a tombstone. See `mayLackTombstones`. */
-  tombstoneMs?(): number
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
 }
@@ -46,6 +44,8 @@ export interface Ranges {
   readonly source: StreamPartition | undefined
   /** The time before they were read, in ms since 1970. */
   readonly atMs: number
+  /** How long the source keeps a tombstone. See `mayLackTombstones`. */
+  readonly tombstoneMs: number
 }
 
 export interface PartitionProgress {
@@ -79,7 +79,7 @@ export class PartitionMirror {
    * copying the stream again removes that key.
    */
   mayLackTombstones = false
-  /** When the copy last had all records of the source, or after a restart, when it last received one. Null while it is empty. */
+  /** The tombstones that the copy still needs were appended after this time. Null while it is empty. */
   private syncedMs: number | null = null
   /** The copy has no records before this offset. */
   private start = 0
@@ -125,12 +125,19 @@ export class PartitionMirror {
         if (!this.isTrusted) {
           const copy = rangeOf(ranges.copy!)
           await this.verify(copy, source)
-          if (copy.start < copy.end) this.syncedMs ??= Number(ranges.copy!.timestampMs)
+          // Unless they come from a backup, the source still had the copy's records when the copy was created.
+          const { restored, createdMs } = this.options.copy
+          if (copy.start < copy.end)
+            this.syncedMs ??= Math.max(Number(ranges.copy!.timestampMs), restored ? 0 : Number(createdMs))
           if (source && this.options.checksGaps) await this.checkGaps(ranges.copy!, source)
         }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
-        const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs)
+        const reached = await this.copyTo(
+          source?.end ?? Number.POSITIVE_INFINITY,
+          untilMs,
+          ranges.tombstoneMs,
+        )
         if (!source || reached < source.end) return
         await this.copyAbortedTail(source)
         if (reached > source.start) this.syncedMs = ranges.atMs
@@ -231,6 +238,7 @@ export class PartitionMirror {
         `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
       )
     if (!isEmpty) await this.truncate(copy.end)
+    this.syncedMs = null
     this.progress.skipped += to - copy.end
     this.progress.next = to
   }
@@ -264,14 +272,12 @@ export class PartitionMirror {
   }
 
   /** Returns the offset up to which the source was read. */
-  private async copyTo(end: number, untilMs: number): Promise<number> {
+  private async copyTo(end: number, untilMs: number, tombstoneMs: number): Promise<number> {
     const read = async (from: number, previous?: Page) =>
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
     let from = this.progress.next
-    const tombstoneMs = this.options.tombstoneMs?.() ?? Number.POSITIVE_INFINITY
     for (let page = await read(from); page !== null; ) {
-      this.mayLackTombstones ||=
-        page.areGapsAborted === false && this.syncedMs !== null && Date.now() - this.syncedMs > tombstoneMs
+      this.mayLackTombstones ||= this.hasOldGap(page, from, Date.now() - tombstoneMs)
       if (this.mayLackTombstones) break
       const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
@@ -282,6 +288,20 @@ export class PartitionMirror {
       page = await following
     }
     return from
+  }
+
+  /** Whether compaction may have removed records of this page that were appended before `beforeMs`. */
+  private hasOldGap(page: Page, from: number, beforeMs: number): boolean {
+    if (this.syncedMs === null || this.syncedMs >= beforeMs) return false
+    if (page.areGapsAborted !== undefined) return !page.areGapsAborted
+    let due = from
+    for (const { offset, timestampMs } of page.records()) {
+      if (Number(offset) > due && !this.areGapsAborted) return this.syncedMs < beforeMs
+      // Times of append never decrease.
+      this.syncedMs = Math.max(this.syncedMs, Number(timestampMs))
+      due = Number(offset) + 1
+    }
+    return false
   }
 
   /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */

@@ -63,6 +63,8 @@ export interface StreamReader {
   /** With a name, it returns at most that stream. */
   list(name?: string): Promise<readonly Stream[]>
   describe(name: string): Promise<Pick<DescribeStreamResponse, 'stream' | 'partitions'>>
+  /** How long the source keeps the tombstones of this stream. */
+  tombstoneMsOf(stream: Stream): number
   /** With `isSingle`, only the first record is needed. Throws OFFSET_OUT_OF_RANGE. */
   read(at: Position, isSingle?: boolean): Promise<Page>
   /** Returns the offsets in these streams by the latin1 name of their group. Groups without any are left out. */

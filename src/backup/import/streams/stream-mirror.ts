@@ -12,10 +12,7 @@ import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } fr
 import type { StreamSides } from './ports.ts'
 import { describe } from './reads.ts'
 
-export type StreamOptions = Pick<
-  PartitionOptions,
-  'skipGaps' | 'isPlainLog' | 'checksGaps' | 'tombstoneMs' | 'signal'
->
+export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal'>
 
 /** Each holds a few MiB of records. */
 export const partitionsAtOnce = 16
@@ -122,9 +119,11 @@ export class StreamMirror {
     if (sourceId > id) throw this.rejection(recreatedText)
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
       throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
+    const isCompacted = source?.stream?.compactAfterMs !== undefined
+    const tombstoneMs = isCompacted ? sides.from.tombstoneMsOf(source!.stream!) : Number.POSITIVE_INFINITY
     return parts.map(({ progress }, i) => {
       progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
-      return { copy: copy?.partitions[i], source: source?.partitions[i], atMs }
+      return { copy: copy?.partitions[i], source: source?.partitions[i], atMs, tombstoneMs }
     })
   }
 

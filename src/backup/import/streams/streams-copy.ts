@@ -199,8 +199,7 @@ export class StreamsCopy {
       this.mirrors.set(entry, null)
     }
     const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
-    const tombstoneMs = () => this.context.tombstoneMsOf?.(name) ?? Number.POSITIVE_INFINITY
-    const options = { skipGaps: true, isPlainLog: false, signal, tombstoneMs }
+    const options = { skipGaps: true, isPlainLog: false, signal }
     const mirror = await StreamMirror.open(held, this.context, options)
     this.mirrors.set(entry, mirror)
     return mirror
