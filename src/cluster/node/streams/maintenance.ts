@@ -60,7 +60,7 @@ export const maintenanceLimits = {
   retainMs: 10_000,
   /** The partitions that one round checks, for retention and for compaction. A node that leads more takes turns. */
   partitionsPerRoundMax: 1_000,
-  /** How long a tombstone is retained, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
+  /** How long a tombstone outlasts the values that it deletes, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
   deletionMs: 24 * 3_600_000,
   /** Interval between searches for partitions of deleted streams; a deletion itself is reported at once. */
   sweepMs: 60_000,
@@ -365,7 +365,8 @@ function cutoffsOf(stream: StreamRecord, nowMs: number): Cutoffs {
   const retainedMs = Math.max(tombstoneMsMinOf(stream), maintenanceLimits.deletionMs)
   return {
     supersededMs: Math.max(0, nowMs - stream.compactAfterMs),
-    tombstoneMs: Math.max(0, nowMs - retainedMs),
+    // A consumer can read a value until it is superseded, and must then have time to reach the tombstone.
+    tombstoneMs: Math.max(0, nowMs - stream.compactAfterMs - retainedMs),
   }
 }
 

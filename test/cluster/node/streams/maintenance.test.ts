@@ -32,6 +32,7 @@ class Bench {
   current: StreamRecord[] | null = null
   readonly events: NewEvent[] = []
   nextStream = 10
+  timeMs = clusterMs
   level = featureLevels.droppedRanges - 1
   readonly calls: string[] = []
   /** The replies of RETAIN by its arguments, and of GONE by shard. */
@@ -51,7 +52,7 @@ class Bench {
         return found
       },
     },
-    timeMs: () => clusterMs,
+    timeMs: () => this.timeMs,
     log: silentLogger,
     metadata: () => {
       const streams = new Map(this.streams.map(each => [each.name, each]))
@@ -160,6 +161,23 @@ describe('retention', () => {
 })
 
 describe('compaction', () => {
+  it('keeps a tombstone for a day or longer after the values that it deletes', async () => {
+    const dayMs = 86_400_000
+    const bench = new Bench()
+    bench.timeMs = 10 * dayMs
+    const settings = { partitions: 1, compactAfterMs: 2 * dayMs }
+    const configs = { 'delete.retention.ms': String(3 * dayMs) }
+    bench.streams = [stream(3, settings), stream(4, { ...settings, configs })]
+    await bench.round()
+    assert.deepEqual(
+      bench.calls.filter(each => each.startsWith('STREAM.COMPACTABLE')),
+      [
+        `STREAM.COMPACTABLE s3/0 3 0 ${8 * dayMs} ${7 * dayMs}`,
+        `STREAM.COMPACTABLE s4/0 4 0 ${8 * dayMs} ${5 * dayMs}`,
+      ],
+    )
+  })
+
   it('proceeds in alternating steps, as far as the records are old enough', async () => {
     const bench = new Bench()
     bench.streams = [stream(3, { compactAfterMs: 60_000 }), stream(4)]
