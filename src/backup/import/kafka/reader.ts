@@ -4,10 +4,9 @@ import { pause } from '../../../base/lib/clock.ts'
 import { fetchSchema } from '../../../wire/kafka/records/fetch.ts'
 import { readCommitted } from '../../../wire/kafka/records/fetcher.ts'
 import { listOffsetsSchema } from '../../../wire/kafka/records/list-offsets.ts'
-import { configTable } from '../../../wire/kafka/topics/config-table.ts'
 import type { Failures } from '../failures.ts'
 import type { Page, Position, StreamReader } from '../streams/ports.ts'
-import { readBytes } from '../streams/reads.ts'
+import { readBytes, tombstoneMsMin } from '../streams/reads.ts'
 import type { Brokers } from './brokers.ts'
 import { checked } from './errors.ts'
 import { type Group, groupsOf } from './groups.ts'
@@ -26,7 +25,6 @@ export interface KafkaReaderOptions {
 /** The timestamps with which ListOffsets returns the ends of a partition. */
 const [earliest, latest] = [-2, -1]
 const readUncommitted = 0
-const tombstoneConfig = 'delete.retention.ms'
 /** Only records that exist are fetched, so a broker waits only for its remote storage. */
 const fetchWaitMs = 5_000
 /** Enough for a marker and a small batch. A broker always returns the first batch whole. */
@@ -77,7 +75,7 @@ export class KafkaStreams implements StreamReader {
   }
 
   tombstoneMsOf({ kafkaConfigs }: Stream): number {
-    return Number(kafkaConfigs[tombstoneConfig] ?? configTable.get(tombstoneConfig)!.fallback)
+    return Math.min(Number(kafkaConfigs['delete.retention.ms'] ?? tombstoneMsMin), tombstoneMsMin)
   }
 
   async read(at: Position, isSingle = false): Promise<Page> {

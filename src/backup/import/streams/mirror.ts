@@ -17,7 +17,7 @@ export interface MirrorOptions extends Sides, Pick<StreamOptions, 'skipGaps' | '
 /** The time for one partition in a wave before the drain, so that a long backlog does not hold back the others. */
 const turnMs = 1_000
 const tombstonesText =
-  'the source may have removed tombstones before they were copied; delete the stream here, and restart the mirror'
+  'the source has removed tombstones before they were copied; delete the stream here, and restart the mirror'
 /** The stream that represents a plain log. */
 const plainLog = Stream.fromPartial({ name: 'default', partitions: 1 })
 
@@ -59,7 +59,7 @@ export class Mirror implements ChangeSource {
     await inParallel(plans.flat(), partitionsAtOnce, ({ mirror, part, ranges }) =>
       attempt(mirror, async () => {
         await part.run(ranges, isDraining ? undefined : turnMs)
-        if (part.mayLackTombstones) throw mirror.rejection(tombstonesText)
+        if (part.lacksTombstones) throw mirror.rejection(tombstonesText)
       }),
     )
     if (temporary.length > 0) throw temporary[0]

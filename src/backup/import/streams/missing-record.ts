@@ -1,7 +1,7 @@
 /** A restore aborts the Kafka transactions that were open in its backup. This finds those that the source committed later. */
 import type { Record } from '../../../base/gen/log/v1/log.ts'
 import type { StreamReader, StreamSides } from './ports.ts'
-import { readerOf, tombstoneMsMin } from './reads.ts'
+import { isTombstone, readerOf, tombstoneMsMin } from './reads.ts'
 
 interface Search extends StreamSides {
   readonly stream: string
@@ -33,8 +33,8 @@ export async function missingRecord(
   return missing.values().next().value
 }
 
-const isOldTombstone = ({ isNull, value, timestampMs }: Record): boolean =>
-  (isNull ?? value.length === 0) && timestampMs <= Date.now() - tombstoneMsMin
+const isOldTombstone = (record: Record): boolean =>
+  isTombstone(record) && record.timestampMs <= Date.now() - tombstoneMsMin
 
 /** The cursor returns the first record at or after an offset. Its offsets must not decrease. */
 function cursorOf(

@@ -4,7 +4,17 @@ import { type Stream, type StreamPartition, StreamsClient } from '../../../base/
 import { bytesOf } from '../../../client/streams/record.ts'
 import { missingRecord } from './missing-record.ts'
 import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
-import { describe, firstRecord, pageOf, type Range, rangeOf, readBytes, readerOf } from './reads.ts'
+import {
+  describe,
+  firstRecord,
+  pageOf,
+  type Range,
+  rangeOf,
+  readBytes,
+  readerOf,
+  tombstoneMsMin,
+} from './reads.ts'
+import { neededOffsets } from './removed-tombstones.ts'
 import { isSameRecord } from './same-record.ts'
 
 /**
@@ -44,7 +54,7 @@ export interface Ranges {
   readonly source: StreamPartition | undefined
   /** The time before they were read, in ms since 1970. */
   readonly atMs: number
-  /** How long the source keeps a tombstone. See `mayLackTombstones`. */
+  /** How long the source keeps a tombstone. See `lacksTombstones`. */
   readonly tombstoneMs: number
 }
 
@@ -74,12 +84,11 @@ export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
   /** The copy is verified, and ends at `progress.next`. */
   isTrusted = false
-  /**
-   * The copy has stopped before a gap of compaction, in which the source may have removed a tombstone for one of its records. Only
-   * copying the stream again removes that key.
-   */
-  mayLackTombstones = false
-  /** The tombstones that the copy still needs were appended after this time. Null while it is empty. */
+  /** The copy has stopped, because the source has removed the tombstone of one of its keys. Only a new copy removes that key. */
+  lacksTombstones = false
+  /** The offsets of tombstones that delete a key of the copy and are not copied yet, in ascending order. */
+  private needed: number[] = []
+  /** Apart from `needed`, the tombstones that the copy lacks were appended after this time. Null while it is empty. */
   private syncedMs: number | null = null
   /** The copy has no records before this offset. */
   private start = 0
@@ -124,20 +133,13 @@ export class PartitionMirror {
       try {
         if (!this.isTrusted) {
           const copy = rangeOf(ranges.copy!)
+          if (copy.start < copy.end) this.syncedMs ??= Number(ranges.copy!.timestampMs)
           await this.verify(copy, source)
-          // Unless they come from a backup, the source still had the copy's records when the copy was created.
-          const { restored, createdMs } = this.options.copy
-          if (copy.start < copy.end)
-            this.syncedMs ??= Math.max(Number(ranges.copy!.timestampMs), restored ? 0 : Number(createdMs))
           if (source && this.options.checksGaps) await this.checkGaps(ranges.copy!, source)
         }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
-        const reached = await this.copyTo(
-          source?.end ?? Number.POSITIVE_INFINITY,
-          untilMs,
-          ranges.tombstoneMs,
-        )
+        const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs, ranges)
         if (!source || reached < source.end) return
         await this.copyAbortedTail(source)
         if (reached > source.start) this.syncedMs = ranges.atMs
@@ -272,17 +274,20 @@ export class PartitionMirror {
   }
 
   /** Returns the offset up to which the source was read. */
-  private async copyTo(end: number, untilMs: number, tombstoneMs: number): Promise<number> {
+  private async copyTo(end: number, untilMs: number, { atMs, tombstoneMs }: Ranges): Promise<number> {
     const read = async (from: number, previous?: Page) =>
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
     let from = this.progress.next
     for (let page = await read(from); page !== null; ) {
-      this.mayLackTombstones ||= this.hasOldGap(page, from, Date.now() - tombstoneMs)
-      if (this.mayLackTombstones) break
+      if (this.hasOldGap(page, from, Date.now() - tombstoneMs) || this.lacksNeeded(page))
+        await this.checkTombstones(page)
+      if (this.lacksTombstones) break
       const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
       following.catch(() => {})
       await this.appendPage(page, from)
+      // With a shorter time, a first copy would be compared after every page.
+      if (tombstoneMs >= tombstoneMsMin) this.syncedMs ??= atMs
       this.options.signal.throwIfAborted()
       from = page.next
       page = await following
@@ -302,6 +307,31 @@ export class PartitionMirror {
       due = Number(offset) + 1
     }
     return false
+  }
+
+  /** Whether the source has removed a tombstone of `needed` before it could be copied. */
+  private lacksNeeded(page: Page): boolean {
+    if ((this.needed[0] ?? page.next) >= page.next) return false
+    const offsets = new Set(Array.from(page.records(), ({ offset }) => Number(offset)))
+    const count = this.needed.findIndex(offset => offset >= page.next)
+    return this.needed.splice(0, count === -1 ? this.needed.length : count).some(each => !offsets.has(each))
+  }
+
+  /** Most gaps are only superseded records, so the keys decide. */
+  private async checkTombstones({ next }: Page): Promise<void> {
+    if (this.lacksTombstones) return
+    const { target, stream, partition } = this.options
+    const startedMs = Date.now()
+    const copy = rangeOf((await describe(target, stream)).partitions[partition]!)
+    const needed = await neededOffsets(this.options, {
+      start: Math.max(copy.start, this.source!.start),
+      copyEnd: copy.end,
+      sourceEnd: async () => rangeOf((await this.options.describeAgain()).source!).end,
+    })
+    this.lacksTombstones = needed === null
+    // The page was read first, so it has those before its end.
+    this.needed = needed?.filter(offset => offset >= next) ?? []
+    this.syncedMs = startedMs
   }
 
   /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */

@@ -63,7 +63,7 @@ export interface StreamReader {
   /** With a name, it returns at most that stream. */
   list(name?: string): Promise<readonly Stream[]>
   describe(name: string): Promise<Pick<DescribeStreamResponse, 'stream' | 'partitions'>>
-  /** How long the source keeps the tombstones of this stream. */
+  /** How long the source keeps the tombstones of this stream at least, and at most a day, since the setting may have been raised. */
   tombstoneMsOf(stream: Stream): number
   /** With `isSingle`, only the first record is needed. Throws OFFSET_OUT_OF_RANGE. */
   read(at: Position, isSingle?: boolean): Promise<Page>

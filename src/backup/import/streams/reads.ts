@@ -11,13 +11,14 @@ import {
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { decodeBytes, readValue } from '../../../client/commands/reply.ts'
 import type { KafkaOffset } from '../../../core/keyspace/groups/kafka/messages.ts'
-import { tombstoneMsMinOf } from '../../../core/metadata/topic-configs.ts'
 import type { Cluster, Offsets, Page, Position, StreamReader } from './ports.ts'
 
 /** The size limit of one response. */
 export const readBytes = 1024 * 1024
 /** Compaction keeps a tombstone at least this long. */
 export const tombstoneMsMin = 24 * 3_600_000
+
+export const isTombstone = ({ isNull, value }: Record): boolean => isNull ?? value.length === 0
 
 export const describe = (cluster: Cluster, name: string) =>
   cluster.call('read', StreamsClient, streams => streams.describe, { name })
@@ -113,7 +114,7 @@ export function readerOf(cluster: Cluster): StreamReader {
       ).streams,
     describe: name => describe(cluster, name),
     groups: streams => groupsOf(cluster, streams),
-    tombstoneMsOf: ({ kafkaConfigs: configs }) => Math.max(tombstoneMsMinOf({ configs }), tombstoneMsMin),
+    tombstoneMsOf: () => tombstoneMsMin,
     async read(at, isSingle = false) {
       const request = ConsumeRequest.fromPartial({
         ...at,

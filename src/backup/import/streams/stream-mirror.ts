@@ -119,8 +119,7 @@ export class StreamMirror {
     if (sourceId > id) throw this.rejection(recreatedText)
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
       throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
-    const isCompacted = source?.stream?.compactAfterMs !== undefined
-    const tombstoneMs = isCompacted ? sides.from.tombstoneMsOf(source!.stream!) : Number.POSITIVE_INFINITY
+    const tombstoneMs = source?.stream ? sides.from.tombstoneMsOf(source.stream) : Number.POSITIVE_INFINITY
     return parts.map(({ progress }, i) => {
       progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
       return { copy: copy?.partitions[i], source: source?.partitions[i], atMs, tombstoneMs }

@@ -121,16 +121,16 @@ export class StreamsCopy {
     })
   }
 
-  /** Deletes the copies that may have keys which the source has deleted. It then throws NOT_READY, and the next wave copies them. */
+  /** Deletes the copies that have keys which the source has deleted. It then throws NOT_READY, and the next wave copies them. */
   private async restartOutdated(verified: readonly Stream[]): Promise<void> {
     const deleted: string[] = []
     for (const stream of verified) {
       const entry = streamEntry(stream)
-      if (!this.mirrors.get(entry)?.parts.some(({ mayLackTombstones }) => mayLackTombstones)) continue
+      if (!this.mirrors.get(entry)?.parts.some(({ lacksTombstones }) => lacksTombstones)) continue
       await this.attempt(stream, () => this.delete(entry).then(() => deleted.push(stream.name)))
     }
     if (deleted.length === 0) return
-    const text = `${deleted.join(', ')} must be copied again, because the source may have removed tombstones that were not copied`
+    const text = `${deleted.join(', ')} must be copied again, because the source has removed tombstones that were not copied`
     throw new RemoteError('NOT_READY', text)
   }
 

@@ -1,16 +1,16 @@
 /** A copy of a compacted stream that has fallen behind by more than the lifetime of a tombstone. */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { rangeOf, readerOf, recordsOf } from '../../../../src/backup/import/streams/reads.ts'
 import { Record } from '../../../../src/base/gen/log/v1/log.ts'
 import { StreamsClient } from '../../../../src/base/gen/roundhouse/v1/streams.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
 import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
 import { deadlineMs, start } from './pair.ts'
 
-const hourMs = 3_600_000
-
-it('mirror and import keep no key whose tombstone the source may have removed', async t => {
+it('mirror and import keep no key whose tombstone the source has removed', async t => {
   const clusters = await Promise.all([0, 1].map(() => startCluster({ nodes: 1, shardCount: 2 })))
   const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
   const [source, target] = await Promise.all([connect(from), connect(to)])
@@ -25,42 +25,61 @@ it('mirror and import keep no key whose tombstone the source may have removed', 
     assert.equal(exit, status, out + err)
     return out + err
   }
-  /** Appends a record behind `end`. The offsets in between are a gap of compaction. */
-  const append = (name: string, end: number, offset: number, ageMs: number) => {
-    const [key, timestampMs] = [Buffer.from(`key${offset}`), BigInt(Date.now() - ageMs)]
-    const records = [Record.fromPartial({ key, value: Buffer.from('value'), timestampMs })]
-    const request = { name, partition: 0, offset: BigInt(end), records, offsets: [BigInt(offset)] }
-    return nodes.call('write', StreamsClient, each => each.copy, request)
+  /** Appends `key=value`, where an empty value is a tombstone. With a time of 1970, compaction is due for both. */
+  const append = async (name: string, ...pairs: string[]) => {
+    const records = pairs.map(pair => {
+      const [key, value] = pair.split('=').map(text => Buffer.from(text))
+      return Record.fromPartial({ key, value, timestampMs: 1n })
+    })
+    const offset = BigInt((await source.streams.describe(name)).parts[0]!.end!)
+    const request = { name, partition: 0, offset, records, offsets: [] }
+    await nodes.call('write', StreamsClient, each => each.copy, request)
   }
-  const mirror = (status: number, name: string) =>
-    exits(status, 'mirror', '--from', from, '--streams', name, '--once')
-  const endOf = async (name: string) => (await target.streams.describe(name)).parts[0]!.end
+  const pairsOf = async (address: string, stream: string) => {
+    const side = new Nodes([address], deadlineMs, new AbortController().signal)
+    const reader = readerOf(side)
+    const { start, end } = rangeOf((await reader.describe(stream)).partitions[0]!)
+    const pairs: string[] = []
+    for await (const { key, value } of recordsOf(reader, { stream, partition: 0, offset: start }, end))
+      pairs.push(`${key}=${value}`)
+    side.close()
+    return pairs.join(' ')
+  }
+  const mirror = (status: number, name: string, ...flags: string[]) =>
+    exits(status, 'mirror', '--from', from, '--streams', name, '--once', ...flags)
 
-  for (const name of ['old', 'recent', 'whole']) {
+  /** By stream: the records that follow the first copy, and what compaction leaves of all. */
+  const changes = {
+    deleted: ['a= z=1', 'b=1 z=1'],
+    uncompacted: ['a= z=1', 'b=1 z=1'],
+    superseded: ['a=2 a=3 z=1', 'b=1 a=3 z=1'],
+    revived: ['a= a=2 z=1', 'b=1 a=2 z=1'],
+    unseen: ['c=1 c= z=1', 'a=1 b=1 z=1'],
+    skipped: ['a=2 c=1 c= z=1', 'b=1 a=2 z=1'],
+  } as const
+  for (const name of Object.keys(changes)) {
     await source.streams.create(name, { compactAfterMs: '1h' })
-    await append(name, 0, 0, 72 * hourMs)
+    await append(name, 'a=1', 'b=1')
   }
   await exits(0, 'import', `roundhouse://${from}`)
-  const { id } = await target.streams.describe('old')
-  await append('old', 1, 2, 0)
-  // This gap follows a record that is younger than any removed tombstone.
-  await append('recent', 1, 1, 2 * hourMs)
-  await append('recent', 2, 3, 0)
-  await append('whole', 1, 1, 48 * hourMs)
+  for (const [name, [added]] of Object.entries(changes)) await append(name, ...added.split(' '))
+  for (const [name, [, left]] of Object.entries(changes))
+    await eventually(`compaction of ${name}`, deadlineMs, async () => (await pairsOf(from, name)) === left)
+  await nodes.call('write', StreamsClient, each => each.change, { name: 'uncompacted', compactAfterMs: 0n })
+  await source.streams.truncate('skipped', { partition: 0, before: 3 })
 
-  assert.match(await mirror(1, 'old'), /may have removed tombstones.*delete the stream here/)
-  for (const name of ['recent', 'whole']) await mirror(0, name)
-  assert.deepEqual(await Promise.all(['old', 'recent', 'whole'].map(endOf)), [1, 4, 2])
+  for (const name of ['deleted', 'uncompacted']) {
+    assert.match(await mirror(1, name), /has removed tombstones.*delete the stream here/)
+    assert.equal(await pairsOf(to, name), 'a=1 b=1')
+  }
+  for (const name of ['superseded', 'revived', 'unseen']) {
+    await mirror(0, name)
+    assert.match(await pairsOf(to, name), /z=1$/)
+  }
+  await mirror(0, 'skipped', '--skip-gaps')
+  assert.equal(await pairsOf(to, 'skipped'), 'z=1')
 
-  assert.match(await exits(0, 'import', `roundhouse://${from}`, '--overwrite'), /\bold must be copied again/)
-  assert.notEqual((await target.streams.describe('old')).id, id)
-  assert.equal(await endOf('old'), 3)
-
-  // A mirror that was interrupted in its first copy has old records too, but has missed nothing.
-  await source.streams.create('new', { compactAfterMs: '1h' })
-  await append('new', 0, 0, 72 * hourMs)
-  await mirror(0, 'new')
-  await append('new', 1, 2, 48 * hourMs)
-  await mirror(0, 'new')
-  assert.equal(await endOf('new'), 3)
+  const output = await exits(0, 'import', `roundhouse://${from}`, '--overwrite')
+  assert.match(output, /\bdeleted, uncompacted must be copied again/)
+  assert.deepEqual([await pairsOf(to, 'deleted'), await pairsOf(to, 'uncompacted')], ['b=1 z=1', 'b=1 z=1'])
 })
