@@ -29,7 +29,7 @@ const scriptLimits = {
     'its reply or its messages are too large (the limits are 65 MiB and 8 MiB); return less data per call',
   rights: 'it uses too many keys that it does not declare; pass them in KEYS',
   time: 'it ran for longer than --script-timeout; do less work per call',
-  fault: 'it failed unexpectedly; see the log of the node that leads the shard',
+  fault: 'it failed unexpectedly; see the logs of the nodes that have the shard',
 } as const
 
 /** Where Redis has the same error, the message starts with Redis's exact text, followed by ": " and the details. */
