@@ -4,17 +4,8 @@ import { type Stream, type StreamPartition, StreamsClient } from '../../../base/
 import { bytesOf } from '../../../client/streams/record.ts'
 import { missingRecord } from './missing-record.ts'
 import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
-import {
-  describe,
-  firstRecord,
-  pageOf,
-  type Range,
-  rangeOf,
-  readBytes,
-  readerOf,
-  tombstoneMsMin,
-} from './reads.ts'
-import { neededOffsets } from './removed-tombstones.ts'
+import { describe, firstRecord, pageOf, type Range, rangeOf, readBytes, readerOf } from './reads.ts'
+import { lacksTombstone } from './removed-tombstones.ts'
 import { isSameRecord } from './same-record.ts'
 
 /**
@@ -86,9 +77,11 @@ export class PartitionMirror {
   isTrusted = false
   /** The copy has stopped, because the source has removed the tombstone of one of its keys. Only a new copy removes that key. */
   lacksTombstones = false
-  /** The offsets of tombstones that delete a key of the copy and are not copied yet, in ascending order. */
-  private needed: number[] = []
-  /** Apart from `needed`, the tombstones that the copy lacks were appended after this time. Null while it is empty. */
+  /** The copy has passed a gap that could hide a tombstone, and has not reached the source's end since. */
+  private hasPassedGap = false
+  /** The copy had records when it was opened, and has not reached the source's end since. */
+  private isResumed = false
+  /** The tombstones that the copy lacks were appended after this time. Null while it is empty. */
   private syncedMs: number | null = null
   /** The copy has no records before this offset. */
   private start = 0
@@ -123,6 +116,7 @@ export class PartitionMirror {
 
   /** Verifies the copy, and continues it for up to `forMs`, at least to the source's end in `given`. */
   async run(given: Ranges, forMs = Number.POSITIVE_INFINITY): Promise<void> {
+    if (this.lacksTombstones) return
     const untilMs = performance.now() + forMs
     for (let ranges = given, failedAt = -1; ; ranges = await this.options.describeAgain()) {
       const source = ranges.source && rangeOf(ranges.source)
@@ -133,7 +127,10 @@ export class PartitionMirror {
       try {
         if (!this.isTrusted) {
           const copy = rangeOf(ranges.copy!)
-          if (copy.start < copy.end) this.syncedMs ??= Number(ranges.copy!.timestampMs)
+          if (copy.start < copy.end && this.syncedMs === null) {
+            this.syncedMs = Number(ranges.copy!.timestampMs)
+            this.isResumed = true
+          }
           await this.verify(copy, source)
           if (source && this.options.checksGaps) await this.checkGaps(ranges.copy!, source)
         }
@@ -141,6 +138,9 @@ export class PartitionMirror {
         if (!this.isTrusted) continue
         const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs, ranges)
         if (!source || reached < source.end) return
+        // The source has gone on removing tombstones since the first check.
+        if (this.hasPassedGap) await this.checkTombstones()
+        this.hasPassedGap = this.isResumed = false
         await this.copyAbortedTail(source)
         if (reached > source.start) this.syncedMs = ranges.atMs
         return
@@ -279,15 +279,17 @@ export class PartitionMirror {
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
     let from = this.progress.next
     for (let page = await read(from); page !== null; ) {
-      if (this.hasOldGap(page, from, Date.now() - tombstoneMs) || this.lacksNeeded(page))
-        await this.checkTombstones(page)
-      if (this.lacksTombstones) break
+      // This comes before the append, because a restarted mirror would not see the gap again.
+      if (!this.hasPassedGap && this.hasOldGap(page, from, Date.now() - tombstoneMs)) {
+        await this.checkTombstones()
+        if (this.lacksTombstones) break
+        this.hasPassedGap = true
+      }
       const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
       following.catch(() => {})
       await this.appendPage(page, from)
-      // With a shorter time, a first copy would be compared after every page.
-      if (tombstoneMs >= tombstoneMsMin) this.syncedMs ??= atMs
+      this.syncedMs ??= atMs
       this.options.signal.throwIfAborted()
       from = page.next
       page = await following
@@ -297,8 +299,11 @@ export class PartitionMirror {
 
   /** Whether compaction may have removed records of this page that were appended before `beforeMs`. */
   private hasOldGap(page: Page, from: number, beforeMs: number): boolean {
-    if (this.syncedMs === null || this.syncedMs >= beforeMs) return false
-    if (page.areGapsAborted !== undefined) return !page.areGapsAborted
+    if (this.syncedMs === null) return false
+    // The copy of a Kafka topic has the times of copying, which do not tell how far behind it was.
+    if (page.areGapsAborted !== undefined)
+      return !page.areGapsAborted && (this.isResumed || this.syncedMs < beforeMs)
+    if (this.syncedMs >= beforeMs) return false
     let due = from
     for (const { offset, timestampMs } of page.records()) {
       if (Number(offset) > due && !this.areGapsAborted) return this.syncedMs < beforeMs
@@ -309,29 +314,14 @@ export class PartitionMirror {
     return false
   }
 
-  /** Whether the source has removed a tombstone of `needed` before it could be copied. */
-  private lacksNeeded(page: Page): boolean {
-    if ((this.needed[0] ?? page.next) >= page.next) return false
-    const offsets = new Set(Array.from(page.records(), ({ offset }) => Number(offset)))
-    const count = this.needed.findIndex(offset => offset >= page.next)
-    return this.needed.splice(0, count === -1 ? this.needed.length : count).some(each => !offsets.has(each))
-  }
-
   /** Most gaps are only superseded records, so the keys decide. */
-  private async checkTombstones({ next }: Page): Promise<void> {
-    if (this.lacksTombstones) return
-    const { target, stream, partition } = this.options
-    const startedMs = Date.now()
-    const copy = rangeOf((await describe(target, stream)).partitions[partition]!)
-    const needed = await neededOffsets(this.options, {
-      start: Math.max(copy.start, this.source!.start),
-      copyEnd: copy.end,
-      sourceEnd: async () => rangeOf((await this.options.describeAgain()).source!).end,
+  private async checkTombstones(): Promise<void> {
+    const { target, stream, partition, describeAgain } = this.options
+    this.lacksTombstones = await lacksTombstone(this.options, {
+      copy: rangeOf((await describe(target, stream)).partitions[partition]!),
+      source: this.source!,
+      currentEnd: async () => rangeOf((await describeAgain()).source!).end,
     })
-    this.lacksTombstones = needed === null
-    // The page was read first, so it has those before its end.
-    this.needed = needed?.filter(offset => offset >= next) ?? []
-    this.syncedMs = startedMs
   }
 
   /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */

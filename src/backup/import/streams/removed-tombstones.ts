@@ -1,7 +1,8 @@
-/** Finds out whether the source has removed a tombstone that the copy of a partition still needs. */
+/** Finds out whether the source has removed a tombstone that the copy of a partition needs. */
+import { hasCode } from '../../../base/errors.ts'
 import type { Record } from '../../../base/gen/log/v1/log.ts'
 import type { StreamReader, StreamSides } from './ports.ts'
-import { isTombstone, readerOf, recordsOf } from './reads.ts'
+import { firstRecord, isTombstone, type Range, readerOf, recordsOf } from './reads.ts'
 
 interface Search extends StreamSides {
   readonly stream: string
@@ -9,48 +10,55 @@ interface Search extends StreamSides {
   readonly signal: AbortSignal
 }
 
-interface Offsets {
-  /** Both sides have the offsets from here on. */
-  readonly start: number
-  /** The offset after the copy's last record. */
-  readonly copyEnd: number
-  sourceEnd(): Promise<number>
+interface Sides {
+  readonly copy: Range
+  readonly source: Range
+  currentEnd(): Promise<number>
 }
 
-/** A record that supersedes another can itself be superseded while the source is read, so its end is read this often. */
-const roundsMax = 3
+/**
+ * A record that supersedes another can itself be superseded while the source is read. So its new records are read this often,
+ * and until that takes little time.
+ */
+const rounds = { countMin: 3, lastMsMax: 1_000 }
+
+const keyOf = ({ key }: Record) => key?.toString('latin1')
 
 /**
  * Compaction keeps the latest record of each key, unless that is an old tombstone. So each value that only the copy has must be
- * followed by a record with its key. Returns null if one is not, and otherwise the offsets of the tombstones among them that are not
- * copied yet.
- *
- * It holds only the keys of such values in memory.
+ * followed by a record with its key. Only the keys of such values are held in memory.
  */
-export async function neededOffsets(search: Search, offsets: Offsets): Promise<number[] | null> {
+export async function lacksTombstone(search: Search, { copy, source, currentEnd }: Sides): Promise<boolean> {
   const { stream, partition, signal } = search
+  const ours = readerOf(search.target)
   const read = (reader: StreamReader, offset: number, end: number) =>
     recordsOf(reader, { stream, partition, offset }, end)
-  const keyOf = ({ key }: Record) => key?.toString('latin1')
-  const superseded = new Set<string | undefined>()
-  const theirs = read(search.from, offsets.start, Math.min(offsets.copyEnd, await offsets.sourceEnd()))
+  const offsets = new Map<string | undefined, number>()
+  const start = Math.max(copy.start, source.start)
+  const theirs = read(search.from, start, Math.min(copy.end, source.end))
   let other = (await theirs.next()).value
-  for await (const record of read(readerOf(search.target), offsets.start, offsets.copyEnd)) {
+  for await (const record of read(ours, start, copy.end)) {
     signal.throwIfAborted()
     while (other !== undefined && other.offset < record.offset) other = (await theirs.next()).value
-    const isValue = record.key !== undefined && !isTombstone(record)
-    if (isValue && other?.offset !== record.offset) superseded.add(keyOf(record))
-    else superseded.delete(keyOf(record))
+    if (record.key !== undefined && !isTombstone(record) && other?.offset !== record.offset)
+      offsets.set(keyOf(record), Number(record.offset))
+    else offsets.delete(keyOf(record))
   }
-  const needed: number[] = []
-  for (let round = 0, from = offsets.copyEnd; round < roundsMax && superseded.size > 0; round++) {
-    const end = await offsets.sourceEnd()
+  for (let round = 1, from = copy.end; offsets.size > 0; round++) {
+    const [startedMs, end] = [performance.now(), await currentEnd()]
     for await (const record of read(search.from, from, end)) {
       signal.throwIfAborted()
-      if (superseded.delete(keyOf(record)) && isTombstone(record)) needed.push(Number(record.offset))
-      if (superseded.size === 0) break
+      if (offsets.delete(keyOf(record)) && offsets.size === 0) break
     }
     from = Math.max(from, end)
+    if (round >= rounds.countMin && performance.now() - startedMs <= rounds.lastMsMax) break
   }
-  return superseded.size === 0 ? needed : null
+  // The copy's own compaction can have removed a value and its tombstone while it was read.
+  for (const offset of offsets.values()) {
+    const value = await firstRecord(ours, { stream, partition, offset }, offset + 1).catch(error =>
+      hasCode(error, 'OFFSET_OUT_OF_RANGE') ? undefined : Promise.reject(error),
+    )
+    if (value !== undefined) return true
+  }
+  return false
 }
