@@ -242,7 +242,7 @@ export const mixMutations: readonly Mutation[] = [
     name: 'canceled-leave-completes',
     reason: 'A node is removed by a request that was sent before its removal was canceled.',
     file: 'src/core/metadata/commands.ts',
-    find: 'if (isOutdated && keyspace.level >= featureLevels.canceledLeaves) return json(known)',
-    replace: '',
+    find: 'members !== undefined && (members.join()',
+    replace: 'false && (members.join()',
   },
 ]

@@ -15,6 +15,7 @@ import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/reco
 import { none } from '../../src/core/raft/types.ts'
 import { stopThrottling } from './behind.ts'
 import { deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
+import { CanceledLeaves } from './canceled-leaves.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
 import { delayRequests, shiftRanges } from './kafka-consumers.ts'
@@ -54,6 +55,8 @@ const rareStates = {
     delayRequests((...words) => call(cluster, leader, callOf(...words))),
   "a consumer's range shifts while it is releasing partitions": ({ cluster, leader }) =>
     shiftRanges((...words) => call(cluster, leader, callOf(...words))),
+  'the longest log of a majority ends in an old term': outliveLongTail,
+  'a leave is canceled while the request that completes it is on its way': cancelLeave,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -401,4 +404,35 @@ async function stepClocks({ cluster }: Scene): Promise<null> {
   cluster.census()
   clockLimits.holdMs = holdMs
   return null
+}
+
+/** The case of fork.ts without load, which would often make the committed log the longer one too. */
+async function outliveLongTail({ cluster, random, leader, followers }: Scene): Promise<string | null> {
+  const { network } = cluster
+  const leaderAmong = (machines: readonly SimMachine[]) => machines.find(each => replicaOf(each)?.isLeader)
+  network.isolate(leader.address)
+  writeTail(leader, replicaOf(leader)!, random, 20)
+  await wait(cluster, electionsMs)
+  const second = leaderAmong(followers)
+  if (second === undefined) return 'the followers elected no leader'
+  await call(cluster, second, callOf('SET', 'first', '2'))
+  const left = cluster.machines.filter(each => each !== second)
+  network.healPartition([leader.address])
+  network.isolate(second.address)
+  await wait(cluster, 2 * electionsMs)
+  const third = leaderAmong(left)
+  if (third === undefined) return 'the replica with the later term was not elected'
+  const { text } = await call(cluster, third, callOf('GET', 'first'))
+  network.healPartition([second.address])
+  await wait(cluster, electionsMs)
+  return text === '2' ? null : `an acknowledged write was replaced by "${text}"`
+}
+
+async function cancelLeave(scene: Scene): Promise<string | null> {
+  const { cluster, random, leader, followers } = scene
+  await addNode(scene)
+  const leaves = new CanceledLeaves(cluster, random)
+  void leader.node!.administration.leave(followers[0].nodeId, false).then(() => leaves.leaving(followers[0]))
+  await wait(cluster, 2 * electionsMs)
+  return leaves.check()
 }
