@@ -16,6 +16,7 @@ import { none } from '../../src/core/raft/types.ts'
 import { stopThrottling } from './behind.ts'
 import { deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
+import { textOf } from './client.ts'
 import { compressed, paddingHeaders } from './compression.ts'
 import { writeTail } from './fork.ts'
 import { delayRequests, shiftRanges } from './kafka-consumers.ts'
@@ -57,6 +58,8 @@ const rareStates = {
     shiftRanges((...words) => call(cluster, leader, callOf(...words))),
   'the longest log of a majority ends in an old term': outliveLongTail,
   'a leave is canceled while the request that completes it is on its way': cancelLeave,
+  'a leader without a quorum keeps proposing entries of its own': proposeAlone,
+  'a key of an idle shard expires during stale reads': readThroughExpiry,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -435,4 +438,35 @@ async function cancelLeave(scene: Scene): Promise<string | null> {
   void leader.node!.administration.leave(followers[0].nodeId, false).then(() => leaves.leaving(followers[0]))
   await wait(cluster, 2 * electionsMs)
   return leaves.check()
+}
+
+/** These entries pass the queue of writes, so only Raft's limit holds them back. */
+async function proposeAlone({ cluster, leader }: Scene): Promise<string | null> {
+  const bytesMax = 100
+  const replica = replicaOf(leader)!
+  cluster.network.isolate(leader.address)
+  Object.assign(replica.raft.raft.config, { maxUncommittedEntriesSize: bytesMax })
+  for (let i = 0; i < bytesMax; i++) replica.proposeVerify()
+  const { uncommittedBytes } = replica.raft
+  if (uncommittedBytes === 0) return 'nothing was proposed'
+  return uncommittedBytes > bytesMax ? `${uncommittedBytes} bytes are uncommitted` : null
+}
+
+/** No entry advances the clock until the key is swept. A replica that still shows the key must report a lag that explains it. */
+async function readThroughExpiry({ cluster, leader }: Scene): Promise<string | null> {
+  const { world, machines } = cluster
+  const [ttlMs, stepMs] = [200, 10]
+  await call(cluster, leader, callOf('SET', 'lease', 'held', 'PX', String(ttlMs)))
+  const expiredMs = world.nowMs + ttlMs + stepMs
+  let wrong: string | null = null
+  while (wrong === null && world.nowMs < expiredMs + electionsMs / 4) {
+    const overMs = world.nowMs - expiredMs
+    for (const { node, nodeId } of machines)
+      void node!.execute({ ...callOf('GET', 'lease'), read: 'stale' }).then(({ reply, lagMs }) => {
+        if (textOf(reply) !== null && overMs > lagMs)
+          wrong ??= `${nodeId} shows a key ${Math.round(overMs)} ms after its expiry, with a lag of ${lagMs} ms`
+      })
+    await wait(cluster, stepMs)
+  }
+  return wrong
 }
