@@ -28,7 +28,7 @@ it('mirror and import keep no key whose tombstone the source has removed', async
   /** Appends `key=value`, where an empty value is a tombstone. With a time of 1970, compaction is due for both. */
   const append = async (name: string, ...pairs: string[]) => {
     const records = pairs.map(pair => {
-      const [key, value] = pair.split('=').map(text => Buffer.from(text))
+      const [key, value] = pair.split('=').map(text => Buffer.from(text)) as [Buffer, Buffer]
       return Record.fromPartial({ key, value, timestampMs: 1n })
     })
     const offset = BigInt((await source.streams.describe(name)).parts[0]!.end!)
