@@ -317,11 +317,9 @@ export class PartitionMirror {
   /** Most gaps are only superseded records, so the keys decide. */
   private async checkTombstones(): Promise<void> {
     const { target, stream, partition, describeAgain } = this.options
-    this.lacksTombstones = await lacksTombstone(this.options, {
-      copy: rangeOf((await describe(target, stream)).partitions[partition]!),
-      source: this.source!,
-      currentEnd: async () => rangeOf((await describeAgain()).source!).end,
-    })
+    const copy = rangeOf((await describe(target, stream)).partitions[partition]!)
+    const describeSource = async () => rangeOf((await describeAgain()).source!)
+    this.lacksTombstones = await lacksTombstone(this.options, copy, describeSource)
   }
 
   /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */
