@@ -11,7 +11,7 @@
  *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
  * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
  */
-export const supportedLevel = 14
+export const supportedLevel = 15
 
 /**
  * The level of the previous release, which is the oldest that may be a peer. Outside the state machine, the
