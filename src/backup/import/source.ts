@@ -36,6 +36,11 @@ export interface Changes {
   keys(database: number, names: readonly Buffer[], position?: string): Promise<void>
   /** Any key of these databases may differ. `reason` is printed, and is null for the first copy. */
   everything(databases: readonly number[], reason: string | null): void
+  /**
+   * The source has itself copied a change of this item, such as "partition orders/0". That is progress, and at the end of a
+   * drain it shows that the source is still in use.
+   */
+  copied(item: string): void
   /** Ends the subscription, because changes may be lost. After a temporary error, the source is subscribed to again. */
   fail(error: unknown): void
 }
@@ -104,10 +109,10 @@ export interface Source extends ChangeSource {
   hasGeoObjects?(): Promise<boolean>
   /** Says why the database that its URL selects has no keys, or returns null. */
   whyEmpty?(): string | null
-  /** Compares everything other than keys. */
-  otherDifferences?(): AsyncIterable<Difference>
+  /** Compares everything other than keys. Each request goes through `retry`. */
+  otherDifferences?(retry: Retry): AsyncIterable<Difference>
   /** Writes nothing. Afterward, `remarks` has what would not be copied. */
-  preview?(): Promise<Preview>
+  preview?(retry: Retry): Promise<Preview>
   /** Present if the source has no keys, so that its progress is reported in records. */
   records?(): RecordCounts
   /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */

@@ -202,6 +202,9 @@ export class Follower {
       if (added.length > 0 && reason !== null) this.options.log?.(`copying again: ${reason}`)
     }
     return {
+      copied: () => {
+        this.retryUntilMs = Number.POSITIVE_INFINITY
+      },
       everything: (databases, reason) => {
         this.vanished.suspect(databases)
         addScans(databases, reason)

@@ -94,7 +94,7 @@ export class RedisSource implements Source {
   /** Throws unless the source can be followed. It changes nothing. */
   async check(): Promise<void> {
     const controller = new AbortController()
-    const ignored = { key() {}, async keys() {}, everything() {}, fail() {} }
+    const ignored = { key() {}, async keys() {}, everything() {}, copied() {}, fail() {} }
     await this.track(ignored, controller.signal).finally(() => controller.abort())
   }
 

@@ -145,7 +145,7 @@ export async function followOrCompare(
       throw otherServerError(source, ledger)
     if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
     if (input.options['dry-run'] === true) {
-      const { json, text } = await source.preview!()
+      const { json, text } = await source.preview!(work => work())
       return printOutcome(
         outcomeWith(json, () => text, new Map(), source, await unmatched()),
         input,
@@ -435,7 +435,7 @@ async function compare(
     for (const database of source.databases)
       await print(keyDifferences(from, to, database, retry, keys => (counts.keys += keys)))
     await retry(async () => await from.confirm?.())
-    await print(source.otherDifferences?.() ?? [])
+    await print(source.otherDifferences?.(retry) ?? [])
     from.close()
   } finally {
     clearInterval(timer)
