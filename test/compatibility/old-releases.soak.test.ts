@@ -8,8 +8,8 @@ import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
 import { levelOf, reachesLevel, roundhouse, underLoad } from './under-load.ts'
 
-const commits = { '0.5.0': 'e74840d2', '0.12.0': '9f1e28ab' }
-const upgradeStep = /upgrade node by node to 0\.13\.0 .* or stop all nodes/
+const commits = { '0.5.0': 'e74840d2', '0.13.0': '4166eb1c' }
+const upgradeStep = /upgrade node by node to 0\.14\.0 .* or stop all nodes/
 
 function startUpgraded(node: NodeProcess): void {
   node.program = programPath()
@@ -50,10 +50,10 @@ for (const [release, commit] of Object.entries(commits))
   )
 
 it(
-  'a mistaken rolling upgrade from release 0.12.0 loses nothing',
-  { skip: !hasCommit(commits['0.12.0']) },
+  'a mistaken rolling upgrade from release 0.13.0 loses nothing',
+  { skip: !hasCommit(commits['0.13.0']) },
   () =>
-    Cluster.with({ nodes: 3, shardCount: 4, program: buildCommit(commits['0.12.0']) }, cluster =>
+    Cluster.with({ nodes: 3, shardCount: 4, program: buildCommit(commits['0.13.0']) }, cluster =>
       underLoad(cluster, async writesMore => {
         const last = cluster.node(3)
         for (const node of cluster.nodes) {
@@ -63,7 +63,7 @@ it(
           await eventually(
             'both sides log the upgrade step',
             30_000,
-            () => upgradeStep.test(last.output) && node.output.includes('node3 runs release 0.12.0'),
+            () => upgradeStep.test(last.output) && node.output.includes('node3 runs release 0.13.0'),
           )
           assert.match(node.output, upgradeStep)
           // First the two old nodes have a majority, and then the two new ones.

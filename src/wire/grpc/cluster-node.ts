@@ -40,6 +40,7 @@ import {
   writeErrorResponse,
 } from '../peer/call-codec.ts'
 import { readMembers, writeMember } from '../peer/member-codec.ts'
+import { requireRelease } from '../peer/old-releases.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import { mayBlock } from '../shared/lanes.ts'
 import { encodeInTurns, isLong } from '../shared/long-replies.ts'
@@ -366,9 +367,11 @@ async function untilInputEnds(
 function exchangeHeartbeats(request: HeartbeatRequest, service: Service, { caller }: Principal): Buffer {
   const { self, peers, clusterId, wallMs, clusterMs } = request
   requireIdentity(caller, self?.nodeId ?? '')
+  const view = readMembers(self, peers)
+  requireRelease(view[0]?.version)
   const response = service.heartbeat({
     clusterId,
-    view: readMembers(self, peers),
+    view,
     wallMs: toSafeInteger(wallMs, 'wall_ms'),
     clusterMs: toSafeInteger(clusterMs, 'cluster_ms'),
   })

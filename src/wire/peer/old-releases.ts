@@ -2,7 +2,8 @@
  * A rolling upgrade starts from the previous release. An older node could misread this one's calls and entries, so the two are
  * kept apart, as by a network partition, which Raft tolerates. Nothing is lost, and the old node returns once it is upgraded.
  *
- *   from it   Its Raft frames and heartbeats are rejected. Unlike those of later releases, they name no addressee.
+ *   from it   Its heartbeats are rejected. Before 0.13.0 they name no addressee, and neither do its Raft frames, which are rejected
+ *             too. The frames of later releases are understood, but get no response, so this node is in none of its quorums.
  *   to it     Once it has responded to a heartbeat with its version, it gets nothing but further heartbeats.
  */
 import { RoundhouseError } from '../../base/errors.ts'
@@ -11,17 +12,25 @@ import type { MemberRecord } from '../../core/gossip/member.ts'
 import { heartbeatPath } from './addressee.ts'
 
 /** The release of `levelMin`. */
-const peerVersionMin = '0.13.0'
+const peerVersionMin = '0.14.0'
 
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
 /** Only frames and heartbeats count. Other calls may lack an addressee in any release if the caller is unsure who has the address. */
 export function oldCallerError(path: string, addressee: string | undefined): RoundhouseError | null {
   if (addressee !== undefined || (path !== framesPath && path !== heartbeatPath)) return null
-  return new RoundhouseError('UNSUPPORTED_RELEASE', {
-    what: `the caller runs a release before ${peerVersionMin}`,
-  })
+  return callerError()
 }
+
+/** Takes the version that the sender of a heartbeat reports. */
+export function requireRelease(version: string | undefined): void {
+  if (version !== undefined && isOld(version)) throw callerError()
+}
+
+const isOld = (version: string) => version.localeCompare(peerVersionMin, 'en', { numeric: true }) < 0
+
+const callerError = () =>
+  new RoundhouseError('UNSUPPORTED_RELEASE', { what: `the caller runs a release before ${peerVersionMin}` })
 
 export class OldReleases {
   private readonly log: Pick<Logger, 'error'>
@@ -35,7 +44,7 @@ export class OldReleases {
   /** Takes the record of the node that has responded at the address. */
   note(address: string, { nodeId, version }: Pick<MemberRecord, 'nodeId' | 'version'>): void {
     // Releases before 0.5 report no version.
-    if (version !== undefined && version.localeCompare(peerVersionMin, 'en', { numeric: true }) >= 0) {
+    if (version !== undefined && !isOld(version)) {
       this.reasons.delete(address)
       return
     }

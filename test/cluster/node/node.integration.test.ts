@@ -448,23 +448,6 @@ describe('a cluster of two nodes', () => {
       assert.equal(text(await execute(created, down, call('GET', 'k'))), 'both')
     }
   })
-
-  it('gets its second voters only once the feature level allows it', async () => {
-    const created = new SimCluster(9, { shardCount: 2 })
-    assert.ok(await created.boot(2, machine => Object.assign(machine, { featureLevelMax: 13 })))
-    const voterCounts = () => {
-      const { shards, meta } = created.machines[0]!.node!.status()
-      return [...shards, meta].map(({ voters }) => voters.length).join()
-    }
-    await run(created, 10_000)
-    assert.equal(voterCounts(), '1,1,1')
-    for (const machine of created.machines) {
-      machine.crash()
-      machine.featureLevelMax = Number.POSITIVE_INFINITY
-      start(machine, {})
-    }
-    await until(created, 'a shard keeps one voter', () => voterCounts() === '2,2,2')
-  })
 })
 
 describe('a leaving node', () => {

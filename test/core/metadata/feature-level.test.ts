@@ -17,7 +17,7 @@ function clusterOf(...levels: readonly number[]): MetaShard {
 
 describe('the feature level', () => {
   it('starts at the level of the first node', () => {
-    assert.equal(clusterOf(15).metadata.level, 15)
+    assert.equal(clusterOf(levelMin + 2).metadata.level, levelMin + 2)
   })
 
   it('is at least `levelMin`, even while a member is registered with less', () => {
@@ -32,45 +32,45 @@ describe('the feature level', () => {
   })
 
   it('rises to the level that all members support, once all have registered it', () => {
-    const meta = clusterOf(13, 14, 15)
+    const meta = clusterOf(levelMin, levelMin + 1, levelMin + 2)
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 13)
-    meta.join('node1', { level: 14 })
+    assert.equal(meta.metadata.level, levelMin)
+    meta.join('node1', { level: levelMin + 1 })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 14)
+    assert.equal(meta.metadata.level, levelMin + 1)
   })
 
   it('waits for a node that is leaving, but not for one that has left', () => {
-    const meta = clusterOf(13, 14)
-    meta.join('node1', { level: 14 })
-    meta.join('old', { level: 13 })
+    const meta = clusterOf(levelMin, levelMin + 1)
+    meta.join('node1', { level: levelMin + 1 })
+    meta.join('old', { level: levelMin })
     meta.run('META.STATE', { nodeId: 'old', state: 'leaving' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 13)
+    assert.equal(meta.metadata.level, levelMin)
     meta.run('META.STATE', { nodeId: 'old', state: 'left' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 14)
+    assert.equal(meta.metadata.level, levelMin + 1)
   })
 
   it('never falls, so an older release can neither join nor return', () => {
-    const meta = clusterOf(14, 14)
+    const meta = clusterOf(levelMin + 1, levelMin + 1)
     const { epoch } = meta.metadata
     for (const [nodeId, level] of [
-      ['node2', { level: 13 }],
+      ['node2', { level: levelMin }],
       ['node2', {}],
-      ['node3', { level: 13 }],
+      ['node3', { level: levelMin }],
     ] as const)
       assert.throws(() => meta.join(nodeId, level), rejection('RELEASE_TOO_OLD'))
     meta.run('META.LEVEL', {})
-    assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [14, epoch])
+    assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [levelMin + 1, epoch])
   })
 
   it('does not rise if a member lowers its supported level first', () => {
-    const meta = clusterOf(13, 14)
-    meta.join('node1', { level: 14 })
-    meta.join('node2', { level: 13 })
+    const meta = clusterOf(levelMin, levelMin + 1)
+    meta.join('node1', { level: levelMin + 1 })
+    meta.join('node2', { level: levelMin })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.metadata.level, 13)
+    assert.equal(meta.metadata.level, levelMin)
   })
 
   it('is unknown to a node that has not joined, which is not ready instead of too old', () => {

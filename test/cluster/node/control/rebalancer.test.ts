@@ -80,12 +80,12 @@ describe('the plan of a cluster', () => {
     assert.deepEqual({ operations, moves, blockedBy }, { operations: [], moves: [], blockedBy: null })
   })
 
-  it('gives a second node a learner of every shard', () => {
+  it('gives a second node a voter of every shard', () => {
     const result = plan(new MetaShard().found().admit('node2').metadata)
     assert.equal(shardsOf(result).length, settings.shardCount)
     for (const request of shardsOf(result)) {
-      assert.deepEqual(request.voters, [{ node: 'node1', replica: 2 + request.group }])
-      assert.deepEqual(request.learners, [{ node: 'node2', replica: null }])
+      assert.deepEqual(nodes(request.voters), ['node1', 'node2'])
+      assert.deepEqual([request.learners, added(request)], [[], ['node2']])
     }
     assert.equal(result.moves.length, settings.shardCount)
   })
@@ -149,12 +149,12 @@ describe('the plan of a cluster', () => {
     assert.equal(shares(meta.metadata).node2, undefined)
   })
 
-  it('keeps the number of voters odd when the cluster shrinks', () => {
+  it('keeps two voters when the cluster shrinks to two nodes', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node3', state: 'leaving' })
     settle(meta)
     for (const [group, { voters, learners }] of meta.metadata.shards)
-      if (group !== metaGroup) assert.deepEqual([voters.length, learners.length], [1, 1])
+      if (group !== metaGroup) assert.deepEqual([voters.length, learners.length], [2, 0])
   })
 
   it('moves nothing to or from a member that is down, because it may return', () => {
@@ -298,10 +298,10 @@ describe('the meta shard', () => {
     assert.notEqual(metaOf(plan(meta.metadata)), undefined)
   })
 
-  it('has an odd number of voters, five at most', () => {
+  it('has two voters or an odd number, five at most', () => {
     for (const [count, voterCount] of [
       [1, 1],
-      [2, 1],
+      [2, 2],
       [3, 3],
       [4, 3],
       [5, 5],
@@ -317,8 +317,8 @@ describe('the meta shard', () => {
     meta.run('META.STATE', { nodeId: 'node1', state: 'leaving' })
     meta.join('node4')
     const request = metaOf(plan(meta.metadata))!
-    assert.deepEqual(nodes(request.voters), ['node2'])
-    assert.deepEqual(nodes(request.learners), ['node1', 'node3', 'node4'])
+    assert.deepEqual(nodes(request.voters), ['node2', 'node3'])
+    assert.deepEqual(nodes(request.learners), ['node1', 'node4'])
   })
 
   it('forgets a node that has left', () => {
@@ -512,7 +512,7 @@ describe('a shard that lacks two replicas', () => {
       const operations = shardsOf(plan(recovered(hasOperations), { down: ['node3'] }))
       assert.ok(operations.length > 0)
       for (const { voters, learners } of operations)
-        assert.deepEqual([nodes(voters), nodes(learners)], [['node1'], ['node2']])
+        assert.deepEqual([nodes(voters), nodes(learners)], [['node1', 'node2'], []])
     })
 
   it('reports how many of its moves are blocked', () => {
@@ -556,8 +556,8 @@ describe('a shard that returns to the receiver of a replaced move', () => {
 
 describe('the moves to a node that leaves', () => {
   /** Opens the moves that the joiners cause, and then lets `leaver` leave. */
-  function interrupted(count: number, joiners: readonly string[], leaver: string) {
-    const meta = cluster(count).admit(...joiners)
+  function interrupted(meta: MetaShard, joiners: readonly string[], leaver: string) {
+    meta.admit(...joiners)
     for (const request of plan(meta.metadata).operations) meta.open(request)
     meta.run('META.STATE', { nodeId: leaver, state: 'leaving' })
     const groups = [...meta.metadata.shards]
@@ -578,7 +578,7 @@ describe('the moves to a node that leaves', () => {
 
   it('are canceled, whether or not its disk is full', () => {
     for (const full of [[], ['node4']]) {
-      const { meta, assertCanceled } = interrupted(3, ['node4'], 'node4')
+      const { meta, assertCanceled } = interrupted(cluster(3), ['node4'], 'node4')
       assertCanceled(plan(meta.metadata, { full }))
       assert.equal(settle(meta, { full }), 1)
       assert.equal(shares(meta.metadata).node4, undefined)
@@ -586,13 +586,18 @@ describe('the moves to a node that leaves', () => {
   })
 
   it('are canceled while the next receiver is full, or rebalancing is paused', () => {
-    const { meta, assertCanceled } = interrupted(3, ['node4', 'node5'], 'node4')
+    const { meta, assertCanceled } = interrupted(cluster(3), ['node4', 'node5'], 'node4')
     assertCanceled(plan(meta.metadata, { full: ['node4', 'node5'] }))
     assertCanceled(plan({ ...meta.metadata, isPaused: true }))
   })
 
   it('include the promotion of its learners, and are canceled only once', () => {
-    const { meta, assertCanceled } = interrupted(2, ['node3'], 'node2')
+    const two = cluster(1).admit('node2')
+    for (const [group, { voters }] of two.metadata.shards) {
+      two.open({ group, replaces: 0, voters, learners: [{ node: 'node2', replica: null }] })
+      two.close(group)
+    }
+    const { meta, assertCanceled } = interrupted(two, ['node3'], 'node2')
     const result = plan(meta.metadata)
     assertCanceled(result)
     for (const request of result.operations) meta.open(request)
