@@ -18,7 +18,7 @@ import { systemClock } from '../base/lib/clock.ts'
 import type { Logger } from '../base/lib/logger.ts'
 import { reportedSettings } from '../cluster/node/backup/duty.ts'
 import type { Node } from '../cluster/node/node.ts'
-import { plainCall } from '../cluster/node/ports.ts'
+import { execute, plainCall } from '../cluster/node/ports.ts'
 import { sizesIn } from '../core/commands/server/databases.ts'
 import { metaGroup } from '../core/metadata/metadata.ts'
 import type { Settings } from './config/table.ts'
@@ -195,7 +195,7 @@ async function isEmpty(settings: Settings, node: Node): Promise<boolean> {
   // The nodes write the audit stream themselves.
   if (node.streams.list().some(({ name }) => name !== settings.auditStream)) return false
   const run = async (command: string) =>
-    (await node.execute(plainCall(command, [], settings.messageTimeoutMs))).reply
+    (await execute(node, plainCall(command, [], settings.messageTimeoutMs))).reply
   const [keys, objects] = [await run('DBSIZE'), await run('GEO.LIST')]
   const others = [...sizesIn(await run('DATABASE.SIZES')).values()]
   const hasKeys = keys.kind !== 'count' || Number(keys.count) > 0 || others.some(count => count > 0)
@@ -225,7 +225,7 @@ function backupSourceOf(settings: Settings, node: Node): BackupSource {
     },
     revisionOf: async shard => {
       const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
-      return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision
+      return (await execute(node, plainCall('GET', [key], settings.messageTimeoutMs))).revision
     },
   }
 }

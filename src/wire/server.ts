@@ -3,7 +3,7 @@
 import { assert } from '../base/lib/assert.ts'
 import { resultOr } from '../base/lib/clock.ts'
 import { RejectionReporter } from '../base/net/rejections.ts'
-import { plainCall } from '../cluster/node/ports.ts'
+import { execute, plainCall } from '../cluster/node/ports.ts'
 import { authenticator } from './auth/authenticator.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Protocol } from './http/http1.ts'
@@ -117,7 +117,7 @@ export function createServer(given: ServerOptions): Server {
   access?.onChange(() => listener.review())
 
   const countKeys = async () => {
-    const { reply } = await service.execute(plainCall('DBSIZE', [], options.messageTimeoutMs))
+    const { reply } = await execute(service, plainCall('DBSIZE', [], options.messageTimeoutMs))
     assert(reply.kind === 'count', `a ${reply.kind} for DBSIZE`)
     return Number(reply.count)
   }

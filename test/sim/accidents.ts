@@ -5,7 +5,7 @@
  */
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import type { Message } from '../../src/core/raft/types.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -41,10 +41,11 @@ async function write(
 ): Promise<boolean> {
   for (let i = 0, failures = 0; i < count; ) {
     const results: boolean[] = []
-    machine.node?.execute(plainCall('SET', [fromUtf8(`${prefix}${i}`), fromUtf8('1')], 2_000)).then(
-      () => results.push(true),
-      () => results.push(false),
-    )
+    if (machine.node !== null)
+      execute(machine.node, plainCall('SET', [fromUtf8(`${prefix}${i}`), fromUtf8('1')], 2_000)).then(
+        () => results.push(true),
+        () => results.push(false),
+      )
     await runUntil(cluster, 3_000, () => results.length > 0)
     if (results[0] === true) i++
     else if (++failures > 20) return false

@@ -4,7 +4,7 @@
  */
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { loggedEvents } from './event-log.ts'
 import { keyIn } from './fork.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
@@ -176,7 +176,7 @@ async function writeAll({ cluster: { world } }: Scene, { node }: SimMachine) {
   const end = (error: Error | null) => results.push({ ms: Math.round(world.nowMs - startedMs), error })
   for (let shard = 0; shard < shardCount; shard++) {
     const args = [keyIn(shard, shardCount), 'v'].map(text => fromUtf8(text))
-    node!.execute(plainCall('SET', args, timeoutMs)).then(() => end(null), end)
+    execute(node!, plainCall('SET', args, timeoutMs)).then(() => end(null), end)
   }
   if (!(await world.run(startedMs + 2 * timeoutMs, () => results.length === shardCount)))
     end(new Error('it did not end'))

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 async function afterBarrier(shardCount: number) {
@@ -18,7 +18,7 @@ async function afterBarrier(shardCount: number) {
     return await call
   }
   const run = (command: string, ...args: string[]) =>
-    outcome(node.execute(plainCall(command, args.map(fromUtf8), 5_000)))
+    outcome(execute(node, plainCall(command, args.map(fromUtf8), 5_000)))
   const { shards } = await outcome(node.copies.takeBarrier())
   const copy = (shard: number) => outcome(node.copies.create(shard, shards[shard]!))
   const assertKept = async () => {

@@ -8,7 +8,7 @@
  */
 
 import type { Node } from '../../src/cluster/node/node.ts'
-import { callBytesMax, callsMax } from '../../src/cluster/node/routing/router.ts'
+import { callBytesMax, callsMax } from '../../src/cluster/node/router.ts'
 import { incomingMax } from '../../src/cluster/shard/catch-up/snapshot-receiver.ts'
 import type { HostLimits } from '../../src/cluster/shard/loop/host-options.ts'
 import { queuedMax, type Replica, sendersMax } from '../../src/cluster/shard/replica/replica.ts'

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { execute } from '../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { duplicate, finish, force, wait } from './by-hand.ts'
 import { callOf } from './scripted-calls.ts'
@@ -10,7 +11,7 @@ import { SimCluster, type SimMachine } from './sim-cluster.ts'
 function clientOf(cluster: SimCluster, machine: SimMachine) {
   const node = () => machine.node!
   const run = (line: string) =>
-    finish(cluster, node().execute(callOf(...(line.split(' ') as [string, ...string[]]))))
+    finish(cluster, execute(node(), callOf(...(line.split(' ') as [string, ...string[]]))))
   return {
     run,
     change: (name: string, retentionMs: number | null) =>

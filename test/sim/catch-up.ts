@@ -9,7 +9,7 @@
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../src/base/lib/logger.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { keyIn } from './fork.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
@@ -214,7 +214,7 @@ class Scene {
   private async set({ node }: SimMachine, i: number): Promise<void> {
     const { shardCount } = this.cluster.settings
     const key = `{${keyIn(i % shardCount, shardCount)}}${Math.floor(i / shardCount) % keyCount}`
-    await node!.execute(plainCall('SET', [fromUtf8(key), new Uint8Array(valueBytes).fill(i)], 5_000))
+    await execute(node!, plainCall('SET', [fromUtf8(key), new Uint8Array(valueBytes).fill(i)], 5_000))
   }
 
   /** Writes at a fixed rate with a few calls in flight, until `written` reaches `countMax`. Returns a function that stops it. */

@@ -2,7 +2,7 @@ import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
-import type { Call, CallResult } from '../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, execute } from '../../src/cluster/node/ports.ts'
 import type { Reply } from '../../src/core/commands/command.ts'
 import { commands } from '../../src/core/commands/table.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
@@ -292,7 +292,7 @@ export class Client {
       const own = node.host.group(shard)
       // Only a node may send these commands.
       const entrance = commands.get(call.command)?.isRouted === true ? node.router : node
-      entrance.execute(call).then(result => {
+      execute(entrance, call).then(result => {
         // A node without its own replica may call a different node each time.
         if (read === 'stale' && own?.halted === null && own === node.host.group(shard)) {
           // A stale read is never older than one that this node served before, even before its last restart.

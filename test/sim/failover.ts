@@ -7,7 +7,7 @@
  */
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import type { MessageKind } from '../../src/core/raft/types.ts'
 import { keyIn } from './fork.ts'
@@ -191,7 +191,7 @@ class Failover {
     }
     this.pending++
     const args = [keyIn(shard, shardCount), 'v'].map(text => fromUtf8(text))
-    this.called.node!.execute(plainCall('SET', args, timeoutMs)).then(() => end(null), end)
+    execute(this.called.node!, plainCall('SET', args, timeoutMs)).then(() => end(null), end)
     world.at(writeEveryMs * (0.5 + this.random.next()), () => this.write(shard))
   }
 

@@ -7,6 +7,7 @@
 import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
+import { execute } from '../../src/cluster/node/ports.ts'
 import { encodeChange } from '../../src/cluster/shard/replica/configuration.ts'
 import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import type { Reply } from '../../src/core/commands/command.ts'
@@ -126,17 +127,17 @@ async function readAtOld(
     let reply: Reply | null = null
     let isSettled = false
     const call = { command, args: args.map(fromUtf8), session: null, read: 'linearizable' as const }
-    machine.node
-      ?.execute({ ...call, forward: true, hops: 0, shard: null, timeoutMs: 1_000 })
-      .then(
-        result => {
-          reply = result.reply
-        },
-        () => {},
-      )
-      .finally(() => {
-        isSettled = true
-      })
+    if (machine.node !== null)
+      execute(machine.node, { ...call, forward: true, hops: 0, shard: null, timeoutMs: 1_000 })
+        .then(
+          result => {
+            reply = result.reply
+          },
+          () => {},
+        )
+        .finally(() => {
+          isSettled = true
+        })
     await world.run(world.nowMs + 2_000, () => isSettled)
     return reply as Reply | null
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { SimCluster } from './sim-cluster.ts'
 
@@ -16,8 +16,8 @@ describe('a simulated cluster of three nodes', () => {
     const { world, machines } = cluster
     assert.ok(await cluster.boot(3))
     let via = machines[0]!
-    const execute = (...[name, ...args]: string[]) =>
-      via.node!.execute(plainCall(name!, args.map(fromUtf8), callMs))
+    const run = (...[name, ...args]: string[]) =>
+      execute(via.node!, plainCall(name!, args.map(fromUtf8), callMs))
     const acknowledged: string[] = []
     const failures: string[] = []
     let sent = 0
@@ -25,7 +25,7 @@ describe('a simulated cluster of three nodes', () => {
       const startedMs = world.nowMs
       do {
         const key = String(++sent)
-        execute('SET', key, key).then(
+        run('SET', key, key).then(
           () => acknowledged.push(key),
           error => failures.push(`${description}: ${error.message}`),
         )
@@ -64,9 +64,7 @@ describe('a simulated cluster of three nodes', () => {
 
     const found = new Map<string, string>()
     for (const key of acknowledged)
-      void execute('GET', key).then(
-        ({ reply }) => reply.kind === 'value' && found.set(key, toUtf8(reply.value)),
-      )
+      void run('GET', key).then(({ reply }) => reply.kind === 'value' && found.set(key, toUtf8(reply.value)))
     await world.run(world.nowMs + callMs)
     assert.deepEqual(
       acknowledged.filter(key => found.get(key) !== key),

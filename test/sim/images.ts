@@ -15,7 +15,7 @@ import { hasCode } from '../../src/base/errors.ts'
 import { type Bytes, emptyBytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
 import type { ImageService, InstallOutcome } from '../../src/cluster/node/backup/ports.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import type { ReplicaState, Snapshot } from '../../src/cluster/shard/ports.ts'
 import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import { encodeEnvelope, isImageEntry } from '../../src/core/commands/machine/envelope.ts'
@@ -187,7 +187,7 @@ class Scene {
       const run: KeyTarget['run'] = async (command, args) => {
         // A sweep can come between two slices.
         await this.pause(this.random.below(command === 'IMAGE.MERGE' ? 3_000 : 100))
-        return plain((await call(() => node.execute(plainCall(command, args.map(toBytes), 3_000)))).reply)
+        return plain((await call(() => execute(node, plainCall(command, args.map(toBytes), 3_000)))).reply)
       }
       try {
         if (this.outcomes.has(shard)) {
@@ -258,7 +258,7 @@ class Scene {
   private async intrude(shard: number): Promise<void> {
     const { node } = this.pick(this.cluster.machines)
     const succeeds = (command: string, ...args: string[]) =>
-      withinTime(this.cluster, node!.execute(plainCall(command, args.map(fromUtf8), 3_000))).then(
+      withinTime(this.cluster, execute(node!, plainCall(command, args.map(fromUtf8), 3_000))).then(
         () => true,
         () => false,
       )

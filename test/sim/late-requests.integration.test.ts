@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Archives } from '../../src/cluster/node/archive/archives.ts'
-import { plainCall, type Session } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall, type Session } from '../../src/cluster/node/ports.ts'
 import type { StreamChanges } from '../../src/cluster/node/streams/ports.ts'
 import { restoreHold } from '../../src/core/metadata/backups.ts'
 import { sessionId } from '../core/commands/shard.ts'
@@ -210,7 +210,7 @@ describe("a late copy of a call with the client's session", () => {
     (line: string): Step =>
     (node, session) => {
       const [command, ...args] = line.split(' ')
-      return node.execute(plainCall(command!, args.map(fromUtf8), 5_000, session))
+      return execute(node, plainCall(command!, args.map(fromUtf8), 5_000, session))
     }
   const create: Step = ({ streams }, session) => streams.create(orders, session)
   const remove: Step = ({ streams }, session) => streams.delete('orders', undefined, undefined, session)

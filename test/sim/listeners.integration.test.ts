@@ -1,9 +1,11 @@
 /** Watches, blocking pops and subscriptions on the leader, on the followers and on a node without a replica of their shard. */
+
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { RoundhouseError } from '../../src/base/errors.ts'
 import { fromLatin1 } from '../../src/base/lib/bytes.ts'
 import { sleep } from '../../src/base/lib/clock.ts'
+import { execute } from '../../src/cluster/node/ports.ts'
 import { changeLimits } from '../../src/core/keyspace/watch/changes.ts'
 import { boot, call, finish, replicaOf, wait } from './by-hand.ts'
 import { callOf, send } from './scripted-calls.ts'
@@ -49,7 +51,7 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
     const watches = []
     for (const machine of [victim, ...others]) watches.push(await listen(cluster, machine))
     const blpop = (machine: SimMachine) =>
-      machine.node!.execute(callOf('BLPOP', 'jobs', '0')).then(
+      execute(machine.node!, callOf('BLPOP', 'jobs', '0')).then(
         () => 'popped',
         ({ code }) => code,
       )

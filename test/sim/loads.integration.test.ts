@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { loggedEvents, wrongEventLog } from './event-log.ts'
 import { keyIn } from './fork.ts'
 import { SimCluster } from './sim-cluster.ts'
@@ -29,7 +29,7 @@ describe('a simulated cluster whose first node leads all busy shards', () => {
         for (const shard of hot) {
           const leader = machines.find(each => each.node?.host.group(shard)?.isLeader)?.node
           const args = [script, '1', keyIn(shard, shardCount)].map(text => fromUtf8(text))
-          leader?.execute(plainCall('EVAL', args, 5_000)).catch(error => failures.push(error))
+          if (leader) execute(leader, plainCall('EVAL', args, 5_000)).catch(error => failures.push(error))
         }
     }
 

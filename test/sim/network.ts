@@ -1,14 +1,15 @@
 import { RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import type { Bytes } from '../../src/base/lib/bytes.ts'
-import type {
-  Call,
-  CallResult,
-  Heartbeat,
-  Identity,
-  PeerService,
-  Peers,
-  Transfer,
-  WrongNode,
+import {
+  type Call,
+  type CallResult,
+  execute,
+  type Heartbeat,
+  type Identity,
+  type PeerService,
+  type Peers,
+  type Transfer,
+  type WrongNode,
 } from '../../src/cluster/node/ports.ts'
 import type { Service } from '../../src/cluster/node/service.ts'
 import type { PeerMessage, RoundFrame } from '../../src/cluster/shard/ports.ts'
@@ -438,7 +439,7 @@ class SimPeers implements Peers {
 
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
     const timeoutMs = call.timeoutMs + graceMs
-    return this.exchange('execute', address, timeoutMs, service => service.execute(call))
+    return this.exchange('execute', address, timeoutMs, service => execute(service, call))
   }
 
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {

@@ -5,7 +5,7 @@
  */
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { keyIn } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
@@ -40,7 +40,7 @@ export async function partitionLeader(cluster: SimCluster, random: Prng): Promis
     const key = fromUtf8(keyIn(group, settings.shardCount))
     const outcome = { code: null as string | null, isOver: false }
     const over = (code: string | null) => Object.assign(outcome, { code, isOver: true })
-    machine.node!.execute(plainCall('GET', [key], callMs)).then(
+    execute(machine.node!, plainCall('GET', [key], callMs)).then(
       () => over('answered'),
       (error: Error & { readonly code?: string }) => over(error.code ?? error.message),
     )

@@ -8,7 +8,7 @@ import { hasCode } from '../../src/base/errors.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
-import { type Call, type CallResult, plainCall } from '../../src/cluster/node/ports.ts'
+import { type CallResult, execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
 import { failureOf } from '../../src/cluster/node/routing/call-outcome.ts'
 import { entryLimits } from '../../src/cluster/shard/writes/entry-writer.ts'
@@ -63,15 +63,6 @@ interface Sent {
   text: string | null
 }
 
-/** Starts a call as a Redis connection does. */
-function submit(node: Node, call: Call): Promise<CallResult> {
-  return new Promise((resolve, reject) => {
-    const receive = (outcome: CallResult | Error) =>
-      outcome instanceof Error ? reject(outcome) : resolve(outcome)
-    if (!node.submit(call, { receive })) node.execute(call).then(resolve, reject)
-  })
-}
-
 function valueIn({ reads, writes }: Kind, { reply }: CallResult): string | null {
   if (!reads) return null
   // A session stores a plain success instead of the long replies of a transaction.
@@ -124,7 +115,7 @@ export class Pipelines {
       const each: Sent = { kind, outcome: 'unknown', text: null }
       const use = kind.hasSession ? (session?.start() ?? null) : null
       const [name, ...args] = kind.words(key, `${index}${random.next() < 0.1 ? padding : ''}`)
-      const response = submit(node, {
+      const response = execute(node, {
         ...plainCall(name!, args.map(fromUtf8), timeoutMs, use),
         order,
         isSessionOwn: use === null ? undefined : true,
@@ -152,7 +143,7 @@ export class Pipelines {
   private lock(node: Node, key: string): void {
     const keys = [key, `${key}-other`].map(fromUtf8)
     const operations = keys.map(each => ({ command: 'PERSIST', args: [each] }))
-    node.execute(plainCall('KEY.EXEC', atomicArgs(keys[0]!, operations), timeoutMs)).catch(() => {})
+    execute(node, plainCall('KEY.EXEC', atomicArgs(keys[0]!, operations), timeoutMs)).catch(() => {})
   }
 
   /** Checks `text`, which was read after these calls. */

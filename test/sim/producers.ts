@@ -10,7 +10,7 @@ import { hasCode, isTransient } from '../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
 import type { PartitionWatch, WatchedPartition } from '../../src/cluster/node/streams/ports.ts'
 import { producerCreatedMs, producerLimits } from '../../src/core/keyspace/streams/producers.ts'
@@ -155,7 +155,7 @@ export class Producers {
     const wasFirst = isFirst()
     const isResponseLost = random.next() < 0.15
     try {
-      const { reply } = await node.router.execute({
+      const { reply } = await execute(node.router, {
         ...plainCall('STREAM.PRODUCE.ONCE', args, timeoutMs),
         order,
       })

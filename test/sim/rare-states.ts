@@ -7,7 +7,7 @@ import { fromUtf8, toUtf8 } from '../../src/base/lib/bytes.ts'
 import { pack } from '../../src/base/lib/packed.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
 import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
-import type { Call } from '../../src/cluster/node/ports.ts'
+import { type Call, execute } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
 import { encodeChange, isJoint } from '../../src/cluster/shard/replica/configuration.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
@@ -462,7 +462,7 @@ async function readThroughExpiry({ cluster, leader }: Scene): Promise<string | n
   while (wrong === null && world.nowMs < expiredMs + electionsMs / 4) {
     const overMs = world.nowMs - expiredMs
     for (const { node, nodeId } of machines)
-      void node!.execute({ ...callOf('GET', 'lease'), read: 'stale' }).then(({ reply, lagMs }) => {
+      void execute(node!, { ...callOf('GET', 'lease'), read: 'stale' }).then(({ reply, lagMs }) => {
         if (textOf(reply) !== null && overMs > lagMs)
           wrong ??= `${nodeId} shows a key ${Math.round(overMs)} ms after its expiry, with a lag of ${lagMs} ms`
       })

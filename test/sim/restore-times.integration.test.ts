@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it, mock } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { NodeService } from '../../src/cluster/node/node-service.ts'
-import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
+import { type Call, execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { isEffectsEntry } from '../../src/core/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/core/commands/machine/machine.ts'
 import { atomicArgs } from '../../src/core/commands/server/atomic.ts'
@@ -89,7 +89,7 @@ describe('the time just before a deletion', () => {
     })
   const createGroup = (service: NodeService) =>
     eventsOf(() =>
-      service.execute(callOf('GROUP.RESET', 'g', String(service.streams.known('s')!.id), '0', '0')),
+      execute(service, callOf('GROUP.RESET', 'g', String(service.streams.known('s')!.id), '0', '0')),
     )
 
   it('has a description for each command that destroys data', () => {
@@ -99,13 +99,13 @@ describe('the time just before a deletion', () => {
 
   it('precedes the earliest entry of a flush, whichever node is called', async () => {
     for (const service of services) {
-      await check(() => service.execute(callOf('flushall')), 'all databases were flushed', 'FLUSHALL')
+      await check(() => execute(service, callOf('flushall')), 'all databases were flushed', 'FLUSHALL')
       assert.ok(
         Math.max(...stampsOf('FLUSHALL')) - Math.min(...stampsOf('FLUSHALL')) > 100,
         'the clocks differ',
       )
       await check(
-        () => service.execute({ ...callOf('FLUSHDB'), database: 3 }),
+        () => execute(service, { ...callOf('FLUSHDB'), database: 3 }),
         'database 3 was flushed',
         'FLUSHDB',
       )
@@ -114,7 +114,7 @@ describe('the time just before a deletion', () => {
 
   it('precedes a script that flushes, even if the script then fails', async () => {
     for (const service of services) {
-      const inDatabase = (call: Call) => service.execute({ ...call, database: 2 })
+      const inDatabase = (call: Call) => execute(service, { ...call, database: 2 })
       const message = 'database 2 was flushed by a script'
       for (const run of [
         () =>
@@ -144,13 +144,13 @@ describe('the time just before a deletion', () => {
     for (const service of services) {
       await createStream(service)
       await createGroup(service)
-      const deleteGroup = () => service.execute(callOf('GROUP.DELETE', 'g'))
+      const deleteGroup = () => execute(service, callOf('GROUP.DELETE', 'g'))
       await check(deleteGroup, 'the consumer group g was deleted', 'GROUP.DELETE')
       assert.deepEqual(await eventsOf(deleteGroup), [])
       const truncated = 'the stream s was truncated before offset 0 of partition 0'
       await check(() => service.streams.truncate('s', 0, 0), truncated, 'STREAM.TRIM')
       const trim = async () =>
-        service.execute(callOf('STREAM.TRIM', ...argsOf(await service.streams.find('s', 0)), '0'))
+        execute(service, callOf('STREAM.TRIM', ...argsOf(await service.streams.find('s', 0)), '0'))
       await check(trim, truncated, 'STREAM.TRIM')
       await check(() => service.streams.delete('s'), 'the stream s was deleted', 'META.STREAM.DELETE')
     }
@@ -162,10 +162,10 @@ describe('the time just before a deletion', () => {
       for (const name of ['KEY.EXEC', 'ATOMIC']) {
         await createGroup(service)
         const call = transaction(name, ['SET', '{g}k', 'v'], ['GROUP.DELETE', 'g'])
-        await check(() => service.execute(call), 'the consumer group g was deleted', 'GROUP.DELETE')
+        await check(() => execute(service, call), 'the consumer group g was deleted', 'GROUP.DELETE')
       }
       const ordinary = transaction('ATOMIC', ['SET', '{g}k', 'v'], ['SET', 'k2', 'v'])
-      assert.deepEqual(await eventsOf(() => service.execute(ordinary)), [])
+      assert.deepEqual(await eventsOf(() => execute(service, ordinary)), [])
     }
     for (const command of commands.values())
       if (command.destroys) assert.ok(command.mayBeAtomic === false || !maySpanShards(command), command.name)
@@ -177,7 +177,7 @@ describe('the time just before a deletion', () => {
     const id = Buffer.alloc(16, 1)
     id.writeUIntBE(node.status().timeMs, 0, 6)
     const call = { ...callOf('GROUP.DELETE', 'g'), session: { id, sequence: 1, ackedBelow: 0 } }
-    const events = await eventsOf(() => node.execute(call).then(() => service.execute(call)))
+    const events = await eventsOf(() => execute(node, call).then(() => execute(service, call)))
     assert.deepEqual(
       events.map(({ restoreMs }) => restoreMs),
       [undefined],
@@ -186,7 +186,7 @@ describe('the time just before a deletion', () => {
 
   it('is that of the first flush if many share an event', async () => {
     const events = await eventsOf(async () => {
-      for (let i = 0; i < 100; i++) await services[0]!.execute(callOf('FLUSHALL'))
+      for (let i = 0; i < 100; i++) await execute(services[0]!, callOf('FLUSHALL'))
     })
     const counts = events.map(({ message }) => Number(/(\d+) times/.exec(message)?.[1] ?? 1))
     assert.equal(

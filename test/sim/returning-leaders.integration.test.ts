@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 describe('the leaders that must return to a restarted node', () => {
@@ -14,7 +14,7 @@ describe('the leaders that must return to a restarted node', () => {
     await world.run(world.nowMs + 10_000)
     for (let i = 0; i < 100; i++) {
       const args = [`key${i}`, 'x'.repeat(8_000)].map(text => fromUtf8(text))
-      await Promise.all([node.execute(plainCall('SET', args, 5_000)), world.run(world.nowMs + 200)])
+      await Promise.all([execute(node, plainCall('SET', args, 5_000)), world.run(world.nowMs + 200)])
     }
     assert.equal(node.status().rebalance.leadersToMove, 0)
 

@@ -7,7 +7,7 @@ import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { CopyService } from '../../src/cluster/node/backup/ports.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { thisRelease } from '../../src/core/commands/machine/release.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { nextCommand, nextRelease } from './releases.ts'
@@ -16,7 +16,7 @@ import type { World } from './world.ts'
 
 describe('a rolling upgrade', () => {
   const write = (machine: SimMachine) =>
-    machine.node!.execute(plainCall(nextCommand, [fromUtf8('n')], 2_000)).then(
+    execute(machine.node!, plainCall(nextCommand, [fromUtf8('n')], 2_000)).then(
       () => null,
       (error: RoundhouseError) => error,
     )
@@ -168,13 +168,13 @@ describe('a stream that keeps the last record of each key', () => {
 
     // The leader has confirmed the settings, and is slow to propose its step.
     const leader = machines.find(({ node }) => node!.host.group(location.shard)?.isLeader)!.node!
-    const execute = leader.router.execute.bind(leader.router)
+    const submit = leader.router.submit.bind(leader.router)
     const held: (() => Promise<unknown>)[] = []
     let isReachable = true
-    leader.router.execute = async call => {
+    leader.router.submit = (call, receiver) => {
       if (!isReachable) throw new RoundhouseError('NO_LEADER', { shard: location.shard, waitedMs: 1 })
-      if (call.command !== 'STREAM.COMPACT.CHECKED') return execute(call)
-      return new Promise(() => held.push(() => execute(call)))
+      if (call.command !== 'STREAM.COMPACT.CHECKED') return submit(call, receiver)
+      held.push(() => execute({ submit }, call))
     }
     await done(streams.change('prices', { compactAfterMs: 1_000 }))
     await done(produce('a', '3'))
@@ -205,7 +205,7 @@ describe('a barrier across all shards', () => {
         const startedMs = world.nowMs
         const node = machines[i % 3]!.node!
         const key = fromUtf8(`k${i}`)
-        const { revision } = await node.execute(plainCall('SET', [key, key], 5_000))
+        const { revision } = await execute(node, plainCall('SET', [key, key], 5_000))
         longestMs = Math.max(longestMs, world.nowMs - startedMs)
         written.push({ shard: shardOfSlot(slotOf(key), 4), revision })
       }
@@ -262,7 +262,7 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
       await world.run(world.nowMs + 5_000)
       const first = () => machines[0]!.node!
       const run = (command: string, ...args: string[]) =>
-        done(first().execute(plainCall(command, args.map(fromUtf8), 5_000)))
+        done(execute(first(), plainCall(command, args.map(fromUtf8), 5_000)))
       await run('SET', 'k', 'v', 'EX', '3600')
       const retained = { partitions: 1, retentionMs: hourMs, retentionBytes: null, ifMissing: false }
       await done(first().streams.create({ name: 's', ...retained }))
@@ -292,7 +292,7 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
       const id = new Uint8Array(16)
       new DataView(id.buffer).setBigUint64(0, BigInt(Math.floor(world.wallMs)) << 16n)
       const session = { id, sequence: 1, ackedBelow: 0 }
-      await done(first().execute({ ...plainCall('SET', ['k', 'w'].map(fromUtf8), 5_000), session }))
+      await done(execute(first(), { ...plainCall('SET', ['k', 'w'].map(fromUtf8), 5_000), session }))
       cluster.census()
       assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
     })

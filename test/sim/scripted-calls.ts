@@ -3,7 +3,7 @@
 import { sessionId } from '../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
-import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
+import { type Call, execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { failureOf } from '../../src/cluster/node/routing/call-outcome.ts'
 import type { Reply } from '../../src/core/commands/command.ts'
 import { textOf } from './client.ts'
@@ -36,7 +36,8 @@ export function withSession(node: Node, call: Call): Call {
 
 export function send({ node }: SimMachine, call: Call): Sent {
   const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', reply: null, text: '' }
-  node?.execute(call).then(
+  if (node === null) return sent
+  execute(node, call).then(
     ({ reply }) => Object.assign(sent, { outcome: 'done', reply, text: textOf(reply) ?? '' }),
     (error: Error & { readonly code?: string }) =>
       Object.assign(sent, {

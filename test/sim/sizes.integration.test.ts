@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { RebalancePlan } from '../../src/base/api/placement.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { zipfianBytes } from '../core/ring/cluster.ts'
 import { loggedEvents, wrongEventLog } from './event-log.ts'
@@ -35,7 +35,7 @@ async function skewed(seed: number) {
   const pause = (isPaused: boolean) => finish(node().controller.execute('META.PAUSE', { isPaused }))
   const shardBytes = zipfianBytes(new Prng(seed), shardCount, 0.8, 64_000)
   const call = (command: string, shard: number, ...args: Uint8Array[]) =>
-    finish(node().execute(plainCall(command, [fromUtf8(keyIn(shard, shardCount)), ...args], 5_000)))
+    finish(execute(node(), plainCall(command, [fromUtf8(keyIn(shard, shardCount)), ...args], 5_000)))
   const write = async (fill: number) => {
     for (const [shard, bytes] of shardBytes.entries())
       await call('SET', shard, new Uint8Array(bytes).fill(fill))

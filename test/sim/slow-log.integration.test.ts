@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { type SlowPart, slowParts } from '../../src/base/api/slow-calls.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { deferred } from '../../src/base/lib/deferred.ts'
-import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
+import { type Call, execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
 import type { SlowCall, SlowCallsQuery } from '../../src/cluster/node/slow-log/ports.ts'
 import { Trace } from '../../src/cluster/node/slow-log/trace.ts'
@@ -62,7 +62,7 @@ class Scene {
 
   send(at: SimMachine, [command, ...args]: readonly string[], more: Partial<Call> = {}): Promise<unknown> {
     const call = plainCall(command!, args.map(fromUtf8), 5_000, null, new Trace('grpc', 'client:1'))
-    return at.node!.execute({ ...call, ...more }).catch(error => error)
+    return execute(at.node!, { ...call, ...more }).catch(error => error)
   }
 
   async finish<Result>(running: Promise<Result>): Promise<Result> {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
-import { plainCall } from '../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { Trace } from '../../src/cluster/node/slow-log/trace.ts'
 import { SimCluster } from './sim-cluster.ts'
 
@@ -17,9 +17,9 @@ describe('a simulated cluster in which a job calls KEYS beside a busier shop', (
     const call = (name: 'shop' | 'job', command: string, ...args: string[]) => {
       const trace = new Trace('grpc', '127.0.0.1:1', null, name)
       const node = name === 'shop' ? shop : job
-      node
-        .execute(plainCall(command, args.map(fromUtf8), 5_000, null, trace))
-        .catch(error => failures.push(error))
+      execute(node, plainCall(command, args.map(fromUtf8), 5_000, null, trace)).catch(error =>
+        failures.push(error),
+      )
     }
     const pass = async (ms: number, pattern: string) => {
       for (const untilMs = world.nowMs + ms; world.nowMs < untilMs; await world.run(world.nowMs + 100)) {

@@ -8,6 +8,7 @@
 import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
+import { execute } from '../../src/cluster/node/ports.ts'
 import { commands } from '../../src/core/commands/table.ts'
 import { check } from '../../src/tools/bench/linearizability/check.ts'
 import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
@@ -389,7 +390,7 @@ export class Workload {
         for (let shard = 0; shard < settings.shardCount; shard++) {
           const call = { command: 'GET', args: [fromUtf8('x')], session: null, read: 'stale' as const }
           // The response is checked where it is produced (invariants.ts).
-          node.execute({ ...call, forward: false, hops: 1, shard, timeoutMs: 1 }).catch(() => {})
+          execute(node, { ...call, forward: false, hops: 1, shard, timeoutMs: 1 }).catch(() => {})
         }
       })
   }

@@ -15,14 +15,14 @@ import { Databases } from './eviction/databases.ts'
 import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
-import type { Call, CallResult } from './ports.ts'
+import { type Call, type CallResult, execute } from './ports.ts'
 import { ProducerCoordinator } from './producers/coordinator.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
 import { Channels } from './pubsub/channels.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
 import { WaitingPops } from './pubsub/waiting-pops.ts'
+import { Router } from './router.ts'
 import { LeaderContact } from './routing/leader-contact.ts'
-import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
 import { ScriptKill } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
@@ -111,7 +111,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
   const producerTimeouts = new ProducerTimeouts(context, producers.calls)
   const fences: Fences = new Fences({
     ...context,
-    execute: call => router.execute(call),
+    execute: call => execute(router, call),
     isDecided: session => metaRequests.isDecided(session),
     streamInAllShards: (name, maySpread) => streams.changes.inAllShards(name, maySpread),
   })
@@ -143,7 +143,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     recallPosition: id => scanCursors.recall(id),
     kill: () => scriptKill.killEverywhere(),
     channels,
-    execute: (call, run) => router.execute(call, run),
+    execute: (call, run) => execute({ submit: (_, receiver) => router.submit(call, receiver, run) }, call),
     interact: interaction => router.transactions.interact(interaction),
     noteBusy: shard => router.shards.busy.note(shard),
     cacheBytes: memory?.scriptBodiesBytes,
@@ -176,7 +176,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     ...context,
     others,
     cache: threadCursors,
-    execute: call => router.execute(call),
+    execute: call => execute(router, call),
   })
   return {
     top,
@@ -244,7 +244,7 @@ function createAdminParts(
     sizes,
   })
   const administration = new Administration({ ...cluster, placement, stopCheck })
-  const replication = new Replication({ ...context, execute: call => router.execute(call) })
+  const replication = new Replication({ ...context, execute: call => execute(router, call) })
   return {
     termination,
     stopCheck,

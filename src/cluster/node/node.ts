@@ -14,10 +14,18 @@ import type { NodeEnd, NodeOptions } from './node-options.ts'
 import type { NodeService } from './node-service.ts'
 import { peerCommands } from './peer-commands.ts'
 import { PeerRequests } from './peer-requests.ts'
-import { type Call, type OrderHost, outcomeOf, type PeerService } from './ports.ts'
+import {
+  type Call,
+  type CallResult,
+  type CallTarget,
+  execute,
+  type OrderHost,
+  type PeerService,
+  passOutcome,
+} from './ports.ts'
 import { executeOnNode } from './pubsub/commands.ts'
+import { isOnOneKey } from './router.ts'
 import { Trace } from './slow-log/trace.ts'
-import { startCall } from './start-call.ts'
 import { usableReplica } from './transactions/trial/local-shard.ts'
 
 /** Client protocols use a node as `Service`, and other nodes as `PeerService`. */
@@ -30,7 +38,7 @@ export type Node = NodeParts &
   }
 
 /** The methods of the service. Its other members are parts. */
-type ClientCalls = Required<Omit<NodeService, keyof NodeParts>>
+type ClientCalls = Omit<NodeService, keyof NodeParts>
 
 /** All I/O is injected through the options, so a simulation can run many nodes in one process. */
 export function createNode(options: NodeOptions): Node {
@@ -42,7 +50,7 @@ export function createNode(options: NodeOptions): Node {
   }
   const parts = addFeatureParts(createClusterParts(options, hooks), {
     fail: hooks.fail,
-    execute: call => node.execute(call),
+    execute: call => execute(node, call),
     stats: () => node.stats(),
   })
   const activity = activityOf(parts)
@@ -62,43 +70,36 @@ export function createNode(options: NodeOptions): Node {
 function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const { phase, ticker, controller, router, scripts, slowLog, host, heartbeats, copies, view } = parts
   const fromPeers = peerCommands(router, parts.channels, parts.archives)
-  const admit = (call: Call) => {
+  const isHealthy = () => phase.isReady && !host.isDiskHung && !host.recovery.isReplaying
+  /** Runs the call if it is one that the router cannot run by itself, and returns null otherwise. */
+  const runAboveRouter = (call: Call): Promise<CallResult> | null => {
+    const command = thisRelease.commands.get(call.command)
+    if (command !== undefined && isOnOneKey(command)) return null
+    return executeOnNode(node(), call) ?? executeReset(parts.streams, router, call) ?? scripts.execute(call)
+  }
+  const start: CallTarget['submit'] = (call, receiver) => {
+    if (phase.isStopping)
+      return passOutcome(Promise.reject(new RoundhouseError('SHUTTING_DOWN', {})), receiver)
     ticker.resume()
     // Forwarded calls were admitted by another node.
     if (call.hops === 0) rejectWhileRestoring(controller.metadata, call.command)
     else call.trace = new Trace()
-  }
-  const isHealthy = () => phase.isReady && !host.isDiskHung && !host.recovery.isReplaying
-  const now: Pick<ClientCalls, 'execute' | 'submit'> = {
-    execute(call) {
-      if (phase.isStopping) return Promise.reject(new RoundhouseError('SHUTTING_DOWN', {}))
-      try {
-        admit(call)
-      } catch (error) {
-        return Promise.reject(error)
-      }
-      const serve = call.hops > 0 ? fromPeers.get(call.command) : undefined
-      if (serve !== undefined) return slowLog.follow(call, () => serve(call))
-      const fitted = fitKeys(call)
-      return (
-        executeOnNode(node(), fitted) ??
-        executeReset(parts.streams, router, fitted) ??
-        scripts.execute(fitted) ??
-        router.execute(fitted)
+    const serve = call.hops > 0 ? fromPeers.get(call.command) : undefined
+    if (serve !== undefined)
+      return passOutcome(
+        slowLog.follow(call, () => serve(call)),
+        receiver,
       )
-    },
-    submit(call, receiver) {
-      if (phase.isStopping) return false
-      admit(call)
-      return router.submit(fitKeys(call), receiver)
-    },
+    const fitted = fitKeys(call)
+    const running = runAboveRouter(fitted)
+    if (running === null) router.submit(fitted, receiver)
+    else passOutcome(running, receiver)
   }
   const orderHost: OrderHost = {
     commands: thisRelease.commands,
     clock: parts.options.clock,
     shardCount: parts.context.shardCount,
-    start: (call, receiver) => startCall(now, call, receiver),
-    execute: now.execute,
+    submit: start,
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
     isUnreachable: shard => router.shards.isPartitioned(shard),
@@ -106,15 +107,11 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',
     mayPublish: (command, args) => scripts.mayPublish(command, args),
   }
-  const submit: ClientCalls['submit'] = (call, receiver) => {
-    if (call.totalOrder === undefined) return now.submit(call, receiver)
-    call.totalOrder.add(orderHost, fitKeys(call), receiver)
-    return true
-  }
   return {
-    submit,
-    execute: call =>
-      call.totalOrder === undefined ? now.execute(call) : outcomeOf(receiver => submit(call, receiver)),
+    submit(call, receiver) {
+      if (call.totalOrder === undefined) start(call, receiver)
+      else call.totalOrder.add(orderHost, fitKeys(call), receiver)
+    },
     heartbeat(heartbeat) {
       heartbeats.receive(heartbeat)
       parts.reachability.reached()

@@ -9,8 +9,8 @@ import { type Archives, readLogsCommand } from './archive/archives.ts'
 import type { Call, CallResult } from './ports.ts'
 import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
+import type { Router } from './router.ts'
 import { batchCommand } from './routing/batch-codec.ts'
-import type { Router } from './routing/router.ts'
 import { noticeCommand, recordedCommand } from './transactions/finisher.ts'
 
 type Handler = (call: Call) => Promise<CallResult>

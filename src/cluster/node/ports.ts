@@ -19,15 +19,11 @@ export interface CallQueue {
   add(host: OrderHost, call: Call, receiver: CallReceiver): void
 }
 
-/** What a total order needs from its node. */
-export interface OrderHost {
+/** What a total order needs from its node. A call that it submits keeps only the order of its shard. */
+export interface OrderHost extends CallTarget {
   readonly commands: CommandTable
   readonly clock: Clock
   shardCount(): number | null
-  /** Runs one call in the order of its shard. If this throws, the receiver gets no outcome. */
-  start(call: Call, receiver: CallReceiver): void
-  /** Runs the transaction of a batch. */
-  execute(call: Call): Promise<CallResult>
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
   level(): number
@@ -174,11 +170,25 @@ export interface CallReceiver {
   receive(outcome: CallResult | Error): void
 }
 
-/** Starts a call with a receiver, for a caller that wants a promise. */
-export function outcomeOf(start: (receiver: CallReceiver) => void): Promise<CallResult> {
+/** A node, its router, or a view of the node for one caller. */
+export interface CallTarget {
+  /** Starts a call. Throws if the call is rejected before it starts, and the receiver then gets no outcome. */
+  submit(call: Call, receiver: CallReceiver): void
+}
+
+/** Submits a call for a caller that wants a promise. */
+export function execute(target: CallTarget, call: Call): Promise<CallResult> {
   return new Promise((resolve, reject) =>
-    start({ receive: outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)) }),
+    target.submit(call, {
+      receive: outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)),
+    }),
   )
+}
+
+/** Passes the outcome of a call that runs as a promise to its receiver. */
+export function passOutcome(running: Promise<CallResult>, receiver: CallReceiver): void {
+  const receive = (outcome: CallResult | Error) => receiver.receive(outcome)
+  running.then(receive, receive)
 }
 
 /** Translates between scan positions and the integers that Redis clients use (routing/scan-cursors.ts). */

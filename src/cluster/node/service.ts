@@ -1,6 +1,6 @@
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { ClusterStatus, ReplicationService } from './control/ports.ts'
-import type { Call, CallReceiver, CallResult, Heartbeat, ScanCursorService, Transfer } from './ports.ts'
+import type { CallTarget, Heartbeat, ScanCursorService, Transfer } from './ports.ts'
 import type { ProducerService } from './producers/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { StreamService } from './streams/ports.ts'
@@ -8,14 +8,8 @@ import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
 
 /** The node as the client protocols use it. auth/guarded-service.ts restricts it to a caller's rights. */
-export interface Service {
+export interface Service extends CallTarget {
   readonly nodeId: string
-  execute(call: Call): Promise<CallResult>
-  /**
-   * Like `execute` without promises, for a Redis command on one key. Returns false for any other call, which the caller must
-   * pass to `execute`. Throws if the call is rejected before it starts.
-   */
-  submit?(call: Call, receiver: CallReceiver): boolean
   /** Merges the sender's view and returns ours. An unregistered sender gets a response but is never added. */
   heartbeat(heartbeat: Heartbeat): Heartbeat
   /** Reads a chunk of a snapshot held by this node. Throws NO_SUCH_TRANSFER. */

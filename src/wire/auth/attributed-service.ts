@@ -6,7 +6,7 @@
 
 import { type Bytes, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
-import type { Call, CallResult } from '../../cluster/node/ports.ts'
+import { type Call, type CallResult, execute, passOutcome } from '../../cluster/node/ports.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { repliesOf } from '../../core/commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../core/commands/server/exec.ts'
@@ -58,12 +58,11 @@ export function attributedService(service: NodeService, actor: string): NodeServ
     record(service, actor, { ...change, message: `${change.message} ${origin}`, ...justBefore(stampMs) })
   }
   return overriding(service, {
-    submit: (call, receiver) => service.submit?.(call, receiver) === true,
-    execute(call) {
+    submit(call, receiver) {
       // A forwarded call is recorded by the node that the client called.
       const command =
         call.hops > 0 ? undefined : (commands.get(call.command) ?? commands.get(call.command.toUpperCase()))
-      if (command === undefined) return service.execute(call)
+      if (command === undefined) return service.submit(call, receiver)
       const { name, keys, destroys, operations } = command
       if (keys === 'script' || operations !== undefined) {
         const audit = call.onFlush
@@ -72,8 +71,8 @@ export function attributedService(service: NodeService, actor: string): NodeServ
           onFlush(...args)
         }
       }
-      const running = service.execute(call)
-      if (destroys !== true && operations === undefined) return running
+      if (destroys !== true && operations === undefined) return service.submit(call, receiver)
+      const running = execute(service, call)
       const changes = (replies: readonly Reply[]) =>
         (operations?.(call.args) ?? [{ command: name, args: call.args }]).flatMap(({ command, args }, i) =>
           commands.get(command)?.destroys && !isWithoutEffect(replies[i])
@@ -91,7 +90,7 @@ export function attributedService(service: NodeService, actor: string): NodeServ
           if (isInDoubt(error)) for (const change of changes([])) record(service, actor, change, error)
         },
       )
-      return running
+      passOutcome(running, receiver)
     },
     streams: overriding(
       service.streams,

@@ -4,7 +4,7 @@
  */
 
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
-import { type Call, type CallResult, plainCall } from '../../cluster/node/ports.ts'
+import { type Call, type CallResult, execute, plainCall } from '../../cluster/node/ports.ts'
 import { stoppedEarly } from '../../cluster/node/routing/call-outcome.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { databaseSizes, sizesIn } from '../../core/commands/server/databases.ts'
@@ -28,20 +28,20 @@ export async function flushPermitted(
   deny: (action: string, object: string) => never,
 ): Promise<CallResult> {
   const mayFlush = (database: number) => rights.may('write', keyObject(database, '*'))
-  if (singleShardDatabases.every(mayFlush)) return service.execute(call)
+  if (singleShardDatabases.every(mayFlush)) return execute(service, call)
   const filled = [...(await sizesOf(service, null))]
     .filter(([, keys]) => keys > 0)
     .map(([database]) => database)
   for (const database of filled) if (!mayFlush(database)) deny('write', keyObject(database, '*'))
   try {
     // FLUSHDB leaves a forbidden database alone even if it received keys after the check.
-    for (const database of filled) await service.execute({ ...call, command: 'FLUSHDB', database })
-    return await service.execute({ ...call, command: 'FLUSHDB', database: 0 })
+    for (const database of filled) await execute(service, { ...call, command: 'FLUSHDB', database })
+    return await execute(service, { ...call, command: 'FLUSHDB', database: 0 })
   } catch (error) {
     throw stoppedEarly('FLUSHALL', error)
   }
 }
 
 async function sizesOf(service: Service, shard: number | null): Promise<Map<number, number>> {
-  return sizesIn((await service.execute({ ...plainCall(databaseSizes.name, [], timeoutMs), shard })).reply)
+  return sizesIn((await execute(service, { ...plainCall(databaseSizes.name, [], timeoutMs), shard })).reply)
 }

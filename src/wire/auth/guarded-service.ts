@@ -7,7 +7,14 @@
 
 import { RoundhouseError } from '../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../base/lib/bytes.ts'
-import { type Call, type CallResult, changedCall, type PeerService } from '../../cluster/node/ports.ts'
+import {
+  type Call,
+  type CallResult,
+  changedCall,
+  execute,
+  type PeerService,
+  passOutcome,
+} from '../../cluster/node/ports.ts'
 import { executeOnNode } from '../../cluster/node/pubsub/commands.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import type { StreamService } from '../../cluster/node/streams/ports.ts'
@@ -87,38 +94,35 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
     return true
   }
 
+  /** Runs a flush, which is audited, or a call whose reply lists names, which are filtered. Returns null for any other call. */
+  const runSupervised = (call: Call, needs: CommandNeeds | null): Promise<CallResult> | null => {
+    if (needs?.kind === 'names')
+      return execute(service, call).then(found => ({
+        ...found,
+        reply: readableOf(found.reply, needs.of, call.database ?? 0, guard.rights()),
+      }))
+    if (!isFlush(needs)) return null
+    const name = call.command.toUpperCase()
+    const flushing =
+      name === 'FLUSHALL' ? flushPermitted(service, call, guard.rights(), deny) : execute(service, call)
+    return audited(guard, name, flushing)
+  }
+
   const guarded: Service = {
     nodeId: service.nodeId,
-    submit: (call, receiver) => authorizeFirstKey(call) && service.submit?.(call, receiver) === true,
-    execute(call: Call): Promise<CallResult> {
+    submit(call, receiver) {
+      if (authorizeFirstKey(call)) return service.submit(call, receiver)
       const { database = 0 } = call
-      let needs: CommandNeeds | null
-      try {
-        if (authorizeFirstKey(call)) return service.execute(call)
-        needs = needsOf(call.command, call.args, database)
-        authorizeAll(needs, database)
-        // These commands run on the guarded ports, which authorize each of their steps.
-        const onNode = executeOnNode(guarded, call)
-        if (onNode !== null) return onNode
-        // Without `access`, a script may do everything, so every call that can contain one gets it.
-        if (needs?.kind === 'script' || needs?.kind === 'several')
-          return service.execute(
-            changedCall(call, {
-              access: scriptAccess(guard.rights(), database, denial),
-              onFlush: (_, { command }) => guard.onAdministered(command, null),
-            }),
-          )
-      } catch (error) {
-        return Promise.reject(error)
-      }
-      const isFlushAll = isFlush(needs) && call.command.toUpperCase() === 'FLUSHALL'
-      const result = isFlushAll ? flushPermitted(service, call, guard.rights(), deny) : service.execute(call)
-      if (isFlush(needs)) return audited(guard, call.command.toUpperCase(), result)
-      if (needs?.kind !== 'names') return result
-      return result.then(found => ({
-        ...found,
-        reply: readableOf(found.reply, needs.of, database, guard.rights()),
-      }))
+      const needs = needsOf(call.command, call.args, database)
+      authorizeAll(needs, database)
+      // These commands run on the guarded ports, which authorize each of their steps.
+      const running = executeOnNode(guarded, call) ?? runSupervised(call, needs)
+      if (running !== null) return passOutcome(running, receiver)
+      if (needs?.kind !== 'script' && needs?.kind !== 'several') return service.submit(call, receiver)
+      // Without `access`, a script may do everything, so every call that can contain one gets it.
+      const access = scriptAccess(guard.rights(), database, denial)
+      const onFlush: Call['onFlush'] = (_, { command }) => guard.onAdministered(command, null)
+      service.submit(changedCall(call, { access, onFlush }), receiver)
     },
     heartbeat: () => denyPeer('speak as a peer'),
     readChunk: () => denyPeer('read snapshots'),

@@ -71,16 +71,11 @@ export class Restrictions {
 }
 
 export function restrictedService(service: NodeService, restrictions: Restrictions): NodeService {
-  /** The call's command, if a restriction may concern it. */
-  const concerned = ({ command: name, hops }: Call): Command | null => {
+  const restricted = (call: Call): Call => {
     // A forwarded call was checked by the node that the client called, or is a node's own upkeep.
-    if (hops > 0 || restrictions.isEmpty) return null
-    const command = commands.get(name) ?? commands.get(name.toUpperCase())
-    return command !== undefined && (runsOthers(command) || restrictionOfCommand.has(command.name))
-      ? command
-      : null
-  }
-  const restricted = (call: Call, command: Command): Call => {
+    if (call.hops > 0 || restrictions.isEmpty) return call
+    const command = commands.get(call.command) ?? commands.get(call.command.toUpperCase())
+    if (command === undefined) return call
     restrictions.checkCommand(command.name)
     if (call.args.length >= command.arity.min)
       for (const each of command.operations?.(call.args) ?? [])
@@ -91,15 +86,7 @@ export function restrictedService(service: NodeService, restrictions: Restrictio
   }
   const { streams } = service
   return overriding(service, {
-    submit: (call, receiver) => concerned(call) === null && service.submit?.(call, receiver) === true,
-    execute(call) {
-      try {
-        const command = concerned(call)
-        return service.execute(command === null ? call : restricted(call, command))
-      } catch (error) {
-        return Promise.reject(error)
-      }
-    },
+    submit: (call, receiver) => service.submit(restricted(call), receiver),
     streams: overriding(streams, {
       async delete(...args) {
         restrictions.check('delete-stream')

@@ -14,6 +14,7 @@ import {
   type Call,
   type CallResult,
   changedCall,
+  execute,
   type Session,
 } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
@@ -133,7 +134,7 @@ export async function executeBatch(service: Service, call: Call): Promise<CallRe
     mayBeApplied: null,
   }
   try {
-    return await service.execute(changedCall(call, { batch: report }))
+    return await execute(service, changedCall(call, { batch: report }))
   } catch (error) {
     const unapplied = unappliedOf(error as Error, report, true)
     if (unapplied?.kind === 'timed out')

@@ -20,12 +20,17 @@ import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { Respond } from '../../base/net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../base/net/grpc/status.ts'
-import type { Call, CallReceiver, CallResult, Session } from '../../cluster/node/ports.ts'
+import {
+  type Call,
+  type CallReceiver,
+  type CallResult,
+  execute,
+  type Session,
+} from '../../cluster/node/ports.ts'
 import { CallChain } from '../../cluster/node/routing/call-chain.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
-import { startCall } from '../../cluster/node/start-call.ts'
 import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { commands } from '../../core/commands/table.ts'
 import { type Caller, requireIdentity, requireNode } from '../auth/caller.ts'
@@ -141,7 +146,7 @@ export class ClusterNodeHandlers {
         if (!arrival.isGokv) requireRedisForm(requested.command, requested.args)
         const call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival, end)
         call.callerTimeoutMs = callerTimeoutOf(arrival.deadlineMs, message.startWithinMs)
-        startCall(service, call, call)
+        service.submit(call, call)
       } catch (error) {
         end(error as Error)
       }
@@ -209,7 +214,7 @@ export class ClusterNodeHandlers {
       callerTimeoutMs: callerTimeoutOf(deadlineMs, message.timeoutMs),
       trace: traceOf({ connection, principal, memory }),
     }
-    const result = await (message.batch === true ? executeBatch(service, call) : service.execute(call))
+    const result = await (message.batch === true ? executeBatch(service, call) : execute(service, call))
     if (Buffer.isBuffer(result)) return result
     return encodeInTurns(clock, memory, result.reply, encodeAtomicResponse(result, requested.positions))
   }
@@ -295,8 +300,7 @@ export class ClusterNodeHandlers {
         chain,
         trace: traceOf(stream),
       }
-      return service
-        .execute(call)
+      return execute(service, call)
         .then(result => this.encode(result, message.id, stream.memory))
         .catch(fail)
     } catch (error) {

@@ -21,7 +21,7 @@ import {
 } from '../../base/gen/roundhouse/v1/groups.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
-import { plainCall } from '../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { parseCall } from '../../core/commands/table.ts'
 import { limits } from '../../core/keyspace/limits.ts'
@@ -139,7 +139,8 @@ class Group {
   }
 
   async run(command: string, args: Arguments): Promise<Items> {
-    const { reply } = await this.service.execute(
+    const { reply } = await execute(
+      this.service,
       plainCall(`GROUP.${command}`, this.bytesOf(args), this.timeoutMs),
     )
     return reply.kind === 'list' ? reply.items.map(({ key, value }) => [toUtf8(key!), toUtf8(value!)]) : []

@@ -16,7 +16,7 @@ import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import { type GrpcStatus, isExpected, statusOf } from '../../base/net/grpc/status.ts'
-import { plainCall, type Session } from '../../cluster/node/ports.ts'
+import { execute, plainCall, type Session } from '../../cluster/node/ports.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { type Batch, offsetAt } from '../../cluster/node/streams/ports.ts'
@@ -279,7 +279,7 @@ export class LogHandlers {
       kind: 'committed',
       offsetOf: async ({ id, partition }) => {
         const args = [fromUtf8(group), fromUtf8(String(id))]
-        const { reply } = await service.execute(plainCall('GROUP.OFFSETS', args, messageTimeoutMs))
+        const { reply } = await execute(service, plainCall('GROUP.OFFSETS', args, messageTimeoutMs))
         if (reply.kind !== 'list') return null
         const found = reply.items.find(({ key }) => toUtf8(key!) === `${id} ${partition}`)
         return found === undefined ? null : Number(toUtf8(found.value!))

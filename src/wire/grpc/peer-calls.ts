@@ -8,7 +8,6 @@ import { RoundhouseError } from '../../base/errors.ts'
 import { shortList } from '../../base/lib/short-list.ts'
 import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
 import type { Call, CallReceiver } from '../../cluster/node/ports.ts'
-import { startCall } from '../../cluster/node/start-call.ts'
 import type { Outcome } from '../../core/commands/machine/call-codec.ts'
 import { bytesOfReply } from '../../core/commands/machine/operations.ts'
 import { decodeCalls, inFlightCallsMax, PackedWriter } from '../peer/call-messages.ts'
@@ -92,7 +91,7 @@ export class PeerCalls {
     const run = () => {
       memory.markRunning()
       try {
-        startCall(service, call, held)
+        service.submit(call, held)
       } catch (error) {
         held.receive(error as Error)
       }

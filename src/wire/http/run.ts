@@ -3,7 +3,7 @@
 import { viewHeader } from '../../base/api/slow-calls.ts'
 import { invalid } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
-import type { Call, CallResult, Session } from '../../cluster/node/ports.ts'
+import { type Call, type CallResult, execute, type Session } from '../../cluster/node/ports.ts'
 import type { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { commands } from '../../core/commands/table.ts'
@@ -23,17 +23,18 @@ export type Run = (
 export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
   return (request, command, args, read = 'linearizable') => {
     const order = request.overlapRead()
-    const execute = async () =>
-      await request.principal.service.execute(
+    const start = async () =>
+      await execute(
+        request.principal.service,
         new HttpCall(request, command, args, read, messageTimeoutMs, order),
       )
     const name = command.toUpperCase()
     const isBlocking = mayBlock(name, () => args)
     // A blocking pop must take no element for a client that has gone.
     if (isBlocking || commands.get(name)?.access === 'read') request.limitLifetime('client')
-    if (!isBlocking) return inShare(request, name, execute)
+    if (!isBlocking) return inShare(request, name, start)
     request.memory.unreserve()
-    return execute()
+    return start()
   }
 }
 

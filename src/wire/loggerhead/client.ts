@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events'
 import type { Sessions } from '../../base/api/sessions.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { factsOf, isExpected } from '../../base/net/grpc/status.ts'
-import { plainCall } from '../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../cluster/node/ports.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
@@ -163,13 +163,13 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
       null,
       new Trace('loggerhead', this.connection.from, this.user, '', this.connection.costs),
     )
-    if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
+    if (this.port === 'read') return execute(service, { ...call, signal: this.abort.signal })
     const { time } = this.sessions
     if (time.isOutdated) time.set(node.status().timeMs)
     const sequence = this.sessions.take()
     try {
       const session = sequence && { ...sequence, ackedBelow: sequence.ackedBelow() }
-      return await service.execute({ ...call, session, order: this.order })
+      return await execute(service, { ...call, session, order: this.order })
     } finally {
       sequence?.settle()
     }

@@ -1,7 +1,7 @@
 /** The numbered databases on the Redis ports. */
 import { isDatabase } from '../../base/api/databases.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
-import { plainCall } from '../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { databaseSizes, sizesIn } from '../../core/commands/server/databases.ts'
 import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
@@ -48,7 +48,7 @@ export function selectable({ mode }: RespClient, index: Bytes): number {
 
 /** Counts the keys of the databases 1 to 15 that are not empty and that the caller may read. */
 export async function keyCountsByDatabase(service: Service, timeoutMs: number): Promise<CountedKeys[]> {
-  const sizes = await service.execute(plainCall(databaseSizes.name, [], timeoutMs))
+  const sizes = await execute(service, plainCall(databaseSizes.name, [], timeoutMs))
   return [...sizesIn(sizes.reply)]
     .filter(([, keys]) => keys > 0)
     .map(([database, keys]) => ({ database, keys }))

@@ -6,7 +6,7 @@ import { type SequenceNumber, Sessions } from '../../base/api/sessions.ts'
 import { slotOf } from '../../base/api/slot.ts'
 import { hasCode, isError } from '../../base/errors.ts'
 import { type Bytes, toName } from '../../base/lib/bytes.ts'
-import type { Call } from '../../cluster/node/ports.ts'
+import { type Call, execute } from '../../cluster/node/ports.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import { replyBytes } from '../../cluster/node/top/reply-bytes.ts'
 import type { Command, Reply } from '../../core/commands/command.ts'
@@ -205,7 +205,7 @@ export class Dispatcher {
     let received: Reply | null = null
     try {
       const call = this.callOf(client, name, args, sequence, shards, client.signal, trace)
-      const { reply, revision } = await client.principal.service.execute(call)
+      const { reply, revision } = await execute(client.principal.service, call)
       noteRevision?.(revision)
       received = reply
       return reply

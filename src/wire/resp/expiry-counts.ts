@@ -4,7 +4,7 @@
  */
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../../base/lib/clock.ts'
-import { plainCall } from '../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../cluster/node/ports.ts'
 import { expiring } from '../../core/commands/server/server.ts'
 import { integerBytes } from '../../core/commands/shared/integer.ts'
 import { limits } from '../../core/keyspace/limits.ts'
@@ -60,10 +60,12 @@ function count(
   timeoutMs: number,
 ): Promise<number | null> {
   const rows = keys <= limits.rowsVisitedMax ? limits.rowsVisitedMax : sampledRowsMax
-  return service
-    .execute({ ...plainCall(expiring.name, [integerBytes(rows)], timeoutMs), database, shards })
-    .then(
-      ({ reply }) => (reply.kind === 'count' ? Number(reply.count) : null),
-      () => null,
-    )
+  return execute(service, {
+    ...plainCall(expiring.name, [integerBytes(rows)], timeoutMs),
+    database,
+    shards,
+  }).then(
+    ({ reply }) => (reply.kind === 'count' ? Number(reply.count) : null),
+    () => null,
+  )
 }

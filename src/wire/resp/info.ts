@@ -1,6 +1,6 @@
 /** INFO. Every number is measured; one that is not known is left out. */
 import { resultOr } from '../../base/lib/clock.ts'
-import { plainCall } from '../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../cluster/node/ports.ts'
 import type { RespClient } from './client.ts'
 import { shardsCovered } from './cursors.ts'
 import { keyCountsByDatabase } from './databases.ts'
@@ -42,7 +42,7 @@ async function keyspaceFacts(client: RespClient, timeoutMs: number): Promise<Fac
   const inTime = <Result>(running: Promise<Result>) =>
     resultOr(running, null, dispatcher.options.clock, timeoutMs)
   const [found, others] = await Promise.all([
-    inTime(principal.service.execute({ ...plainCall('DBSIZE', [], timeoutMs), shards })),
+    inTime(execute(principal.service, { ...plainCall('DBSIZE', [], timeoutMs), shards })),
     // The cluster port serves only database 0.
     mode === 'cluster' ? [] : inTime(keyCountsByDatabase(principal.service, timeoutMs)),
   ])

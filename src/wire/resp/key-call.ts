@@ -2,7 +2,6 @@ import type { SequenceNumber } from '../../base/api/sessions.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Call, CallReceiver, CallResult } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
-import { startCall } from '../../cluster/node/start-call.ts'
 import type { Command } from '../../core/commands/command.ts'
 import { redisValue } from '../../core/commands/redis/reply.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
@@ -35,7 +34,7 @@ export class KeyCall implements CallReceiver {
   /** If this throws, `onReply` is never called. */
   start(service: Service, call: Call): this {
     try {
-      startCall(service, call, this)
+      service.submit(call, this)
       return this
     } catch (error) {
       this.sequence?.settle()

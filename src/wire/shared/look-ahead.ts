@@ -12,7 +12,7 @@
  */
 import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
-import { isOnOneKey } from '../../cluster/node/routing/router.ts'
+import { isOnOneKey } from '../../cluster/node/router.ts'
 import type { Command } from '../../core/commands/command.ts'
 import type { NodeView } from './options.ts'
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { hasCode } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { NodeEnd } from '../../../src/cluster/node/node-options.ts'
-import type { Call, CallResult } from '../../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, execute } from '../../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { SimCluster, SimMachine } from '../../sim/sim-cluster.ts'
 
@@ -80,10 +80,10 @@ const call = (command: string, ...args: readonly string[]): Call => ({
   timeoutMs: 5_000,
 })
 
-async function execute(cluster: SimCluster, at: SimMachine, requested: Call): Promise<CallResult> {
+async function runAt(cluster: SimCluster, at: SimMachine, requested: Call): Promise<CallResult> {
   let result: CallResult | undefined
   let failure: Error | undefined
-  at.node!.execute(requested).then(
+  execute(at.node!, requested).then(
     response => {
       result = response
     },
@@ -103,13 +103,13 @@ describe('a bootstrapping node', () => {
   it('creates a cluster once, and resumes if its directory already has one', async () => {
     const created = await cluster(1, 1)
     const [first] = created.machines as [SimMachine]
-    await execute(created, first, call('SET', 'k', 'v'))
+    await runAt(created, first, call('SET', 'k', 'v'))
     const { clusterId } = first.node!.status()
     first.crash()
     const again = start(first, { isBootstrap: true })
     await until(created, 'it does not start', () => again.code !== undefined)
     assert.deepEqual([again.code, first.node!.status().clusterId], [null, clusterId])
-    assert.equal(text(await execute(created, first, call('GET', 'k'))), 'v')
+    assert.equal(text(await runAt(created, first, call('GET', 'k'))), 'v')
   })
 
   it('creates no cluster while a seed is silent, because the seed may belong to one', async () => {
@@ -413,12 +413,12 @@ describe('a node that lost its volume', () => {
   it('is rejected, and its data remains on the other nodes', async () => {
     const created = await cluster(7, 3)
     const [first, second] = created.machines as [SimMachine, SimMachine]
-    await execute(created, first, call('SET', 'k', 'v'))
+    await runAt(created, first, call('SET', 'k', 'v'))
     const empty = withNewVolume(created, second)
     const started = start(empty, { seeds: [first.address] })
     await until(created, 'it is not refused', () => started.code !== undefined)
     assert.equal(started.code, 'STORE_MISMATCH')
-    assert.equal(text(await execute(created, first, call('GET', 'k'))), 'v')
+    assert.equal(text(await runAt(created, first, call('GET', 'k'))), 'v')
   })
 
   it('rejoins under its name once it has been removed', async () => {
@@ -440,12 +440,12 @@ describe('a cluster of two nodes', () => {
     for (const stopped of [0, 1]) {
       const created = await cluster(9, 2, 1)
       const [down, up] = [created.machines[stopped]!, created.machines[1 - stopped]!]
-      await execute(created, up, call('SET', 'k', 'both'))
+      await runAt(created, up, call('SET', 'k', 'both'))
       down.crash()
-      await assert.rejects(execute(created, up, call('SET', 'other', 'one')))
+      await assert.rejects(runAt(created, up, call('SET', 'other', 'one')))
       start(down, {})
       await until(created, 'it does not serve again', () => down.node!.isServing() && created.isSettled(2))
-      assert.equal(text(await execute(created, down, call('GET', 'k'))), 'both')
+      assert.equal(text(await runAt(created, down, call('GET', 'k'))), 'both')
     }
   })
 })
@@ -454,7 +454,7 @@ describe('a leaving node', () => {
   it('hands over all of its replicas and exits', async () => {
     const created = await cluster(9, 4)
     const [first, second] = created.machines as [SimMachine, SimMachine]
-    await execute(created, first, call('SET', 'k', 'v'))
+    await runAt(created, first, call('SET', 'k', 'v'))
     const { ended } = second.node!
     void second.node!.administration.leave('node2', false).catch(() => {})
     await until(created, 'it does not end', () => second.ended !== null)
@@ -468,7 +468,7 @@ describe('a leaving node', () => {
       named.some(({ node }) => node === 'node2'),
       false,
     )
-    assert.equal(text(await execute(created, first, call('GET', 'k'))), 'v')
+    assert.equal(text(await runAt(created, first, call('GET', 'k'))), 'v')
   })
 
   for (const isRestarted of [false, true])
@@ -561,8 +561,8 @@ describe('the meta shard', () => {
     const created = await cluster(15, 3, 1)
     const leader = created.machines.find(machine => machine.node?.host.group(0)?.isLeader)!
     for (const machine of created.machines) machine.node!.host.group(metaGroup)!.halt('for the test')
-    await execute(created, leader, call('SET', 'k', 'v'))
-    assert.equal(text(await execute(created, leader, call('GET', 'k'))), 'v')
+    await runAt(created, leader, call('SET', 'k', 'v'))
+    assert.equal(text(await runAt(created, leader, call('GET', 'k'))), 'v')
   })
 })
 
@@ -575,7 +575,7 @@ describe('a node whose clock is wrong', () => {
     odd.setWall(365 * 86_400_000)
     await run(created, 20_000)
     assert.equal(leader(), odd)
-    await execute(created, odd, call('SET', 'k', 'v', 'EX', '60'))
+    await runAt(created, odd, call('SET', 'k', 'v', 'EX', '60'))
     const stampedMs = odd.node!.host.group(0)!.logClockMs
     assert.ok(
       Math.abs(stampedMs - created.world.wallMs) < 1_000,
@@ -610,7 +610,7 @@ describe('a failed replica', () => {
     const created = await cluster(31, 3)
     await until(created, 'settled', () => created.isSettled(3))
     const [first, , third] = created.machines
-    await execute(created, first!, call('SET', 'k', 'v'))
+    await runAt(created, first!, call('SET', 'k', 'v'))
     const old = third!.node!.host.group(0)!
     old.halt('for the test')
     await until(created, 'replaced', () => isReplaced(created, 0, third!, old.id))
@@ -666,7 +666,7 @@ describe('a node that lost its directory', () => {
     const created = await cluster(35, 3)
     await until(created, 'settled', () => created.isSettled(3))
     const [first, , third] = created.machines
-    await execute(created, first!, call('SET', 'k', 'v'))
+    await runAt(created, first!, call('SET', 'k', 'v'))
     const back = withNewVolume(created, third!)
     await until(created, 'dead', () => first!.node!.status().nodes.some(node => node.state === 'dead'))
     await rejects(created, first!.node!.administration.replace('node1', 'node1'), { code: 'REPLACE_REFUSED' })
@@ -682,7 +682,7 @@ describe('a node that lost its directory', () => {
     created.compareReplicas()
     first!.crash()
     await until(created, 'the others go on', () => back.node?.isServing() === true)
-    assert.equal(text(await execute(created, back, call('GET', 'k'))), 'v')
+    assert.equal(text(await runAt(created, back, call('GET', 'k'))), 'v')
   })
 })
 
@@ -727,14 +727,14 @@ describe('the replicas of a shard', () => {
   it('are found equal through any node, including those of the meta shard', async () => {
     const created = await cluster(37, 3)
     await until(created, 'settled', () => created.isSettled(3))
-    await execute(created, created.machines[0]!, call('SET', 'k', 'v'))
+    await runAt(created, created.machines[0]!, call('SET', 'k', 'v'))
     for (const machine of created.machines)
       for (const shard of [0, 1, metaGroup]) {
         const { verdict, replicas } = await verified(created, machine, shard)
         assert.equal(verdict, 'equal')
         assert.equal(replicas.length, 3)
       }
-    assert.equal(text(await execute(created, created.machines[1]!, call('GET', 'k'))), 'v')
+    assert.equal(text(await runAt(created, created.machines[1]!, call('GET', 'k'))), 'v')
   })
 
   it('are found to differ, and the divergent one is rebuilt', async () => {

@@ -27,7 +27,7 @@ function kept(reads: readonly Read[], hasReplicas = true): number | null {
     commands,
     shardCount: () => 8,
     level: () => supportedLevel,
-    start: (_, receiver) => void receivers.push(receiver),
+    submit: (_, receiver) => void receivers.push(receiver),
     replicaOf: () => (hasReplicas ? replica : null),
   } satisfies Partial<OrderHost> as unknown as OrderHost
   const members = reads.map((_, i): Member => {

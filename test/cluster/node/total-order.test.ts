@@ -16,7 +16,7 @@ describe('a total order that is abandoned', () => {
       commands,
       shardCount: () => 8,
       level: () => supportedLevel,
-      start: (_, receiver) => void running.push(receiver),
+      submit: (_, receiver) => void running.push(receiver),
       count: () => {},
     } satisfies Partial<OrderHost> as unknown as OrderHost
     const order = new TotalOrder({ takeSequence: () => null, isBackedUp: () => false })

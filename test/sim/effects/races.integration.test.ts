@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { execute, passOutcome } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { callOf } from '../scripted-calls.ts'
 import { SimCluster } from '../sim-cluster.ts'
@@ -15,13 +16,13 @@ describe('scripts that a leader runs', () => {
   before(async () => {
     assert.ok(await cluster.boot(3))
     for (const node of cluster.machines.map(({ node }) => node!)) {
-      const execute = node.execute.bind(node)
-      node.execute = call => {
-        if (call.hops > 0) return execute(call)
+      const { submit } = node
+      node.submit = (call, receiver) => {
+        if (call.hops > 0) return submit(call, receiver)
         const at = outcomes.push('pending') - 1
-        const result = execute(call)
-        result.then(() => 'done', String).then(outcome => outcomes.splice(at, 1, outcome))
-        return result
+        const result = execute({ submit }, call)
+        void result.then(() => 'done', String).then(outcome => outcomes.splice(at, 1, outcome))
+        passOutcome(result, receiver)
       }
     }
   })

@@ -1,7 +1,9 @@
 /** A simulated cluster in which one database has a limit. */
+
 import type { EvictionPolicy } from '../../../src/base/api/databases.ts'
 import { hasCode } from '../../../src/base/errors.ts'
 import { sleep } from '../../../src/base/lib/clock.ts'
+import { execute } from '../../../src/cluster/node/ports.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { recount } from '../../core/keyspace/recount.ts'
 import { finish } from '../by-hand.ts'
@@ -23,7 +25,7 @@ export class SimCache {
 
   /** Resolves with the reply, or with the code of the error. */
   send([name, ...args]: readonly string[], database = this.database): Promise<string | null> {
-    return this.entry.node!.execute({ ...callOf(name!, ...args), database }).then(
+    return execute(this.entry.node!, { ...callOf(name!, ...args), database }).then(
       ({ reply }) => textOf(reply),
       error => {
         if (!hasCode(error)) throw error

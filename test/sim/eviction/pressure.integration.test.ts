@@ -1,6 +1,8 @@
 /** A database with a limit while it is full or being counted, while its disks fill up, and after a node was paused. */
+
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { execute } from '../../../src/cluster/node/ports.ts'
 import { setLimits } from '../../support/limits/shrink.ts'
 import { finish, wait } from '../by-hand.ts'
 import { callOf } from '../scripted-calls.ts'
@@ -156,7 +158,7 @@ it('under CLIENT NO-TOUCH, only TOUCH protects a key', async () => {
   for (const name of ['MGET', 'TOUCH'])
     await finish(
       cluster,
-      entry.node!.execute({ ...callOf(name, ...names(name, 5)), database: 2, isNoTouch: true }),
+      execute(entry.node!, { ...callOf(name, ...names(name, 5)), database: 2, isNoTouch: true }),
     )
   await wait(cluster, 500)
   await cache.all(sets('n', 50, 1_000))

@@ -12,7 +12,7 @@ import { Storage } from '../../../src/backup/objects/storage.ts'
 import type { StreamsTarget } from '../../../src/backup/restore/streams/ports.ts'
 import { restoreStreams } from '../../../src/backup/restore/streams/restore-streams.ts'
 import { hasCode } from '../../../src/base/errors.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import type { ReplicaState } from '../../../src/cluster/shard/ports.ts'
 import type { RowStore } from '../../../src/core/keyspace/rows/row-store.ts'
 import type { StreamRecord } from '../../../src/core/metadata/metadata.ts'
@@ -134,7 +134,7 @@ function targetOf(scene: Scene): StreamsTarget {
     publish: (_, streams) => scene.retried(node => node.streams.staging.publish({ restoreId, streams })),
     run: async (command, args) =>
       plain(
-        (await scene.retried(node => node.execute(plainCall(command, args.map(toBytes), timeoutMs)))).reply,
+        (await scene.retried(node => execute(node, plainCall(command, args.map(toBytes), timeoutMs)))).reply,
       ),
   }
 }

@@ -3,7 +3,7 @@ import { type ErrorCode, hasCode, isTransient } from '../../../src/base/errors.t
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { offsetAt } from '../../../src/cluster/node/streams/ports.ts'
 import type { KafkaOffset } from '../../../src/core/keyspace/groups/kafka/messages.ts'
 import { decodeStored } from '../../../src/core/keyspace/streams/record.ts'
@@ -98,7 +98,7 @@ export class Scene {
   async offsets(stream: number): Promise<(KafkaOffset & { readonly isPending?: true })[]> {
     const args = [group, JSON.stringify({ streams: [stream], showsPending: true })].map(fromUtf8)
     const { reply } = await this.retried(node =>
-      node.execute(plainCall('GROUP.KAFKA.OFFSETS', args, timeoutMs)),
+      execute(node, plainCall('GROUP.KAFKA.OFFSETS', args, timeoutMs)),
     )
     return JSON.parse(plain(reply) as string)
   }

@@ -1,5 +1,6 @@
 /** Members of consumer groups that behave as clients do: each has one request in flight, and waits for as long as its node does. */
 
+import { execute } from '../../../src/cluster/node/ports.ts'
 import type { Reply } from '../../../src/core/commands/command.ts'
 import type {
   JoinRequest,
@@ -49,7 +50,7 @@ export abstract class Member {
   protected async call(command: string, ...args: readonly string[]): Promise<Reply> {
     const { coordinator, group } = this.options
     if (!this.isAlive) await new Promise(() => {})
-    return (await coordinator.node!.execute(callOf(command, group, ...args))).reply
+    return (await execute(coordinator.node!, callOf(command, group, ...args))).reply
   }
 
   protected pause(ms = this.options.sessionMs / 3): Promise<void> {

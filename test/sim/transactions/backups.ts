@@ -4,7 +4,7 @@ import { maySplitTransaction } from '../../../src/backup/dump/transactions.ts'
 import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import type { ReplicaState } from '../../../src/cluster/shard/ports.ts'
 import type { RowStore } from '../../../src/core/keyspace/rows/row-store.ts'
 import { linesOf } from '../../backup/one-shard.ts'
@@ -79,7 +79,7 @@ export async function copyAll(
   const shards = Array.from({ length: shardCount }, (_, shard) => shard)
   const revisionOf = async (shard: number) => {
     const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
-    return (await node.execute(plainCall('GET', [key], callMsMax))).revision
+    return (await execute(node, plainCall('GET', [key], callMsMax))).revision
   }
   const barrier = hasBarrier ? await node.copies.takeBarrier() : null
   const startRevisions = hasBarrier ? null : await Promise.all(shards.map(revisionOf))

@@ -5,7 +5,7 @@ import { sessionId } from '../../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { commit, prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
@@ -68,12 +68,11 @@ describe('a slow transaction', () => {
       // The first transaction runs alone, and the others form a batch behind it.
       const outcomes = [5_000, 800, 5_000].map((timeoutMs, i) => {
         const session = { id, sequence: i + 1, ackedBelow: 1 }
-        return first
-          .execute({
-            ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs),
-            session,
-            isSessionOwn: true,
-          })
+        return execute(first, {
+          ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs),
+          session,
+          isSessionOwn: true,
+        })
           .then(
             () => 'done',
             error => error.code,
@@ -151,7 +150,7 @@ describe('a lock that is not released', () => {
         })
       const inDatabases = [1, 2].flatMap(database => [
         watch(locked, null, database),
-        node!.execute({ ...plainCall('DBSIZE', [], 5_000), database }),
+        execute(node!, { ...plainCall('DBSIZE', [], 5_000), database }),
       ])
       const unrelated = [
         watch(free, null),
@@ -202,7 +201,7 @@ describe('a lock that is not released', () => {
     const elements = Array.from({ length: 3_000 }, (_, i) => String(i))
     const [trimmed, deleted] = [`${locked}:list`, `${free}:list`]
     for (const list of [trimmed, deleted]) await finished(call(first, 'RPUSH', list, ...elements))
-    await finished(Promise.all(expiring.map(key => first.execute(callOf('SET', key, 'x', 'PX', '2000')))))
+    await finished(Promise.all(expiring.map(key => execute(first, callOf('SET', key, 'x', 'PX', '2000')))))
     await finished(call(first, 'SET', free, 'x', 'PX', '2500'))
     const resume = await strand('prepared', async () => {
       await call(first, 'LTRIM', trimmed, '0', '0')

@@ -5,7 +5,7 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { notSent } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { trialLimits } from '../../../src/cluster/node/transactions/trial/limits.ts'
 import { LocalShard } from '../../../src/cluster/node/transactions/trial/local-shard.ts'
@@ -157,7 +157,7 @@ describe('a call whose pieces are sent one at a time', () => {
       const { first, finished } = await start(3)
       delayPieces(first, pieceMs)
       for (const command of ['MGET', 'DEL']) {
-        const result = first.execute(plainCall(command, many.map(fromUtf8), timeoutMs))
+        const result = execute(first, plainCall(command, many.map(fromUtf8), timeoutMs))
         await assert.rejects(finished(result), { code: 'NOT_READY' })
       }
     })

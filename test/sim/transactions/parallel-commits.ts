@@ -1,5 +1,7 @@
 /** Parallel commits whose steps are late or lost, while the leaders take their coordinator for dead. Each increments two keys. */
+
 import { RoundhouseError } from '../../../src/base/errors.ts'
+import { execute } from '../../../src/cluster/node/ports.ts'
 import { type CallOutcome, failureOf, notSent } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { finish, prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { decodeFinish, decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
@@ -102,7 +104,7 @@ async function disturb(
   if (node === null) return null
   const keys = [key(participant, name), key(primary, name)] as const
   const controls: Controls = {
-    unlocked: shard => node.execute(callOf('GET', keys[shard]!)).catch(() => undefined),
+    unlocked: shard => execute(node, callOf('GET', keys[shard]!)).catch(() => undefined),
     pass: ms => new Promise(resolve => clock.soon(ms, resolve)),
     unfinished: new Set(),
   }

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { TotalOrder } from '../../../src/cluster/node/total-order/total-order.ts'
 import { prefixes } from '../../../src/core/keyspace/rows/rows.ts'
@@ -15,7 +15,7 @@ function getAll(node: Node, names: readonly string[]): Promise<(string | null)[]
   const order = new CallOrder()
   const totalOrder = new TotalOrder({ takeSequence: () => null, isBackedUp: () => false })
   const get = (name: string) =>
-    node.execute({ ...plainCall('GET', [fromUtf8(name)], 5_000), order, totalOrder })
+    execute(node, { ...plainCall('GET', [fromUtf8(name)], 5_000), order, totalOrder })
   return Promise.all(names.map(async name => textOf((await get(name)).reply)))
 }
 

@@ -1,6 +1,8 @@
 /** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
+
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
+import { execute } from '../../../src/cluster/node/ports.ts'
 import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
@@ -52,7 +54,7 @@ async function pushDuringTrial(
   let pushed: Promise<unknown> | undefined
   steps.call = async (shard, command, ...rest) => {
     if (command === prepare) {
-      pushed ??= node.execute(callOf('RPUSH', source, 'second')).catch(() => undefined)
+      pushed ??= execute(node, callOf('RPUSH', source, 'second')).catch(() => undefined)
       await pushed
     }
     return await call.call(steps, shard, command, ...rest)

@@ -4,7 +4,7 @@ import { afterEach, describe, it } from 'node:test'
 import { sessionId } from '../../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
@@ -70,7 +70,7 @@ describe('a pipeline whose first read waits for a lock', () => {
       ].map(waiting => {
         const order = new CallOrder()
         const send = ([command, ...args]: string[]) =>
-          node!.execute({ ...plainCall(command!, args.map(fromUtf8), 5_000), order })
+          execute(node!, { ...plainCall(command!, args.map(fromUtf8), 5_000), order })
         return Promise.all([
           send(waiting).catch(error => assert.equal(error.code, 'WRONG_TYPE')),
           send(['GET', free]).then(({ reply }) => textOf(reply)),
@@ -101,7 +101,7 @@ describe('a write across shards that is sent again through another node', () => 
       const session = { id, sequence: i + 1, ackedBelow: 1 }
       const send = async (node: Node) =>
         textOf(
-          (await finished(node.execute({ ...plainCall(command!, args.map(fromUtf8), 5_000), session })))
+          (await finished(execute(node, { ...plainCall(command!, args.map(fromUtf8), 5_000), session })))
             .reply,
         )
       const reply = await send(first)

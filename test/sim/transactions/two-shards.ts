@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { slotsOfShard, tagOfSlot } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { thisRelease } from '../../../src/core/commands/machine/release.ts'
 import { textOf } from '../client.ts'
 import { withSession } from '../scripted-calls.ts'
@@ -29,7 +29,7 @@ export async function start(nodes: number, hasSessions = false, release = thisRe
   }
   const call = (node: Node, command: string, ...args: string[]) => {
     const plain = plainCall(command, args.map(fromUtf8), 5_000)
-    return node.execute(hasSessions ? withSession(node, plain) : plain)
+    return execute(node, hasSessions ? withSession(node, plain) : plain)
   }
   const mset = (value: string) => call(first, 'MSET', ...keys.flatMap(key => [key, value]))
   await finished(mset('old'))

@@ -7,6 +7,7 @@ import { databaseSizes } from '../../../src/core/commands/server/databases.ts'
 import { flushPermitted } from '../../../src/wire/auth/databases.ts'
 import { keyObject, type Rights } from '../../../src/wire/auth/rules/rights.ts'
 import { Shard } from '../../core/commands/shard.ts'
+import { targetOf } from '../../support/call-target.ts'
 
 describe('FLUSHALL of a caller that may not write every database', () => {
   it('says that it must be repeated if it stops between two databases', async () => {
@@ -25,7 +26,7 @@ describe('FLUSHALL of a caller that may not write every database', () => {
     }
     const rights = { may: (_: string, object: string) => object !== keyObject(2, '*') } as Rights
     await assert.rejects(
-      flushPermitted({ execute } as Service, plainCall('FLUSHALL', [], 1_000), rights, assert.fail),
+      flushPermitted(targetOf(execute) as Service, plainCall('FLUSHALL', [], 1_000), rights, assert.fail),
       { code: 'OUTCOME_UNKNOWN', message: /FLUSHALL stopped early .*so repeat it$/ },
     )
     assert.deepEqual(flushed, [1])

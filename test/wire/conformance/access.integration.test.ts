@@ -12,7 +12,7 @@ import {
   type NodeCertificates,
   pathsOf,
 } from '../../../src/base/net/tls/node-certificates.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { lineFor } from '../../../src/tools/cli/server/user-add.ts'
 import { AccessControl, type AccessFiles } from '../../../src/wire/auth/access.ts'
 import { authenticator } from '../../../src/wire/auth/authenticator.ts'
@@ -208,13 +208,10 @@ describe('access', () => {
         isAlone: true,
         recognizes: () => true,
         accept({ socket, credentials }) {
-          credentials
-            .connected()
-            .service.execute(plainCall('FLUSHALL', [], 1_000))
-            .then(
-              () => socket.end('done'),
-              (error: Error) => socket.end(error.message),
-            )
+          execute(credentials.connected().service, plainCall('FLUSHALL', [], 1_000)).then(
+            () => socket.end('done'),
+            (error: Error) => socket.end(error.message),
+          )
           return { drain: () => {}, forceClose: () => socket.destroy() }
         },
       }

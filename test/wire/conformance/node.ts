@@ -3,7 +3,7 @@
 import type { Socket } from 'node:net'
 import type { TestContext } from 'node:test'
 import { Slices } from '../../../src/base/lib/slices.ts'
-import { type Call, type CallResult, plainCall } from '../../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { encodeBatch } from '../../../src/cluster/node/streams/batch.ts'
 import { keepRecord, recordStamp } from '../../../src/core/keyspace/streams/record.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
@@ -39,11 +39,11 @@ async function serveStreamFromKey(service: FakeService): Promise<void> {
   const range = { start: 0, visibleEnd: 1, stable: 1, end: 1, next: 1 }
   streams.rangeOf = async () => range
   streams.produceEncoded = async ({ records }) => {
-    await service.execute(plainCall('SET', [Buffer.from('k'), records.bytes], 1_000))
+    await execute(service, plainCall('SET', [Buffer.from('k'), records.bytes], 1_000))
     return { offset: 0, start: 0, timestampMs: 0 }
   }
   streams.read = async () => {
-    const { reply } = await service.execute(plainCall('GET', [Buffer.from('k')], 1_000))
+    const { reply } = await execute(service, plainCall('GET', [Buffer.from('k')], 1_000))
     const { value } = reply as { readonly value: Uint8Array }
     const [record] = encodeBatch([{ key: null, value, headers: [], type: 0 }])
     return { ...range, stored: Slices.of([keepRecord(record!, recordStamp(1, 3))]), offsets: null, lagMs: 0 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
-import { type OrderHost, outcomeOf } from '../../../src/cluster/node/ports.ts'
+import { execute, type OrderHost } from '../../../src/cluster/node/ports.ts'
 import type { Readers } from '../../../src/cluster/node/routing/reply-budget.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
@@ -120,12 +120,13 @@ it('delays no upload for the writes that wait until their Redis client reads', a
     commands,
     shardCount: () => 8,
     level: () => supportedLevel,
-    start: (call, receiver) => {
+    submit: (call, receiver) => {
       void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
     },
     count: () => {},
   } satisfies Partial<OrderHost> as unknown as OrderHost
-  service.onExecute = call => outcomeOf(receiver => call.totalOrder!.add(host, call, receiver))
+  service.onExecute = call =>
+    execute({ submit: (_, receiver) => call.totalOrder!.add(host, call, receiver) }, call)
   const set = `*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$${1.5 * mebibyte}\r\n${'x'.repeat(1.5 * mebibyte)}\r\n`
   for (let i = 1; i <= 2; i++) {
     const socket = (await node.socket()).pause()

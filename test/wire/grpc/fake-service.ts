@@ -7,13 +7,15 @@ import { silentLogger } from '../../../src/base/lib/logger.ts'
 import type { CopyService } from '../../../src/cluster/node/backup/ports.ts'
 import type { ClusterStatus, RebalanceStatus } from '../../../src/cluster/node/control/ports.ts'
 import type { NodeService } from '../../../src/cluster/node/node-service.ts'
-import type {
-  Call,
-  CallResult,
-  Heartbeat,
-  Identity,
-  PeerService,
-  Transfer,
+import {
+  type Call,
+  type CallReceiver,
+  type CallResult,
+  type Heartbeat,
+  type Identity,
+  type PeerService,
+  passOutcome,
+  type Transfer,
 } from '../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../src/cluster/node/pubsub/channels.ts'
 import type { KeyNotificationService, PopService } from '../../../src/cluster/node/pubsub/ports.ts'
@@ -205,9 +207,9 @@ export class FakeService implements NodeService {
   }
   view: Heartbeat['view'] = []
 
-  execute(call: Call): Promise<CallResult> {
+  submit(call: Call, receiver: CallReceiver): void {
     this.calls.push(call)
-    return this.onExecute(call)
+    passOutcome(this.onExecute(call), receiver)
   }
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {

@@ -5,6 +5,7 @@ import type { Call } from '../../../src/cluster/node/ports.ts'
 import type { StreamDescription } from '../../../src/cluster/node/streams/ports.ts'
 import { families, type Scrape } from '../../../src/wire/http/metrics/families.ts'
 import { GroupLags, lagLimits } from '../../../src/wire/http/metrics/group-lag.ts'
+import { targetOf } from '../../support/call-target.ts'
 
 /** Group number `i` reads stream number `i` and has committed offset 1. Stream `i` ends at `i + state.end`. */
 function cluster(groups: readonly string[]) {
@@ -24,7 +25,7 @@ function cluster(groups: readonly string[]) {
     const partitions = [{ partition: 0, start: 0, end: stream.id + state.end, error: null }]
     return { stream, partitions } as unknown as StreamDescription
   }
-  const service = { execute, streams: { list: () => streams, describe: describeStream } }
+  const service = { ...targetOf(execute), streams: { list: () => streams, describe: describeStream } }
   return { state, lags: new GroupLags(service, systemClock) }
 }
 

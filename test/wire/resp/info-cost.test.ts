@@ -5,6 +5,7 @@ import type { Principal } from '../../../src/wire/auth/principal.ts'
 import { ClientTotals } from '../../../src/wire/resp/client-totals.ts'
 import { ExpiryCounts } from '../../../src/wire/resp/expiry-counts.ts'
 import type { Connection } from '../../../src/wire/shared/connections.ts'
+import { targetOf } from '../../support/call-target.ts'
 
 it('the totals of connections visit only those that have been active', () => {
   let visits = 0
@@ -58,11 +59,11 @@ it('a large count of expiring keys is shared and reused for a while, and a small
   let [nowMs, calls, count] = [0, 0, 5_000]
   const execute = async () => {
     calls++
-    return { reply: { kind: 'count', count } }
+    return { reply: { kind: 'count' as const, count }, revision: 0, lagMs: 0 }
   }
   const counts = new ExpiryCounts({ now: () => nowMs } as Clock)
   const of = (keys: number, key = 'ada') =>
-    counts.of({ key, service: { execute } } as unknown as Principal, { database: 0, keys }, 200)
+    counts.of({ key, service: targetOf(execute) } as unknown as Principal, { database: 0, keys }, 200)
   assert.deepEqual(await Promise.all([of(6_000), of(6_000)]), [5_000, 5_000])
   count = 3
   nowMs = 4_999

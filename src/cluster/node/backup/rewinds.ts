@@ -13,13 +13,12 @@ import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
-import { plainCall, type Session } from '../ports.ts'
+import { type CallTarget, execute, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 
 type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax'> & {
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
   /** Returns true when this node's metadata has every change that was committed before the call. */
   readonly catchUp: () => Promise<boolean>
 }
@@ -104,6 +103,6 @@ export class Rewinds {
 
   private run(shard: number, command: string, words: readonly (number | string)[]) {
     const args = words.map(each => fromUtf8(String(each)))
-    return this.options.router.execute({ ...plainCall(command, args, this.options.timeoutMsMax), shard })
+    return execute(this.options.router, { ...plainCall(command, args, this.options.timeoutMsMax), shard })
   }
 }

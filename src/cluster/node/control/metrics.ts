@@ -18,8 +18,8 @@ import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
 import { callPeer } from '../peer-methods.ts'
 import { requireAddress } from '../require.ts'
+import type { Router } from '../router.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 import type { NodeMetrics, RingLayout } from './ports.ts'
 
 type Sizes = NonNullable<NodeMetrics['sizes']>

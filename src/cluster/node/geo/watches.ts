@@ -9,10 +9,9 @@ import { checkNamespace, positionText, readAreaQuery } from '../../../core/comma
 import type { Area } from '../../../core/geometry/area.ts'
 import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
-import { plainCall } from '../ports.ts'
+import { type CallTarget, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 import type { AreaWatchOptions, GeoWatchService, OpenWatch, WatchResult } from '../watch/ports.ts'
 import type { Watches } from '../watch/watches.ts'
 
@@ -26,7 +25,7 @@ import type { Watches } from '../watch/watches.ts'
 export interface GeoWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
   /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
 }
 
 const shardsAtOnce = 16
@@ -92,7 +91,7 @@ export class GeoWatches implements GeoWatchService {
     const given: Given[] = []
     const words = ['LIMIT', String(pageObjects), 'CURSOR'].map(fromLatin1)
     for (let cursor: AreaCursor = { shard, after: null, view: 0 }; ; ) {
-      const { reply } = await this.options.router.execute({
+      const { reply } = await execute(this.options.router, {
         ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
         shard,
         ...(signal === undefined ? {} : { signal }),

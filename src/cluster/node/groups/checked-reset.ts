@@ -9,8 +9,8 @@ import { groupReset, parseGroupReset } from '../../../core/commands/groups/group
 import { atomic, operationsOf } from '../../../core/commands/server/atomic.ts'
 import { isWord } from '../../../core/commands/shared/groups.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
-import { type Call, type CallResult, changedCall } from '../ports.ts'
-import type { Router } from '../routing/router.ts'
+import { type Call, type CallResult, changedCall, execute } from '../ports.ts'
+import type { Router } from '../router.ts'
 import type { StreamService } from '../streams/ports.ts'
 
 const partitionsAtOnce = 32
@@ -26,7 +26,7 @@ export function executeReset(streams: StreamService, router: Router, call: Call)
       if (command === groupReset) await checkRanges(streams, args)
     // Without the word, the entry needs no feature level.
     const args = isAlone ? parseGroupReset(call.args).plainArgs : call.args
-    return await router.execute(changedCall(unordered, { args }))
+    return await execute(router, changedCall(unordered, { args }))
   })
 }
 

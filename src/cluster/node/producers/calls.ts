@@ -4,13 +4,12 @@ import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
 import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
-import { type CallResult, changedCall, plainCall } from '../ports.ts'
+import { type CallResult, type CallTarget, changedCall, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 
 export interface CallOptions extends Pick<NodeContext, 'shardCount' | 'timeoutMsMax'> {
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
 }
 
 export const keyOfSlot = (slot: number): Bytes => fromUtf8(`{${tagOfSlot(slot)}}`)
@@ -46,11 +45,11 @@ export class ProducerCalls {
   atomically(key: Bytes, operations: readonly Operation[]): Promise<CallResult> {
     const { router, timeoutMsMax } = this.options
     const call = plainCall(atomic.name, atomicArgs(key, operations), timeoutMsMax)
-    return router.execute(changedCall(call, { extraMs: 2 * timeoutMsMax }))
+    return execute(router, changedCall(call, { extraMs: 2 * timeoutMsMax }))
   }
 
   execute({ command, args }: Operation): Promise<CallResult> {
-    return this.options.router.execute(plainCall(command, args, this.options.timeoutMsMax))
+    return execute(this.options.router, plainCall(command, args, this.options.timeoutMsMax))
   }
 }
 

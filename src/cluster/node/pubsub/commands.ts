@@ -13,13 +13,13 @@ import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
 import { commands, parseSpanningCall } from '../../../core/commands/table.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { type Call, type CallResult, execute, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
 import { publishInOrder } from '../routing/call-order.ts'
 import type { Service } from '../service.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
-type Ports = Pick<Service, 'execute' | 'channels' | 'pops' | 'status'>
+type Ports = Pick<Service, 'submit' | 'channels' | 'pops' | 'status'>
 
 const subscribeCommands = /^[PS]?SUBSCRIBE$/
 
@@ -91,7 +91,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
   const pop = async () => {
-    const result = await service.execute({ ...step, ...plain, trace: call.trace })
+    const result = await execute(service, { ...step, ...plain, trace: call.trace })
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
@@ -110,7 +110,7 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
   const step = stepOf(call)
   const signal = call.signal ?? new AbortController().signal
   const started = await startRead(name, call.args, (command, args) =>
-    service.execute({ ...step, command, args, trace: command === name ? call.trace : undefined }),
+    execute(service, { ...step, command, args, trace: command === name ? call.trace : undefined }),
   )
   if (started.kind === 'done') return started.result
   const { database, onWait } = call
@@ -129,7 +129,7 @@ function stepOf(call: Call): Call {
 
 function lengthReader(service: Ports, type: CollectionType, step: Call): (key: Bytes) => Promise<number> {
   return async key => {
-    const { reply } = await service.execute({ ...step, command: lengthCommands[type], args: [key] })
+    const { reply } = await execute(service, { ...step, command: lengthCommands[type], args: [key] })
     return reply.kind === 'count' ? Number(reply.count) : 0
   }
 }

@@ -1,7 +1,7 @@
 import { invalid } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { parseId } from '../../../core/keyspace/redis-streams/ids.ts'
-import { plainCall } from '../ports.ts'
+import { execute, plainCall } from '../ports.ts'
 import { type ElementWait, firstReady } from '../pubsub/commands.ts'
 import type { Service } from '../service.ts'
 import { readersToWake, type StreamReader, tailCall, tailIn } from './tail.ts'
@@ -16,14 +16,14 @@ export interface EntryWait extends Omit<ElementWait, 'type'> {
 
 /** Waits in turn with the blocked readers, and returns the first key that the caller should now read. It changes nothing. */
 export function waitForEntry(
-  service: Pick<Service, 'execute' | 'pops'>,
+  service: Pick<Service, 'submit' | 'pops'>,
   wait: EntryWait,
 ): Promise<Bytes | null> {
   const { keys, database, waitMs, timeoutMs, signal } = wait
   const reader = readerOf(wait)
   const find = () =>
     firstReady(keys, async key => {
-      const { reply } = await service.execute({
+      const { reply } = await execute(service, {
         ...plainCall(...tailCall(key, reader.group), timeoutMs),
         database,
       })

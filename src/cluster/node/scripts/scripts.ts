@@ -54,7 +54,7 @@ import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
   extends Pick<NodeContext, 'commands' | 'shardCount' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
-  /** See `Router.execute`. */
+  /** See `Router.submit`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
   /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */

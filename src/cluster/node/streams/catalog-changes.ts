@@ -34,16 +34,15 @@ import {
   type TopicConfigs,
   withCompression,
 } from '../../../core/metadata/topic-configs.ts'
-import { type Call, plainCall, type Session } from '../ports.ts'
+import { type Call, type CallTarget, execute, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
 interface Options
   extends Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'leaderOf' | 'random' | 'timeoutMsMax'> {
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
 }
 
 export class CatalogChanges {
@@ -190,7 +189,7 @@ export class CatalogChanges {
       calls.set(shardOfSlot(slotOf(key), settings.shardCount), plainCall('STREAM.REVISE', args, timeoutMsMax))
     }
     try {
-      await Promise.all([...calls.values()].map(call => router.execute(call)))
+      await Promise.all([...calls.values()].map(call => execute(router, call)))
     } catch (error) {
       if (!hasCode(error)) throw error
       throw new RoundhouseError('OUTCOME_UNKNOWN', {

@@ -9,14 +9,13 @@ import type {
   StageRequest,
 } from '../../../core/metadata/staged-streams.ts'
 import { checkPartitions } from '../../../core/metadata/streams.ts'
-import { plainCall } from '../ports.ts'
+import { type CallTarget, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Router } from '../routing/router.ts'
 import { named } from './names.ts'
 
 type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'> & {
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
 }
 
 const positionReadsMax = 32
@@ -80,7 +79,7 @@ export class StreamStaging {
     const revisions = await inParallel(
       reads,
       positionReadsMax,
-      async read => (await router.execute(read)).revision,
+      async read => (await execute(router, read)).revision,
     )
     await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
   }

@@ -35,11 +35,18 @@ import { newProducerId } from '../../../core/metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import type { NewEvent } from '../event-log/ports.ts'
-import { type Call, type CallResult, changedCall, plainCall, type Session } from '../ports.ts'
+import {
+  type Call,
+  type CallResult,
+  type CallTarget,
+  changedCall,
+  execute,
+  plainCall,
+  type Session,
+} from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Contact } from '../routing/leader-contact.ts'
-import type { Router } from '../routing/router.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
@@ -83,7 +90,7 @@ import { StreamTails } from './tails.ts'
  */
 export interface StreamsOptions extends NodeContext {
   readonly contact: Contact
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
   readonly slowLog: Pick<SlowLog, 'onStream'>
   readonly onEvent: (event: NewEvent) => void
 }
@@ -126,13 +133,13 @@ export class Streams implements StreamService {
           .filter(each => each.isLeader && each.group !== metaGroup)
           .map(each => each.group),
       shardOf: key => this.shardOf(key),
-      execute: call => options.host.background.run(() => options.router.execute(call)),
+      execute: call => options.host.background.run(() => execute(options.router, call)),
     })
     this.appends = new AppendQueue({
       timeoutMsMax: options.timeoutMsMax,
       clock: options.clock,
       append: async (location, batches, timeoutMs, trace) =>
-        countOf(await options.router.execute({ ...this.appendCall(location, batches, timeoutMs), trace })),
+        countOf(await execute(options.router, { ...this.appendCall(location, batches, timeoutMs), trace })),
     })
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
@@ -337,7 +344,7 @@ export class Streams implements StreamService {
         const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
         offset = await this.appends.append(location, packed, timeoutMs, isCanceled, trace)
       } else {
-        const result = await this.options.router.execute({
+        const result = await execute(this.options.router, {
           ...this.appendCall(location, [packed], timeoutMs),
           session,
           trace,
@@ -391,7 +398,7 @@ export class Streams implements StreamService {
         ...[sequence?.resumes ? 1 : 0, transaction.number, transaction.deadlineMs, transaction.id].map(text),
       )
     }
-    const result = await this.options.router.execute({
+    const result = await execute(this.options.router, {
       isChecked: true,
       ...plainCall(name, args, timeoutMs, null, trace),
       ...(signal === undefined ? {} : { signal }),
@@ -479,7 +486,7 @@ export class Streams implements StreamService {
       )
     for (;;) {
       try {
-        return countOf(await this.options.router.execute(call))
+        return countOf(await execute(this.options.router, call))
       } catch (error) {
         if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, location, offset)
         await this.maintenance.spill(location)
@@ -502,7 +509,7 @@ export class Streams implements StreamService {
       visibleEnd <= copy.from && copy.from < stable && stable <= (copy.runs[0]?.offset ?? copy.to)
     try {
       for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy))
-        await router.execute({
+        await execute(router, {
           isChecked: true,
           ...plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax),
         })
@@ -569,7 +576,8 @@ export class Streams implements StreamService {
     const command = options.isUncommitted === true ? `${name}.UNCOMMITTED` : name
     // A stalled replica would never return the records for which another node has woken the reader.
     const read = isLinearizable || this.options.contact.isBypassed(location.shard) ? 'linearizable' : 'stale'
-    const { reply, lagMs } = await this.options.router.execute(
+    const { reply, lagMs } = await execute(
+      this.options.router,
       changedCall(
         plainCall(command, args, timeoutMs, null, trace),
         signal === undefined ? { read } : { read, signal },
@@ -589,7 +597,7 @@ export class Streams implements StreamService {
       this.checkStreamExists(location)
       const args = [...argsOf(location), text(timestampMs), text(from)]
       const call = plainCall('STREAM.SEARCH', args, this.options.timeoutMsMax)
-      const [offset, foundMs] = numbersOf(await this.options.router.execute({ ...call, isChecked: true }))
+      const [offset, foundMs] = numbersOf(await execute(this.options.router, { ...call, isChecked: true }))
       if (offset === undefined) return null
       if (foundMs !== undefined) return { offset, timestampMs: foundMs }
       from = offset
@@ -611,7 +619,7 @@ export class Streams implements StreamService {
     countMax: number = partitionTransactionLimits.openMax,
   ): Promise<readonly OpenTransaction[]> {
     const call = plainCall(streamOpen.name, [...argsOf(location), text(countMax)], this.options.timeoutMsMax)
-    const { reply } = await this.options.router.execute({ ...call, isChecked: true })
+    const { reply } = await execute(this.options.router, { ...call, isChecked: true })
     return reply.kind === 'list' ? reply.items.map(({ value }) => JSON.parse(toUtf8(value!))) : []
   }
 
@@ -649,7 +657,7 @@ export class Streams implements StreamService {
     timeoutMs = this.options.timeoutMsMax,
   ): Promise<typeof nothing & PartitionRange> {
     const values = numbersOf(
-      await this.options.router.execute(plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
+      await execute(this.options.router, plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
     )
     const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, records = visibleEnd - start] = values
     const [stable = visibleEnd, end = stable, hiddenRecords = 0] = values.slice(5)
@@ -677,7 +685,7 @@ export class Streams implements StreamService {
       this.options.timeoutMsMax,
       session,
     )
-    return this.options.router.execute(call)
+    return execute(this.options.router, call)
   }
 
   /**

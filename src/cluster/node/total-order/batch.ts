@@ -5,7 +5,7 @@ import { type ParsedOperation, parsedAtomicArgs, replyAt } from '../../../core/c
 import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { isWriting } from '../../../core/commands/transactions/piece.ts'
-import type { BatchReport, Call, CallResult, OrderHost } from '../ports.ts'
+import { type BatchReport, type Call, type CallResult, execute, type OrderHost } from '../ports.ts'
 import { failureOf } from '../routing/call-outcome.ts'
 import { Trace } from '../slow-log/trace.ts'
 
@@ -43,7 +43,7 @@ export async function runBatch(
   const access = calls.findLast(({ call }) => call.access !== undefined)?.call.access
   const onRead = calls.findLast(({ call }) => call.onRead !== undefined)?.call.onRead
   try {
-    const { reply } = await host.execute({
+    const { reply } = await execute(host, {
       command: exec.name,
       args: parsedAtomicArgs(calls[0]!.parsed.statements[0]!.keys[0]!, operationsOf(calls)),
       session: sequence && {

@@ -48,7 +48,7 @@ export function startReads(
       if (--left === 0) done(outcomes.slice(0, validCount), isFull)
     }
     try {
-      host.start(member.call, { receive })
+      host.submit(member.call, { receive })
     } catch (error) {
       receive(error as Error)
     }

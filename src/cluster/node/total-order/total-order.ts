@@ -192,7 +192,7 @@ export class TotalOrder implements CallQueue {
         receiver.receive(outcome)
       }
       try {
-        this.host!.start(call, { receive })
+        this.host!.submit(call, { receive })
       } catch (error) {
         receive(error as Error)
       }

@@ -3,15 +3,14 @@ import { invalid } from '../../../base/errors.ts'
 import { extended } from '../../../base/lib/extended.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import type { Call } from '../ports.ts'
+import { type Call, type CallTarget, execute } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { positionRead, positionReadAfter } from '../routing/position-read.ts'
-import type { Router } from '../routing/router.ts'
 
 export interface StartPositionsOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
   readonly host: Pick<Host, 'readable'>
-  readonly router: Pick<Router, 'execute'>
+  readonly router: CallTarget
 }
 
 export const positionLimits = {
@@ -48,17 +47,17 @@ export class StartPositions {
     const left = [...shards]
     const shardCount = requireJoined(this.options.shardCount())
     const { clock, router } = this.options
-    const execute = (call: Call) => router.execute(signal === undefined ? call : extended(call, { signal }))
+    const read = (call: Call) => execute(router, signal === undefined ? call : extended(call, { signal }))
     const poll = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
         const deadline = clock.now() + timeoutMs
         const withoutWaiting = () =>
-          execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
+          read(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
         const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
         const request =
           target === null
             ? withoutWaiting()
-            : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
+            : read(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
         const { revision } = await (isLenient
           ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
           : request)

@@ -6,7 +6,7 @@ import { partitionLag, totalLag } from '../../../base/api/group-lag.ts'
 import { type Bytes, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { plainCall } from '../../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../../cluster/node/ports.ts'
 import type { Service } from '../../../cluster/node/service.ts'
 import type { StreamDescription, StreamService } from '../../../cluster/node/streams/ports.ts'
 
@@ -24,7 +24,7 @@ export const lagLimits = {
   seriesMax: 10_000,
 } as const
 
-type LagSource = Pick<Service, 'execute'> & { readonly streams: Pick<StreamService, 'list' | 'describe'> }
+type LagSource = Pick<Service, 'submit'> & { readonly streams: Pick<StreamService, 'list' | 'describe'> }
 
 /** Returns null for a stream that no longer exists. */
 type Describe = (streamId: string) => Promise<StreamDescription> | null
@@ -101,7 +101,7 @@ export class GroupLags {
   }
 
   private async list(command: string, ...args: Bytes[]): Promise<[key: string, value: string][]> {
-    const { reply } = await this.service.execute(plainCall(command, args, lagLimits.timeoutMs))
+    const { reply } = await execute(this.service, plainCall(command, args, lagLimits.timeoutMs))
     if (reply.kind !== 'list') return []
     return reply.items.map(({ key, value }) => [toLatin1(key!), toLatin1(value!)])
   }

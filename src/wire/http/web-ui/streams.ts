@@ -5,7 +5,7 @@ import type { GroupView, StreamSummary, StreamView } from '../../../base/api/jso
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
-import { plainCall } from '../../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../../cluster/node/ports.ts'
 import type { Service } from '../../../cluster/node/service.ts'
 import type { StreamDescription } from '../../../cluster/node/streams/ports.ts'
 import type { DescribedGroup } from '../../../core/commands/groups/group-describe.ts'
@@ -37,7 +37,7 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
 
   const call = async (service: Service, command: string, arg: string) => {
     const call = plainCall(command, [Buffer.from(arg)], messageTimeoutMs)
-    return (await service.execute(call)).reply
+    return (await execute(service, call)).reply
   }
 
   const groupsOf = async (

@@ -2,7 +2,7 @@
 
 import { hasCode } from '../../../base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
-import { plainCall } from '../../../cluster/node/ports.ts'
+import { execute, plainCall } from '../../../cluster/node/ports.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { itemBytes } from '../memory-lines.ts'
@@ -47,7 +47,7 @@ async function listCoordinated(context: RequestContext): Promise<Map<string, str
       options.messageTimeoutMs,
     )
     try {
-      const { reply } = await service.execute({ ...call, shards })
+      const { reply } = await execute(service, { ...call, shards })
       for (const { key, value } of reply.kind === 'list' ? reply.items : [])
         groups.set(toUtf8(key!), toUtf8(value!))
       return true

@@ -5,7 +5,7 @@ import { hasCode } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { extended } from '../../../base/lib/extended.ts'
-import { changedCall, plainCall, type Session } from '../../../cluster/node/ports.ts'
+import { changedCall, execute, plainCall, type Session } from '../../../cluster/node/ports.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { isMemberId } from '../../../core/commands/groups/kafka/requests.ts'
 import { checkGroup } from '../../../core/commands/shared/groups.ts'
@@ -177,7 +177,7 @@ export class GroupCalls {
     if (request !== undefined) args.push(fromUtf8(JSON.stringify(extended(request, { receivedMs }))))
     const call = plainCall(command, args, options.messageTimeoutMs, session, connection.newTrace())
     // The order keeps overlapping commits in sequence, and lets them share an entry.
-    return (await service.execute(session === null ? call : changedCall(call, { order: connection.order })))
+    return (await execute(service, session === null ? call : changedCall(call, { order: connection.order })))
       .reply
   }
 }

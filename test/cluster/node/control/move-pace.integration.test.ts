@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { shareMin } from '../../../../src/base/transfer/bulk-share.ts'
 import { slowStart } from '../../../../src/cluster/node/control/slow-start.ts'
-import { plainCall } from '../../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { SimCluster, type SimSettings } from '../../../sim/sim-cluster.ts'
 
 /** The log is short, so a new replica needs a snapshot. */
@@ -24,9 +24,9 @@ async function busyCluster(settings: Partial<SimSettings> = {}) {
   const node = machines[0]!.node!
   let count = 0
   const write = () => {
-    void node
-      .execute(plainCall('SET', [fromUtf8(`key${count++}`), new Uint8Array(1_000)], 5_000))
-      .catch(() => {})
+    void execute(node, plainCall('SET', [fromUtf8(`key${count++}`), new Uint8Array(1_000)], 5_000)).catch(
+      () => {},
+    )
     world.at(20, write)
   }
   write()

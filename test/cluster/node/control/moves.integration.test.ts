@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import type { RebalanceStatus } from '../../../../src/cluster/node/control/ports.ts'
-import { plainCall } from '../../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { SimCluster, type SimMachine, type SimSettings } from '../../../sim/sim-cluster.ts'
 
 const mebibyte = 1024 * 1024
@@ -23,14 +23,14 @@ async function loaded(nodes: number, bytes: number, settings: Partial<SimSetting
   const run = (ms: number, isDone?: () => boolean) => world.run(world.nowMs + ms, isDone)
   for (let i = 0; i < bytes / valueBytes; i++) {
     let isWritten = false
-    void node.execute(plainCall('SET', [fromUtf8(`k${i}`), new Uint8Array(valueBytes)], 5_000)).then(() => {
+    void execute(node, plainCall('SET', [fromUtf8(`k${i}`), new Uint8Array(valueBytes)], 5_000)).then(() => {
       isWritten = true
     })
     assert.ok(await run(5_000, () => isWritten))
   }
   await run(3_000)
   const read = () => {
-    node.execute(plainCall('GET', [fromUtf8('none')], 5_000)).catch(() => {})
+    execute(node, plainCall('GET', [fromUtf8('none')], 5_000)).catch(() => {})
     first.clock.after(20, read)
   }
   /** Runs until `isDone`, and returns what the machine has received and the time from its first chunk to its last. */

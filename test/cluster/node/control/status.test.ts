@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { verdictOf } from '../../../../src/base/api/health/verdict.ts'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
-import { plainCall } from '../../../../src/cluster/node/ports.ts'
+import { execute, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { statusMessage } from '../../../../src/wire/admin/status-messages.ts'
 import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
 import { SimVolume } from '../../../sim/volume.ts'
@@ -37,7 +37,7 @@ describe('the status of a simulated cluster', () => {
     const value = fromUtf8('v'.repeat(1_000))
     let written = 0
     for (let i = 0; i < 100; i++)
-      void node.execute(plainCall('SET', [fromUtf8(`key${i}`), value], 5_000)).then(() => written++)
+      void execute(node, plainCall('SET', [fromUtf8(`key${i}`), value], 5_000)).then(() => written++)
     assert.ok(await run(10_000, () => written === 100))
     await run(10_000)
     const totalBytes = () => node.status().nodes.reduce((sum, { bytes }) => sum + (bytes?.data ?? 0), 0)
@@ -82,7 +82,7 @@ describe('the status of a simulated cluster', () => {
     const call = (...words: string[]) => plainCall(words[0]!, words.slice(1).map(fromUtf8), 5_000)
     const codes: string[] = []
     for (const each of [call('SET', 'k', 'v'), { ...call('GET', 'k'), forward: false }, call('INCR', 'k')]) {
-      follower.execute(each).catch((error: { code: string }) => codes.push(error.code))
+      execute(follower, each).catch((error: { code: string }) => codes.push(error.code))
       await run(1_000)
     }
     assert.deepEqual(codes, ['NOT_LEADER', 'NOT_INTEGER'])

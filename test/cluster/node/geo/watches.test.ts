@@ -12,6 +12,7 @@ import { commands, parseCall } from '../../../../src/core/commands/table.ts'
 import { MovementRing, movementsOf } from '../../../../src/core/keyspace/geo/movements.ts'
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { ChangeRing } from '../../../../src/core/keyspace/watch/changes.ts'
+import { targetOf } from '../../../support/call-target.ts'
 
 /** One shard, its change ring, and a watch that reads the whole ring from a given position. */
 class Bench {
@@ -36,13 +37,11 @@ class Bench {
       clock: systemClock,
       shardCount: () => 1,
       timeoutMsMax: 1_000,
-      router: {
-        execute: async ({ command, args }: Call) => {
-          const found = this.machine.read(commands.get(command)!, args, { wallNowMs: null })
-          assert.ok(found.kind === 'reply')
-          return { reply: found.reply, revision: found.revision, lagMs: 0 }
-        },
-      },
+      router: targetOf(async ({ command, args }: Call) => {
+        const found = this.machine.read(commands.get(command)!, args, { wallNowMs: null })
+        assert.ok(found.kind === 'reply')
+        return { reply: found.reply, revision: found.revision, lagMs: 0 }
+      }),
       watches: {
         open: async ({ prefix, from }) => {
           const position = (from as ReadonlyMap<number, number>).get(0)!

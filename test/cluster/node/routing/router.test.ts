@@ -13,14 +13,20 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../../src/base/lib/clock.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
-import { type Call, type CallResult, type Peers, plainCall } from '../../../../src/cluster/node/ports.ts'
+import {
+  type Call,
+  type CallResult,
+  execute,
+  type Peers,
+  plainCall,
+} from '../../../../src/cluster/node/ports.ts'
+import { Router } from '../../../../src/cluster/node/router.ts'
 import { batchCommand, responseBytesMax } from '../../../../src/cluster/node/routing/batch-codec.ts'
 import { callBatchLimits } from '../../../../src/cluster/node/routing/call-batch.ts'
 import { CallChain } from '../../../../src/cluster/node/routing/call-chain.ts'
 import { CallOrder } from '../../../../src/cluster/node/routing/call-order.ts'
 import { LeaderWaits } from '../../../../src/cluster/node/routing/leader-waits.ts'
 import { replyLimits } from '../../../../src/cluster/node/routing/reply-budget.ts'
-import { Router } from '../../../../src/cluster/node/routing/router.ts'
 import { Trace } from '../../../../src/cluster/node/slow-log/trace.ts'
 import { Delays } from '../../../../src/cluster/shard/loop/delays.ts'
 import type { Host } from '../../../../src/cluster/shard/loop/host.ts'
@@ -197,7 +203,7 @@ class Bench {
   }
 
   run(command: string, args: readonly (string | Bytes)[], changed: Partial<Call> = {}): Promise<CallResult> {
-    return this.router.execute({
+    return execute(this.router, {
       command,
       args: args.map(arg => (typeof arg === 'string' ? fromUtf8(arg) : arg)),
       session: null,
@@ -344,10 +350,10 @@ describe('a call', () => {
 })
 
 describe('a submitted call', () => {
-  function submit(bench: Bench, outcomes: string[], command: string, ...args: string[]): boolean {
+  function submit(bench: Bench, outcomes: string[], command: string, ...args: string[]): void {
     const receive = (outcome: CallResult | Error) =>
       outcomes.push(outcome instanceof Error ? (outcome as RoundhouseError).code : text(outcome))
-    return bench.router.submit(plainCall(command, args.map(fromUtf8), 1_000), { receive })
+    bench.router.submit(plainCall(command, args.map(fromUtf8), 1_000), { receive })
   }
 
   it('is delivered after it was submitted, and is in flight until then', async () => {
@@ -356,7 +362,7 @@ describe('a submitted call', () => {
       .lead(0, () => responded('here'))
       .lead(2, () => ({ ok: false, error, isDefinite: true }))
     const outcomes: string[] = []
-    for (const shard of [0, 1, 2]) assert.ok(submit(bench, outcomes, 'APPEND', keyOn(shard), 'v'))
+    for (const shard of [0, 1, 2]) submit(bench, outcomes, 'APPEND', keyOn(shard), 'v')
     assert.deepEqual([outcomes, bench.router.callsInFlight], [[], 3])
     await new Promise(resolve => setImmediate(resolve))
     assert.deepEqual(outcomes.sort(), ['WRONG_TYPE', 'here', 'there'])
@@ -364,11 +370,10 @@ describe('a submitted call', () => {
     assert.deepEqual([callsInFlight, callBytes, [...failuresByCommand]], [0, 0, [['APPEND', 1]]])
   })
 
-  it('does not start if it is invalid or is not a Redis command on one key', () => {
+  it('does not start if it is invalid', () => {
     const bench = new Bench().lead(0, () => responded('here'))
     assert.throws(() => submit(bench, [], 'SET', keyOn(0)), { code: 'WRONG_ARITY' })
-    for (const command of ['DEL', 'DBSIZE', 'EVAL', 'GEO.GET', 'NOSUCH'])
-      assert.equal(submit(bench, [], command, keyOn(0)), false)
+    assert.throws(() => submit(bench, [], 'NOSUCH', keyOn(0)), { code: 'UNKNOWN_COMMAND' })
     assert.deepEqual([bench.here, bench.router.callsInFlight], [[], 0])
   })
 })
@@ -1188,7 +1193,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
       return settled
     })
     const deliver = (call: Call) =>
-      call.command === batchCommand ? leader.router.shards.serveBatch(call) : leader.router.execute(call)
+      call.command === batchCommand ? leader.router.shards.serveBatch(call) : execute(leader.router, call)
     bench.forwarded = (_, call) => deliver(call)
     const send = (values: Iterable<string>) =>
       Promise.all(

@@ -10,6 +10,7 @@ import type { Call, CallResult, Session } from '../../../../src/cluster/node/por
 import type { Batch, ReadOptions } from '../../../../src/cluster/node/streams/ports.ts'
 import { Streams, type StreamsOptions } from '../../../../src/cluster/node/streams/streams.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../../src/core/metadata/metadata.ts'
+import { targetOf } from '../../../support/call-target.ts'
 import { idleSlowLog } from '../idle-slow-log.ts'
 import { hash64 } from '../meta-shard.ts'
 
@@ -67,7 +68,7 @@ class Bench {
       log: silentLogger,
       random: new Prng(1),
       hash64,
-      router: { execute },
+      router: targetOf(execute),
       slowLog: idleSlowLog(),
       metadata: () => this.metadata,
       meta: <Response>(command: string, request: unknown) =>

@@ -11,7 +11,7 @@ import { Prng } from '../../../../src/base/lib/prng.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { Lifecycle } from '../../../../src/cluster/node/lifecycle.ts'
 import type { Node } from '../../../../src/cluster/node/node.ts'
-import { plainCall, type Session } from '../../../../src/cluster/node/ports.ts'
+import { execute, plainCall, type Session } from '../../../../src/cluster/node/ports.ts'
 import type { Stage } from '../../../../src/cluster/node/transactions/attempt.ts'
 import { atomicArgs, repliesOf } from '../../../../src/core/commands/server/atomic.ts'
 import { commandLimits } from '../../../../src/core/keyspace/limits.ts'
@@ -71,7 +71,7 @@ async function atomic(node: number, lines: string, session: Session | null = nul
     return { command, args: args.map(fromUtf8) }
   })
   const call = plainCall('ATOMIC', atomicArgs(operations[0]!.args[0]!, operations), 10_000)
-  return repliesOf((await nodeOf(node).execute({ ...call, session })).reply).map(plain)
+  return repliesOf((await execute(nodeOf(node), { ...call, session })).reply).map(plain)
 }
 
 /** Stops the next transaction of the node at the stage. Resolves then, with a function that lets it continue. */
@@ -474,7 +474,7 @@ describe('transactions across shards', () => {
       const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
       const args = [script, declared, a, ...(declared === '2' ? [b] : []), b].map(fromUtf8)
       const run = async (node: Node) =>
-        plain((await node.execute({ ...plainCall('EVAL', args, 10_000), session })).reply)
+        plain((await execute(node, { ...plainCall('EVAL', args, 10_000), session })).reply)
       assert.deepEqual(await Promise.all([run(nodeOf(0)), run(nodeOf(1))]), ['1', '1'])
       assert.equal(await run(nodeOf(2)), '1')
       assert.deepEqual(await send(`MGET ${a} ${b}`), [['1', '1']])
@@ -488,7 +488,7 @@ describe('transactions across shards', () => {
     const [a, b] = keysInAll()
     const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
     const call = plainCall('EVAL', [script, '1', a, b].map(fromUtf8), 10_000)
-    for (const _ of ['first', 'copy']) await nodeOf(0).execute({ ...call, session, isSessionOwn: true })
+    for (const _ of ['first', 'copy']) await execute(nodeOf(0), { ...call, session, isSessionOwn: true })
     assert.deepEqual(await (await open())(`MGET ${a} ${b}`), [['1', '1']])
   })
 

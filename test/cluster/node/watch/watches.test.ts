@@ -15,6 +15,7 @@ import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { encodeHeader, prefixes } from '../../../../src/core/keyspace/rows/rows.ts'
 import { type Change, ChangeRing, changeLimits } from '../../../../src/core/keyspace/watch/changes.ts'
+import { targetOf } from '../../../support/call-target.ts'
 import { ManualClock, settle } from '../../../support/manual-clock.ts'
 import { WorkClock } from '../../../support/work-clock.ts'
 
@@ -71,13 +72,11 @@ class Bench {
           },
         },
         clock: this.clock,
-        router: {
-          execute: async () => {
-            if (!this.hasLeader) throw new RoundhouseError('NO_LEADER', { shard })
-            const revision = Math.max(...this.copies.map(each => each?.revision ?? 0))
-            return { reply: { kind: 'count', count: 0 }, revision, lagMs: 0 }
-          },
-        },
+        router: targetOf(async () => {
+          if (!this.hasLeader) throw new RoundhouseError('NO_LEADER', { shard })
+          const revision = Math.max(...this.copies.map(each => each?.revision ?? 0))
+          return { reply: { kind: 'count', count: 0 }, revision, lagMs: 0 }
+        }),
         shardCount: () => 1,
         candidates: () => [0, 1, 2].filter(each => each !== self && this.copies[each] !== null).map(String),
         addressOf: node => node,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
-import { type Call, plainCall } from '../../../../src/cluster/node/ports.ts'
+import { type Call, execute, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../../src/cluster/node/routing/call-order.ts'
 import type { RoundFrame } from '../../../../src/cluster/shard/ports.ts'
 import { shortRunLimits } from '../../../../src/core/commands/scripts/supervision.ts'
@@ -22,7 +22,7 @@ async function start(nodes: number, shardCount: number) {
     const calls = lines.map(async line => {
       const [command = '', ...args] = line.split(' ')
       const call = { ...plainCall(command, args.map(fromUtf8), 5_000), order, ...changed }
-      const { reply } = await at.node!.execute(call)
+      const { reply } = await execute(at.node!, call)
       return reply.kind === 'value' ? toUtf8(reply.value) : reply.kind
     })
     void Promise.all(calls.map(call => call.catch(error => error.code))).then(all => (replies = all))

@@ -1,39 +1,40 @@
-import { shardOfSlot, slotCount, slotOf } from '../../../base/api/slot.ts'
-import { type ErrorKind, hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { assert } from '../../../base/lib/assert.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
-import { Durations } from '../../../base/lib/durations.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
-import { appended } from '../../../base/lib/short-list.ts'
-import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
-import type { Command, GatherPart, Plan, Reply } from '../../../core/commands/command.ts'
-import { checkDatabase, usesDatabase } from '../../../core/commands/shared/databases.ts'
-import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
-import { parseCall, parseSpanningCall } from '../../../core/commands/table.ts'
-import { Keyspace } from '../../../core/keyspace/keyspace.ts'
-import { MemoryRows } from '../../../core/keyspace/rows/memory-rows.ts'
-import type { Evictor } from '../eviction/evictor.ts'
+import { shardOfSlot, slotCount, slotOf } from '../../base/api/slot.ts'
+import { type ErrorKind, hasCode, RoundhouseError } from '../../base/errors.ts'
+import { assert } from '../../base/lib/assert.ts'
+import type { Bytes } from '../../base/lib/bytes.ts'
+import { Durations } from '../../base/lib/durations.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
+import { appended } from '../../base/lib/short-list.ts'
+import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
+import type { Command, GatherPart, Plan, Reply } from '../../core/commands/command.ts'
+import { checkDatabase, usesDatabase } from '../../core/commands/shared/databases.ts'
+import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
+import { parseCall, parseSpanningCall } from '../../core/commands/table.ts'
+import { Keyspace } from '../../core/keyspace/keyspace.ts'
+import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
+import type { Evictor } from './eviction/evictor.ts'
 import {
   type Call,
   type CallReceiver,
   type CallResult,
+  type CallTarget,
   changedCall,
-  outcomeOf,
   type Session,
-} from '../ports.ts'
-import type { SlowLog } from '../slow-log/slow-log.ts'
-import type { TransactionOptions } from '../transactions/steps.ts'
-import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
-import { isPatient } from './busy-shards.ts'
-import { failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
-import { type Cohort, HeldCalls } from './held-calls.ts'
-import type { Part } from './located-call.ts'
-import { hasManyArguments, runPacked } from './packed-writes.ts'
-import { mayPause, type Route, Routes, type ScatteredPart } from './route.ts'
-import { ShardCalls } from './shard-calls.ts'
+} from './ports.ts'
+import { isPatient } from './routing/busy-shards.ts'
+import { failureOf, mayResend, partlyFailed, stoppedEarly } from './routing/call-outcome.ts'
+import { type Cohort, HeldCalls } from './routing/held-calls.ts'
+import type { Part } from './routing/located-call.ts'
+import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
+import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
+import { ShardCalls } from './routing/shard-calls.ts'
+import type { SlowLog } from './slow-log/slow-log.ts'
+import type { TransactionOptions } from './transactions/steps.ts'
+import { retriedSessionOf, Transactions } from './transactions/transactions.ts'
 
 /**
- * Admits a call and runs it along the route that route.ts decides. shard-calls.ts delivers each part to the leader of its shard.
+ * Admits a call and runs it along the route that routing/route.ts decides: to the leaders of its shards
+ * (routing/shard-calls.ts), or as a transaction across them (transactions/).
  */
 export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
@@ -67,7 +68,7 @@ interface AdmittedCall {
 }
 
 /**
- * Whether this is a Redis command that the node's `execute` would pass to the shard of its first argument, whatever the other
+ * Whether this is a Redis command that the node passes to the shard of its first argument, whatever the other
  * arguments are. Scripts and the commands that only a node may send need the checks in front of the router.
  */
 export function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Command): boolean {
@@ -78,7 +79,7 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
 /** Its calls are counted instead (`countBatched`). A batch that a client has formed counts as one call. */
 const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
 
-export class Router {
+export class Router implements CallTarget {
   private readonly options: RouterOptions
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
   /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
@@ -107,40 +108,25 @@ export class Router {
     this.transactions = new Transactions(options, this.shards)
   }
 
-  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. With `run`, the caller validates and runs it. */
-  execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
-    return run === undefined && mayPause(call) ? this.executeWithPauses(call) : this.executeNow(call, run)
+  /** With `run`, the caller validates and runs the call, and the router only admits and counts it. */
+  submit(call: Call, receiver: CallReceiver, run?: () => Promise<CallResult>): void {
+    if (run !== undefined || !mayPause(call)) this.start(call, receiver, run)
+    else this.startWithPauses(call, receiver).catch(error => receiver.receive(error))
   }
 
   /** Each pass over the arguments is an increment of its own. */
-  private async executeWithPauses(call: Call): Promise<CallResult> {
+  private async startWithPauses(call: Call, receiver: CallReceiver): Promise<void> {
     await this.pause(call)
     const parsed = this.parse(call)
     await this.pause(call)
     if (call.shard === null && (call.database ?? 0) === 0)
       await turnBudgetOf(this.options.clock).run(parsed.command.name, parsed.findSlots())
-    return await this.executeNow(call, undefined, parsed)
+    this.start(call, receiver, undefined, parsed)
   }
 
   private pause({ command }: Call): Promise<void> {
     const { clock, commands } = this.options
     return turnBudgetOf(clock).pause(commands.get(command.toUpperCase())?.name ?? 'a call')
-  }
-
-  private executeNow(
-    call: Call,
-    run?: () => Promise<CallResult>,
-    parsed?: ResolvedCall,
-  ): Promise<CallResult> {
-    return outcomeOf(receiver => this.start(call, receiver, run, parsed))
-  }
-
-  /** See `Service.submit`. */
-  submit(call: Call, receiver: CallReceiver): boolean {
-    const command = this.options.commands.get(call.command)
-    if (command === undefined || !this.isDirect(command, call)) return false
-    this.start(call, receiver)
-    return true
   }
 
   /** Throws if the call is invalid or is not admitted. Any other outcome goes to the receiver. */
