@@ -109,13 +109,13 @@ export class PlacementOperator {
   private wrong(): string | null {
     for (const { nodeId, node } of this.cluster.machines) {
       if (node === null) continue
-      const { shards, meta, nodes, pins = [], replicationFactor: factor = 0, level } = node.status()
+      const { shards, meta, nodes, pins = [], replicationFactor: factor = 0 } = node.status()
       const replicas = Math.min(factor, nodes.length)
-      const wanted = votersFor(factor, nodes.length, level)
+      const wanted = votersFor(factor, nodes.length)
       for (const { shardId, voters, learners } of shards)
         if (voters.length !== wanted || learners.length !== replicas - wanted)
           return `${nodeId}: at factor ${factor}, shard ${shardId} has voters ${voters} and learners ${learners}`
-      if (meta.voters.length !== votersFor(Math.max(5, factor), nodes.length, level))
+      if (meta.voters.length !== votersFor(Math.max(5, factor), nodes.length))
         return `${nodeId}: at factor ${factor}, the meta shard has voters ${meta.voters}`
       for (const { shard, nodeId: pinned, role, state } of pins) {
         const { leader, voters, learners } = shards[shard]!

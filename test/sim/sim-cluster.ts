@@ -911,7 +911,7 @@ export class SimCluster {
     const running = this.machines.filter(machine => machine.node !== null)
     const status = running[0]?.node?.status()
     if (status === undefined || status.shards.length === 0) return false
-    const voterCount = votersFor(status.replicationFactor!, members, status.level)
+    const voterCount = votersFor(status.replicationFactor!, members)
     return (
       status.nodes.length === members &&
       status.nodes.every(node => node.state === 'alive') &&

@@ -10,13 +10,13 @@ import { votersFor, votersOnMachines } from './voters.ts'
 const replicationFactorDefault = 3
 
 /** The replicas of each shard in a cluster of `nodes` members. Those that do not vote are learners. */
-export function expectedReplicas(nodes: number, factor = replicationFactorDefault, level?: number) {
-  return { replicas: Math.min(factor, nodes), voters: votersFor(factor, nodes, level) }
+export function expectedReplicas(nodes: number, factor = replicationFactorDefault) {
+  return { replicas: Math.min(factor, nodes), voters: votersFor(factor, nodes) }
 }
 
 /** Like `expectedReplicas`, for members whose machines are known. */
-export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor?: number, level?: number) {
-  const { replicas, voters } = expectedReplicas(nodes.length, factor, level)
+export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor?: number) {
+  const { replicas, voters } = expectedReplicas(nodes.length, factor)
   const machines = nodes.map(({ machine = '' }) => machine)
   return { replicas, voters: votersOnMachines(machines, voters) }
 }
@@ -43,7 +43,7 @@ export function missingVoters({ nodes, shards, meta, replicationFactor }: Status
 
 /** Returns null if the `running` nodes have joined and every shard has its replicas and a leader among them. */
 export function notReadyReason(status: StatusResponse, running: readonly string[]): string | null {
-  const { nodes, shards, meta, replicationFactor, featureLevel } = status
+  const { nodes, shards, meta, replicationFactor } = status
   const absent = running.find(id => !nodes.some(({ nodeId, state }) => nodeId === id && state === 'alive'))
   if (absent !== undefined) return `${absent} has not joined`
   if (shards.length === 0) return 'the cluster has no shards yet'
@@ -51,7 +51,7 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
     ({ leader }) => !running.includes(leader),
   )
   if (leaderless !== undefined) return `shard ${leaderless.shardId} has no leader`
-  const { replicas, voters } = expectedOn(nodes, replicationFactor, featureLevel)
+  const { replicas, voters } = expectedOn(nodes, replicationFactor)
   const short =
     shards.find(each => each.voters.length < voters || replicaCount(each) < replicas) ??
     (voters === 2 && meta?.voters.length === 1 ? meta : undefined)
@@ -73,7 +73,7 @@ export function unsettledReason(status: StatusResponse, running: readonly string
 export function movingReplicasReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
-  const { replicas, voters } = expectedOn(status.nodes, status.replicationFactor, status.featureLevel)
+  const { replicas, voters } = expectedOn(status.nodes, status.replicationFactor)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)
   if (moving !== undefined) return describe(moving)
   const lag = status.lagging.find(({ nodeId }) => running.includes(nodeId))

@@ -1,18 +1,12 @@
 /** How many voters a group has, and whether a zone or machine must hold a majority of them. Placement and readiness share this. */
-import { featureLevels, supportedLevel } from '../feature-levels.ts'
 
 /**
  * The largest odd number ≤ min(replicationFactor, members), because one more voter would tolerate no more failures. But two replicas
  * both vote, or a single disk would acknowledge writes.
  */
-export function votersFor(
-  replicationFactor: number,
-  members: number,
-  level: number = supportedLevel,
-): number {
+export function votersFor(replicationFactor: number, members: number): number {
   const replicas = Math.min(replicationFactor, members)
-  // As with the rule on machines, an earlier release would undo this whenever it leads the meta shard.
-  if (replicas === 2 && level >= featureLevels.machines) return 2
+  if (replicas === 2) return 2
   return replicas === 0 ? 0 : replicas - ((replicas + 1) % 2)
 }
 

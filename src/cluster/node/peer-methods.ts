@@ -23,7 +23,7 @@ import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { SlowCall } from './slow-log/ports.ts'
-import type { PeerTopQuery, Sample } from './top/ports.ts'
+import type { Sample, TopQuery } from './top/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
 export interface ClusterResponse {
@@ -223,13 +223,12 @@ const peerMethods = {
   figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
   sizes: method<Empty, SizeReport>({}),
   'slow-log': method<{ limit: number }, readonly SlowCall[]>({ limit: isCount }),
-  top: method<PeerTopQuery, Sample>({
+  top: method<TopQuery, Sample>({
     by: value => topViews.some(each => each === value),
     sort: value => topSorts.some(each => each === value),
     durationMs: value =>
       typeof value === 'number' && value >= topDurationMs.min && value <= topDurationMs.max,
     shard: optional(isCount),
-    sortsByTime: optional(value => typeof value === 'boolean'),
   }),
   passwords: method<Empty, readonly PasswordUse[]>({}),
   termination: method<Empty, { readonly isPending: boolean }>({}),

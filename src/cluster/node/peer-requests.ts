@@ -3,7 +3,6 @@ import { levelMin } from '../../base/feature-levels.ts'
 import { type JoinRequest, metaCommands } from '../../core/metadata/commands.ts'
 import { levelIn, levelOfNode } from '../../core/metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../../core/metadata/metadata.ts'
-import { machineAt } from './control/membership.ts'
 import type { NodeParts } from './feature-parts.ts'
 import {
   type ClusterResponse,
@@ -16,7 +15,6 @@ import {
 } from './peer-methods.ts'
 import type { Identity } from './ports.ts'
 import { requireJoined } from './require.ts'
-import { queryOf } from './top/cluster-sample.ts'
 
 type Handlers = {
   readonly [Name in PeerMethod]: (
@@ -50,7 +48,7 @@ export class PeerRequests {
       figures: ({ after }) => parts.metrics.own(after),
       sizes: () => parts.sizes.report(),
       'slow-log': ({ limit }) => parts.slowLog.list(limit),
-      top: request => parts.slowLog.sampler.sample(queryOf(request)),
+      top: request => parts.slowLog.sampler.sample(request),
       passwords: () => parts.options.passwordUse?.() ?? [],
       termination: () => ({ isPending: parts.termination.isPending }),
 
@@ -146,7 +144,7 @@ export class PeerRequests {
 
   private async join(request: JoinRequest, from: Identity): Promise<JoinResponse> {
     const { controller, membership } = this.parts
-    const { nodeId, storeId, peerAddress, clientAddress, zone } = request
+    const { nodeId, storeId, peerAddress, clientAddress, zone, machine } = request
     // A certificate is valid for one node only.
     if (nodeId !== from.nodeId) throw invalid('join request', 'the caller’s own node ID')
     requireJoined(membership.clusterId)
@@ -162,7 +160,7 @@ export class PeerRequests {
     const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
     const node = await controller.execute<NodeRecord>('META.JOIN', {
       ...joiner,
-      ...machineAt(controller.metadata?.level, request),
+      ...(machine !== undefined && { machine }),
     })
     const nodes = controller.metadata?.nodes.filter(each => each.state !== 'left') ?? []
     return { clusterId: membership.clusterId!, node, nodes }

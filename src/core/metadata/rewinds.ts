@@ -5,7 +5,6 @@
  * clients are rejected. A rewind therefore starts here before any shard is held, and ends here after all are released.
  */
 import { RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { pastLostIds } from './lost-ids.ts'
@@ -112,5 +111,4 @@ function storeRewind(keyspace: Keyspace, rewind: RewindRecord): RewindRecord {
 
 export const rewindCommands: readonly Command[] = [start, change, release, end].map(command => ({
   ...command,
-  since: featureLevels.rewinds,
 }))

@@ -62,8 +62,6 @@ export interface PlacementInput {
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
   readonly replicationFactor: number
-  /** The cluster's feature level. The default is that of this release. */
-  readonly level?: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
   /** If a shard's pins conflict, its first leader pin takes priority, and then the earlier ones. */
@@ -98,10 +96,7 @@ export function computePlacement(input: PlacementInput): Placement {
     nodes.every((node, i) => i === 0 || nodes[i - 1]!.nodeId !== node.nodeId),
     'duplicate node id among the members',
   )
-  const { domains, zones, voterCount } = layoutOf(
-    nodes,
-    votersFor(replicationFactor, nodes.length, input.level),
-  )
+  const { domains, zones, voterCount } = layoutOf(nodes, votersFor(replicationFactor, nodes.length))
   const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)
   if (nodes.length === 0) return { voterCount, shards: shardsToday }
 
@@ -117,12 +112,8 @@ export function computePlacement(input: PlacementInput): Placement {
   const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
   assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
 
-  // Below feature level 14, a second node is a learner. Making it the sole voter of some shards would add no safety.
-  const keepsVoters = voterCount === 1 && nodes.length < replicationFactor
   const nodeLoads =
-    input.loads === undefined || keepsVoters
-      ? null
-      : new NodeLoads(input.loads, indexOf, replicas, pinned.leaders)
+    input.loads === undefined ? null : new NodeLoads(input.loads, indexOf, replicas, pinned.leaders)
 
   const table = new ReplicaTable({
     zones,

@@ -276,23 +276,6 @@ describe('place', () => {
     assert.equal(inOneZone, 64 - replicasOn(placement.shards, 'c'))
   })
 
-  it('below feature level 14, keeps the sole voter in place until there are three nodes, and then spreads the leaders', () => {
-    const one = checkedPlacement({ members: members(1), shardCount: 64, replicationFactor: 3 })
-    const two = checkedPlacement(
-      { members: members(2), shardCount: 64, replicationFactor: 3, level: 13 },
-      one.shards,
-    )
-    assert.equal(two.voterCount, 1)
-    assert.ok(two.shards.every(each => each.replicas.join() === 'node1,node2' && each.leader === 'node1'))
-    const three = checkedPlacement({ members: members(3), shardCount: 64, replicationFactor: 3 }, two.shards)
-    assert.equal(three.voterCount, 3)
-    // ⌊1.1 × 21.33⌋ may stay.
-    assert.deepEqual(
-      ['node1', 'node2', 'node3'].map(id => leadersOn(three.shards, id)),
-      [20, 23, 21],
-    )
-  })
-
   it('prefers a voter that has the data to one that must copy it', () => {
     const today = { replicas: ['node1', 'node2', 'node3', 'node4'], leader: 'node1' }
     const nodes = [...members(5)].with(0, member('node1', { isEligible: false }))
@@ -341,7 +324,6 @@ describe('votersFor', () => {
       [1, 2, 3, 3, 5],
       [1, 2, 3, 3, 5],
     ])
-    assert.equal(votersFor(3, 2, 13), 1)
     assert.equal(votersFor(3, 0), 0)
   })
 })

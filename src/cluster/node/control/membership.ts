@@ -1,5 +1,4 @@
 import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { thisRelease } from '../../../core/commands/machine/release.ts'
 import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
@@ -305,7 +304,7 @@ export class Membership {
       settings: options.cluster,
       firstReplica: firstShardReplica,
       ...(awaitsRestore && { awaitsRestore }),
-      node: { ...this.self(), ...machineAt(this.allowedLevel, options), metaReplica: firstMetaReplica },
+      node: { ...this.self(), metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))
     while (this.controller.metadata === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
@@ -323,7 +322,7 @@ export class Membership {
       await this.resolveName(round)
       for (const seed of this.contacts()) {
         // The receiver knows the cluster's level.
-        const request = { ...this.joinRequest(), ...machineAt(this.level, options) }
+        const request = this.joinRequest()
         try {
           const { clusterId, node, nodes } = await callPeer(
             options.peers,
@@ -368,8 +367,9 @@ export class Membership {
   }
 
   private self(): Omit<JoinRequest, 'expected'> {
-    const { nodeId, storeId, peerAddress, clientAddress, zone } = this.options
-    return { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
+    const { nodeId, storeId, peerAddress, clientAddress, zone, machine } = this.options
+    const self = { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
+    return machine === undefined ? self : { ...self, machine }
   }
 
   /**
@@ -464,7 +464,7 @@ export class Membership {
       return
     }
     const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
-    const request = { ...this.joinRequest(), ...machineAt(this.controller.metadata?.level, this.options) }
+    const request = this.joinRequest()
     if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
     const isSame =
       own.peerAddress === request.peerAddress &&
@@ -518,11 +518,6 @@ export class Membership {
       },
     )
   }
-}
-
-/** The part of a registration that names the node's machine, if a cluster at this level may record it. */
-export function machineAt(level: number | undefined, { machine }: Pick<JoinRequest, 'machine'>) {
-  return machine === undefined || (level ?? 0) < featureLevels.machines ? {} : { machine }
 }
 
 function hex(bytes: Uint8Array): string {

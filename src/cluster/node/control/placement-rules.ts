@@ -69,8 +69,7 @@ function replicationFactor({ before, after }: PlannedChange): string[] {
   const { replicationFactor: factorBefore } = before.settings
   const wasMet = membersIn(before).length >= factorBefore
   // Below the factor, a further loss matters once it costs voters.
-  const losesVoters =
-    votersFor(factor, members, after.level) < votersFor(factor, membersIn(before).length, before.level)
+  const losesVoters = votersFor(factor, members) < votersFor(factor, membersIn(before).length)
   if (members >= factor || !(wasMet || losesVoters || factor > factorBefore)) return []
   return factor > factorBefore
     ? [`the cluster has ${amount(members, 'member')} for a replication factor of ${factor}`]

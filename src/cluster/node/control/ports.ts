@@ -95,7 +95,7 @@ export interface NodeStatus {
   readonly clientAddress: string
   readonly state: MemberRecord['state']
   readonly zone: string
-  /** Absent below feature level 14. */
+  /** Absent until the node has registered it. */
   readonly machine?: string
   readonly replicas: number
   readonly leaders: number

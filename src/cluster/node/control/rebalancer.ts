@@ -1,5 +1,4 @@
 import { votersFor } from '../../../base/api/voters.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
@@ -99,9 +98,8 @@ export function placementMembers(
   return dependsOnMachines(located) ? located : members
 }
 
-/** Empty below feature level 14, because an earlier release ignores machines, and would undo the moves whenever it leads. */
-export function machinesByNode({ nodes, level }: ClusterMetadata): ReadonlyMap<string, string> {
-  const present = level < featureLevels.machines ? [] : nodes.filter(({ state }) => state !== 'left')
+export function machinesByNode({ nodes }: ClusterMetadata): ReadonlyMap<string, string> {
+  const present = nodes.filter(({ state }) => state !== 'left')
   return new Map(machinesOf(present).map((machine, i) => [present[i]!.nodeId, machine]))
 }
 
@@ -123,8 +121,8 @@ export function targetPlacement(
   const { shardCount, replicationFactor, vNodeCount } = metadata.settings
   const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata, leaders)
-  const { pins = [], sizes, loads, level } = metadata
-  const input = { members, shardCount, replicationFactor, level, today, pins, hash64, vNodeCount }
+  const { pins = [], sizes, loads } = metadata
+  const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
   return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 
@@ -197,7 +195,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             shard,
             record,
             { ...wanted, replicas: interim },
-            Math.min(voterCount, votersFor(replicationFactor, interim.length, metadata.level)),
+            Math.min(voterCount, votersFor(replicationFactor, interim.length)),
             domainOf,
           )
     if (request === null) continue
@@ -329,7 +327,7 @@ function planMeta(
   const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
   const votersMax = Math.max(metaVotersUsual, metadata.settings.replicationFactor)
-  const voterCount = votersFor(votersMax, mayVote.length, metadata.level)
+  const voterCount = votersFor(votersMax, mayVote.length)
   const votes = new Set(record.voters.map(member => member.node))
   const ranked = [...mayVote].sort(
     (a, b) =>

@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Command, ListItem, Reply } from '../../../core/commands/command.ts'
@@ -131,7 +130,7 @@ export class Fences {
   private async sendToAllShards(what: string, knownIds: readonly number[] = []): Promise<void> {
     const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
     if (catalog.version === 0) return
-    const { settings, level = 0 } = requireJoined(this.options.metadata())
+    const { settings } = requireJoined(this.options.metadata())
     const ids = new Set(catalog.fences.map(({ id }) => id))
     const { sentIds } = this
     const changes: Changes = {
@@ -141,10 +140,7 @@ export class Fences {
     }
     const send = async (shard: number) => {
       // A shard that has missed an earlier change keeps its version.
-      if (
-        level < featureLevels.fenceChanges ||
-        (await this.sendToShard(shard, catalog, changes)) < catalog.version
-      )
+      if ((await this.sendToShard(shard, catalog, changes)) < catalog.version)
         await this.sendToShard(shard, catalog, null)
     }
 

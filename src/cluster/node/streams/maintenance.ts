@@ -1,5 +1,4 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../../../core/commands/command.ts'
@@ -251,19 +250,12 @@ export class StreamMaintenance {
   /** Like `sweep` for streams that have just been deleted, at a cost that does not depend on the others. */
   deleted(ids: readonly number[]): void {
     const metadata = this.options.metadata()
-    if (metadata === null || !this.hasRanges) {
-      this.sweep()
-      return
-    }
+    if (metadata === null) return
     for (const shard of this.options.led()) {
       const due = this.unreported.get(shard) ?? []
       if (due !== 'unknown') for (const id of ids) due.push([id, id + 1])
       this.scheduleSweep(shard, due, () => goneOf(metadata))
     }
-  }
-
-  private get hasRanges(): boolean {
-    return (this.options.metadata()?.level ?? 0) >= featureLevels.droppedRanges
   }
 
   private scheduleSweep(shard: number, due: IdRange[] | 'unknown', gone: () => GoneStreams): void {
@@ -287,14 +279,11 @@ export class StreamMaintenance {
   }
 
   private async sweepShard(shard: number, gone: GoneStreams): Promise<void> {
-    const { hasRanges } = this
-    const reply = await this.callShard(shard, 'STREAM.GONE', hasRanges ? ['RANGES'] : [], 'stale')
+    const reply = await this.callShard(shard, 'STREAM.GONE', ['RANGES'], 'stale')
     if (reply.kind !== 'list') return
     // The shard may already know of these deletions, possibly from a node with newer metadata.
     const known = reply.items.map(({ value }) => Number(toUtf8(value!)))
-    if (hasRanges) return this.dropRanges(shard, without(rangesOf(gone), rangesIn(known)))
-    const [next = 1, ...alive] = known
-    if (gone.next > next || alive.some(id => isGone(gone, id))) await this.dropAllBut(shard, gone)
+    await this.dropRanges(shard, without(rangesOf(gone), rangesIn(known)))
   }
 
   /**
@@ -302,22 +291,11 @@ export class StreamMaintenance {
    * updated later by its leader's sweep.
    */
   async drop(id: number, shards: readonly number[]): Promise<void> {
-    const metadata = this.options.metadata()
-    if (this.hasRanges) await Promise.allSettled(shards.map(shard => this.dropRanges(shard, [[id, id + 1]])))
-    // Otherwise the local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
-    else if (metadata !== null && id < metadata.nextStream) {
-      const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
-      const gone = goneOf({ ...metadata, streams })
-      await Promise.allSettled(shards.map(shard => this.dropAllBut(shard, gone)))
-    }
+    await Promise.allSettled(shards.map(shard => this.dropRanges(shard, [[id, id + 1]])))
   }
 
   private async dropRanges(shard: number, ranges: readonly IdRange[]): Promise<void> {
     if (ranges.length > 0) await this.callShard(shard, 'STREAM.DROP', ['RANGES', ...ranges.flat()])
-  }
-
-  private async dropAllBut(shard: number, { next, alive }: GoneStreams): Promise<void> {
-    await this.callShard(shard, 'STREAM.DROP', [next, ...alive])
   }
 
   private async callShard(

@@ -4,7 +4,7 @@ import { memberIds, queryNodes } from '../every-node.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { addCounts, HeavyRows, idOf, weightOf } from './heavy-rows.ts'
-import type { ClusterSample, Counts, PeerTopQuery, Row, Sample, TopQuery } from './ports.ts'
+import type { ClusterSample, Counts, Row, Sample, TopQuery } from './ports.ts'
 import type { Sampler } from './sampler.ts'
 
 /** Samples all nodes at once and adds up their rates. Throws INVALID_ARGUMENT for an unknown shard, and OVERLOADED. */
@@ -25,10 +25,6 @@ export async function sampleCluster(
   const samples = new Map(responders.map((nodeId, i) => [nodeId, responses[i]!]))
   return { ...merge(samples, query.sort, shard => context.leaderOf(shard)), missing }
 }
-
-/** The query that another node has sent. */
-export const queryOf = (request: PeerTopQuery): TopQuery =>
-  request.sortsByTime === true ? { ...request, sort: 'time' } : request
 
 /** Adds up the samples, which are given by node. */
 export function merge(

@@ -9,12 +9,6 @@ export interface TopQuery {
   readonly shard?: number | undefined
 }
 
-/** A query between nodes. */
-export interface PeerTopQuery extends TopQuery {
-  /** Overrides `sort`. Only release 0.13.0 sends it. */
-  readonly sortsByTime?: boolean | undefined
-}
-
 export interface Counts {
   reads: number
   writes: number

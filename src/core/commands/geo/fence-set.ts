@@ -1,5 +1,4 @@
 import { invalid } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { isCount } from '../../../base/lib/shape.ts'
 import { type Fence, type FenceChanges, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
@@ -15,7 +14,6 @@ export const fenceSet = write({
   name: 'FENCE.SET',
   summary: "Installs a version of the catalog's fences on a shard and returns the version that the shard has",
   usage: 'version fences [checksum] [id …]',
-  sinceOf: args => (args.length > 2 ? featureLevels.fenceChanges : 1),
   rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
   mayBeAtomic: false,

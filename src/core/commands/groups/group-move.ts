@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { groupLock } from '../../keyspace/groups/group-lock.ts'
 import { write } from '../command.ts'
@@ -23,7 +22,6 @@ export const groupMove = write({
     'Sets the offsets of partitions that a member owns, unless one is above its limit; it can be in any transaction',
   usage: 'group member generation stream partition limit|ANY offset [stream partition limit|ANY offset …]',
   rights: args => groupStreams(args, 3, 4),
-  since: featureLevels.groupMoves,
   frees: 'later',
   lockOf: ([group]) => groupLock(toLatin1(group!)),
   check([group, member, generation, ...args]) {

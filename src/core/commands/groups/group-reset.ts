@@ -1,4 +1,3 @@
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { write } from '../command.ts'
 import { groupStreams } from '../rights.ts'
@@ -15,7 +14,6 @@ export const groupReset = write({
     'Moves the committed offsets of a consumer group within their partitions, or with UNCHECKED anywhere; NONE deletes an offset',
   usage: 'group [FORCE] [UNCHECKED] stream partition offset|NONE [stream partition offset|NONE …]',
   rights: args => groupStreams(args, wordsOf(args).offsetsAt, 3),
-  sinceOf: args => (wordsOf(args).isUnchecked ? featureLevels.groupMoves : 1),
   destroys: true,
   frees: 'later',
   check: args => void parseGroupReset(args),

@@ -1,7 +1,6 @@
 /** The commands with which a node holds and releases a shard for a rewind (docs/internals/rewind.md). */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { readHold, storeHold } from '../../keyspace/hold.ts'
 import { usedDatabases } from '../../keyspace/rows/database-rows.ts'
@@ -25,7 +24,6 @@ const common = {
   usage: 'number',
   keys: 'every-shard',
   gather: () => done,
-  since: featureLevels.rewinds,
   mayBeAtomic: false,
   isInternal: true,
   isRouted: true,

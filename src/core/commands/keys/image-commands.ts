@@ -4,7 +4,6 @@
  */
 
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { rowChecksum } from '../../../base/lib/crc.ts'
 import { readHold } from '../../keyspace/hold.ts'
@@ -36,7 +35,6 @@ const open = write({
   summary: 'Starts an image in the shard of the key, abandons any earlier one, and returns its revision',
   usage: 'key [rewind]',
   arity: { min: 1, max: 2 },
-  sinceOf: args => (args.length > 1 ? featureLevels.rewinds : 1),
   run({ rows, revision, nowMs }, [, rewind]) {
     // A rewind writes only while it holds the shard, and no other restore does then.
     const { number, isHeld } = readHold(rows)

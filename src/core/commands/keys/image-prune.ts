@@ -1,5 +1,4 @@
 import { invalid } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { decode } from '../../keyspace/geo/object-rows.ts'
 import { readHold } from '../../keyspace/hold.ts'
@@ -30,7 +29,6 @@ export const imagePrune = write({
   summary:
     'Deletes some of the keys or geo objects that an open image has not written to a held shard; returns their number, and where to continue',
   usage: 'key revision database | GEO prefix from',
-  since: featureLevels.rewinds,
   mayBeAtomic: false,
   frees: true,
   takes: true,

@@ -1,7 +1,6 @@
 /** Commands on one partition of a stream. */
 
 import { invalid } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -169,7 +168,6 @@ export const streamDrop = write({
   summary:
     'Permanently deletes the partitions of all streams with an ID below next, except those listed, or with an ID in a range, and returns their number',
   usage: 'next|RANGES [id …]',
-  sinceOf: args => (hasRanges(args) ? featureLevels.droppedRanges : 1),
   keys: 'every-shard',
   mayBeAtomic: false,
   frees: true,

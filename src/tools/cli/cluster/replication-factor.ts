@@ -67,11 +67,10 @@ export const replicationFactorSubcommand: Subcommand = {
     }),
 }
 
-function expectedOf({ nodes, featureLevel }: StatusResponse, factor: number) {
+function expectedOf({ nodes }: StatusResponse, factor: number) {
   return expectedOn(
     nodes.filter(({ state }) => state !== 'joining' && state !== 'leaving'),
     factor,
-    featureLevel,
   )
 }
 

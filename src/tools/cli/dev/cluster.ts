@@ -204,7 +204,7 @@ export class DevCluster {
 
   private assess(status: StatusResponse): { text: string; isReady: boolean; isQuiet: boolean } {
     const alive = status.nodes.filter(node => node.state === 'alive')
-    const { voters } = expectedReplicas(alive.length, status.replicationFactor, status.featureLevel)
+    const { voters } = expectedReplicas(alive.length, status.replicationFactor)
     const led = status.shards.filter(shard => shard.leader !== '')
     const full = led.filter(shard => shard.voters.length >= voters)
     const isWhole = [...this.children.keys()].every(id => alive.some(node => node.nodeId === id))

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { planRebalance, type RebalanceInput } from '../../../../src/cluster/node/control/rebalancer.ts'
 import { type ClusterMetadata, membersOf, metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { machinesOf } from '../../../../src/core/ring/machines.ts'
@@ -12,14 +11,15 @@ const never = () => false
 /** A node named `a1` or `a1-x` runs on machine `a`, and the latter is in zone `x`. */
 class Machines {
   readonly meta: MetaShard
-  level: number
+  /** False while the nodes are as an old release has registered them. */
+  hasMachines: boolean
   /** The number of replicas that operations have created. */
   copies = 0
 
-  constructor(nodes: string, replicationFactor = 3, level: number = featureLevels.machines) {
+  constructor(nodes: string, replicationFactor = 3, hasMachines = true) {
     const [first, ...others] = nodes.split(' ') as [string, ...string[]]
     const located = (id: string) => ({ machine: id[0]!, zone: id.split('-')[1] ?? '' })
-    this.level = level
+    this.hasMachines = hasMachines
     this.meta = new MetaShard().found({
       settings: { ...settings, replicationFactor },
       node: { ...joinRequest(first, located(first)), metaReplica: 1 },
@@ -33,7 +33,9 @@ class Machines {
 
   settle(more: Partial<ClusterMetadata> = {}): this {
     for (let round = 0; round < 50; round++) {
-      const metadata = { ...this.meta.metadata, level: this.level, ...more }
+      const { nodes } = this.meta.metadata
+      const known = this.hasMachines ? nodes : nodes.map(({ machine: _, ...node }) => node)
+      const metadata = { ...this.meta.metadata, nodes: known, ...more }
       const input: RebalanceInput = {
         metadata,
         isDown: never,
@@ -133,11 +135,11 @@ describe('with fewer machines', () => {
   })
 })
 
-describe('an upgrade to feature level 14', () => {
+describe('an upgrade from a release without machines', () => {
   const upgraded = (nodes: string) => {
-    const cluster = new Machines(nodes, 3, featureLevels.machines - 1)
+    const cluster = new Machines(nodes, 3, false)
     const dependents = cluster.dependents().filter(group => group !== metaGroup).length
-    cluster.level = featureLevels.machines
+    cluster.hasMachines = true
     cluster.copies = 0
     return { dependents, copies: cluster.settle().copies, after: cluster.dependents() }
   }

@@ -14,7 +14,7 @@ describe('a change of the replication factor', () => {
       cluster.setFactor(factor).settle()
       for (const shard of cluster.shards) {
         assert.equal(cluster.nodesOf(shard).length, factor)
-        assert.equal(cluster.votersOf(shard).length, votersFor(factor, 7, cluster.meta.metadata.level))
+        assert.equal(cluster.votersOf(shard).length, votersFor(factor, 7))
       }
       const missing = Math.max(0, factor - before) * cluster.shards.length
       // The bounds on a node's load can require a few more.

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
@@ -29,7 +28,6 @@ class Bench {
   /** The version and the fences of each shard. */
   readonly reported = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
   readonly fences: Fences
-  level: number = featureLevels.fenceChanges
   sentBytes = 0
   private readonly shards = Array.from({ length: shardCount }, () => new Shard())
 
@@ -43,7 +41,7 @@ class Bench {
     this.fences = new Fences({
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
       log: silentLogger,
-      metadata: () => ({ ...this.meta.metadata, level: this.level }),
+      metadata: () => this.meta.metadata,
       meta: async (command, request) => this.meta.run(command, request),
       decide: async (_, plan) => {
         const planned = await plan()
@@ -91,18 +89,17 @@ class Bench {
 const create = 'GEO.FENCE.CREATE fleet depot events CIRCLE 1 2 300'
 
 describe('the fence catalog', () => {
-  for (const level of [featureLevels.fenceChanges - 1, featureLevels.fenceChanges])
-    it(`sends a fence to every shard, each with its own partition of the stream, at level ${level}`, async () => {
-      const bench = Object.assign(new Bench(), { level })
-      await bench.run(create)
-      for (let shard = 0; shard < shardCount; shard++) {
-        const [version, [fence]] = bench.reported.get(shard)!
-        assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
-        assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
-      }
-      assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
-      assert.deepEqual(bench.reported.get(3), [2, []])
-    })
+  it('sends a fence to every shard, each with its own partition of the stream', async () => {
+    const bench = new Bench()
+    await bench.run(create)
+    for (let shard = 0; shard < shardCount; shard++) {
+      const [version, [fence]] = bench.reported.get(shard)!
+      assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
+      assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
+    }
+    assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
+    assert.deepEqual(bench.reported.get(3), [2, []])
+  })
 
   it('names the unreachable shards, and updates them once they have a leader', async () => {
     const bench = new Bench()

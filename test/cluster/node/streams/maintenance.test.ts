@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
-import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import type { NewEvent } from '../../../../src/cluster/node/event-log/ports.ts'
@@ -33,7 +32,6 @@ class Bench {
   readonly events: NewEvent[] = []
   nextStream = 10
   timeMs = clusterMs
-  level = featureLevels.droppedRanges - 1
   readonly calls: string[] = []
   /** The replies of RETAIN by its arguments, and of GONE by shard. */
   proposals: Record<string, number> = {}
@@ -56,7 +54,7 @@ class Bench {
     log: silentLogger,
     metadata: () => {
       const streams = new Map(this.streams.map(each => [each.name, each]))
-      return { streams, nextStream: this.nextStream, level: this.level } as unknown as ClusterMetadata
+      return { streams, nextStream: this.nextStream } as unknown as ClusterMetadata
     },
     led: () => this.led,
     shardOf: key => Number(toUtf8(key).split('/').at(-1)),
@@ -283,26 +281,26 @@ describe('the sweep', () => {
     const bench = new Bench()
     bench.streams = [stream(3), stream(7), stream(9)]
     bench.nextStream = 10
-    bench.gone = { 0: [6, 3] }
+    bench.gone = { 0: [1, 3, 4, 6], 1: [] }
     await bench.sweep()
     assert.deepEqual(bench.calls.splice(0), [
-      'STREAM.GONE on 0',
-      'STREAM.GONE on 1',
-      'STREAM.DROP 9 3 7 on 0 !',
-      'STREAM.DROP 9 3 7 on 1 !',
+      'STREAM.GONE RANGES on 0',
+      'STREAM.GONE RANGES on 1',
+      'STREAM.DROP RANGES 6 7 8 9 on 0 !',
+      'STREAM.DROP RANGES 1 3 4 7 8 9 on 1 !',
     ])
-    bench.gone = { 0: [9, 3, 7], 1: [9, 3, 7] }
+    bench.gone = { 0: [1, 3, 4, 7, 8, 9], 1: [1, 3, 4, 7, 8, 9] }
     await bench.sweep()
-    assert.deepEqual(bench.calls, ['STREAM.GONE on 0', 'STREAM.GONE on 1'])
+    assert.deepEqual(bench.calls, ['STREAM.GONE RANGES on 0', 'STREAM.GONE RANGES on 1'])
   })
 
   it('reports a deleted stream among live ones', async () => {
     const bench = new Bench()
     bench.led = [0]
     bench.streams = [stream(7)]
-    bench.gone = { 0: [9, 3, 7] }
+    bench.gone = { 0: [1, 3, 4, 7, 8, 10] }
     await bench.sweep()
-    assert.equal(bench.calls.at(-1), 'STREAM.DROP 10 7 on 0 !')
+    assert.equal(bench.calls.at(-1), 'STREAM.DROP RANGES 3 4 on 0 !')
   })
 
   it('skips streams that this node does not know yet, and shards with newer information', async () => {
@@ -310,13 +308,13 @@ describe('the sweep', () => {
     bench.led = [0]
     bench.nextStream = 5
     bench.streams = [stream(2)]
-    bench.gone = { 0: [8] }
+    bench.gone = { 0: [1, 8] }
     await bench.sweep()
-    assert.deepEqual(bench.calls, ['STREAM.GONE on 0'])
+    assert.deepEqual(bench.calls, ['STREAM.GONE RANGES on 0'])
   })
 
   it('sends a shard only the ranges that it lacks', async () => {
-    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges })
+    const bench = new Bench()
     bench.streams = [stream(3), stream(7), stream(9)]
     bench.gone = { 0: [1, 2, 5, 6, 8, 12], 1: [1, 3, 4, 7, 8, 9] }
     await bench.sweep()
@@ -324,7 +322,7 @@ describe('the sweep', () => {
   })
 
   it('names only the deleted stream, however many others exist', async () => {
-    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges, nextStream: 3_001 })
+    const bench = Object.assign(new Bench(), { nextStream: 3_001 })
     bench.streams = Array.from({ length: 1_500 }, (_, i) => stream(2 * i + 1))
     await bench.maintenance.drop(40, [1])
     bench.maintenance.deleted([40])
@@ -336,7 +334,7 @@ describe('the sweep', () => {
   })
 
   it('makes up for a failed report at the next deletion', async () => {
-    const bench = Object.assign(new Bench(), { level: featureLevels.droppedRanges, led: [0], nextStream: 3 })
+    const bench = Object.assign(new Bench(), { led: [0], nextStream: 3 })
     bench.gone = { 0: [] }
     bench.onCall = () => Promise.reject(new RoundhouseError('NO_LEADER', { shard: 0 }))
     bench.maintenance.deleted([1])
