@@ -33,12 +33,29 @@ describe('Redis Cluster clients of three nodes', () => {
         return found.length === ports.length ? found : null
       })
       assert.deepEqual(owners, ports)
-      const responses = await Promise.all(
-        Array.from({ length: 30 }, (_, i) => connection.call(['SET', `k${i}`, 'v'])),
-      )
+      const responses = []
+      for (let i = 0; i < 30; i++) responses.push(await connection.call(['SET', `k${i}`, 'v']))
       assert.ok(responses.includes('OK'))
       assert.ok(responses.some(response => /^-MOVED \d+ 127\.0\.0\.1:\d+$/.test(String(response))))
       connection.close()
+    }),
+  )
+
+  it(
+    'are not redirected once they have sent a pipeline that ioredis may have sent, and list the keys that were forwarded',
+    shared(async (cluster, t) => {
+      await cluster.settled()
+      const keys = Array.from({ length: 60 }, (_, i) => `piped:${i}`).sort()
+      const redis = open(t, portOf(cluster.node(1)))
+      const replies = await redis.pipeline(keys.map(key => ['set', key, 'v'])).exec()
+      assert.deepEqual(replies, Array(keys.length).fill([null, 'OK']))
+      for (const key of keys) assert.equal(await redis.get(key), 'v')
+      assert.deepEqual((await redis.keys('piped:*')).sort(), keys)
+      assert.deepEqual((await redis.scanStream({ match: 'piped:*' }).toArray()).flat().sort(), keys)
+
+      await redis.call('CLIENT', 'SETINFO', 'LIB-NAME', 'node-redis')
+      const named = await redis.pipeline(keys.map(key => ['get', key])).exec()
+      assert.ok(named!.some(([error]) => error?.message.startsWith('MOVED ')))
     }),
   )
 
@@ -130,16 +147,8 @@ describe('Redis Cluster clients of three nodes', () => {
         for (const each of [ioredis, blocked]) each.disconnect()
       })
       const own = open(t, portOf(victim))
-      const tags = Array.from({ length: 40 }, (_, i) => `{${i}}`)
-      const isOwn = await Promise.all(
-        tags.map(tag =>
-          own.exists(tag).then(
-            () => true,
-            () => false,
-          ),
-        ),
-      )
-      const tag = tags[isOwn.indexOf(true)]!
+      let tag = '{0}'
+      for (let i = 1; (await own.exists(tag).catch(() => null)) === null; i++) tag = `{${i}}`
       const popped = blocked.blpop(`${tag}list`, 0)
       await eventually('it blocks', 10_000, async () => /blocked_clients:1/.test(await own.info()) || null)
       own.disconnect()

@@ -40,6 +40,7 @@ import {
   type TrackingPort,
   type TransactionPort,
 } from './ports.ts'
+import { Redirects } from './redirects.ts'
 import { redisFactsOf } from './slow-words.ts'
 import { Subscriptions } from './subscriptions.ts'
 import type { RespError } from './values.ts'
@@ -81,6 +82,10 @@ export class RespClient implements PipelineProtocol<Request> {
   /** CLIENT MAINT_NOTIFICATIONS, and the slot of the latest command with keys. Both are for redirect-clients.ts. */
   wantsMaintenancePushes = false
   lastSlot: number | null = null
+  /** Null unless the connection is to the cluster port. */
+  readonly redirects: Redirects | null
+  /** The commands on keys that the latest chunk has completed. */
+  private keyedInChunk = 0
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingPort<RespClient> | null = null
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
@@ -118,6 +123,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.connection = connection
     this.dispatcher = dispatcher
     this.mode = mode
+    this.redirects = mode === 'cluster' ? new Redirects() : null
     this.id = dispatcher.nextId()
     this.sinceMs = dispatcher.options.clock.now()
     this.lastCommandMs = this.sinceMs
@@ -268,6 +274,7 @@ export class RespClient implements PipelineProtocol<Request> {
   parse(chunk: Buffer): number {
     if (this.isMalformed) return 0
     this.dispatcher.totals.noteActive(this)
+    this.keyedInChunk = 0
     try {
       this.parser.push(chunk)
     } catch (error) {
@@ -275,7 +282,11 @@ export class RespClient implements PipelineProtocol<Request> {
       this.isMalformed = true
       this.pipeline.enqueue({ kind: 'malformed', reason: error.message }, 0)
     }
-    return this.parser.incompleteBytes
+    const { incompleteBytes } = this.parser
+    // No command of the chunk has started yet, so this already applies to the first one.
+    if (this.redirects !== null && this.keyedInChunk > (incompleteBytes > 0 ? 0 : 1))
+      this.redirects.hasPipelined = true
+    return incompleteBytes
   }
 
   nameOf(request: Request): string {
@@ -418,6 +429,8 @@ export class RespClient implements PipelineProtocol<Request> {
     for (const { length } of args) bytes += length + respLimits.argumentOverheadBytes
     const known = this.dispatcher.lookUp(written)
     const name = known?.name ?? written.toUpperCase()
+    if (this.redirects !== null && known !== null && (known.command?.keys ?? 'none') !== 'none')
+      this.keyedInChunk++
     this.pipeline.enqueue({ kind: 'command', written, name, known, args, bytes }, bytes)
   }
 

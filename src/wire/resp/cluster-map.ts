@@ -54,8 +54,8 @@ export class ClusterMap {
   private readonly leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
-  private shardCount = 0
   private readMs = Number.NEGATIVE_INFINITY
+  shardCount = 0
   epoch = 0
 
   constructor(service: NodeView, clock: Clock, isStopping: (nodeId: string) => boolean = () => false) {
@@ -83,6 +83,10 @@ export class ClusterMap {
   leave(step: StopStep): void {
     this.stopStep = step
     this.refresh(0)
+  }
+
+  get isLeaving(): boolean {
+    return this.stopStep !== null
   }
 
   /** Returns the nodes that have a Redis Cluster port, this node first. */
@@ -157,14 +161,8 @@ export class ClusterMap {
     this.avoided = new Set(speaking.filter(isAvoided).map(({ nodeId }) => nodeId))
     this.reachable = speaking.filter(node => isUp(node) && !node.isUnreachable).map(({ nodeId }) => nodeId)
     const slots = new Map<string, [number, number][]>()
-    const isBeyond = (node: NodeStatus) =>
-      node.state !== 'left' && (!isUp(node) || node.isUnreachable === true)
-    const hasNoQuorum = isCutOff(this.service)
-    const beyond = this.stopStep === null && hasNoQuorum ? speaking.filter(isBeyond) : []
     for (const shard of shards) {
-      const shown = this.ownerOf(shard, up, nowMs)
-      // This is a guess, so it only appears in the map. No command is redirected for it.
-      const owner = beyond.length > 0 ? beyond[shard.shardId % beyond.length]!.nodeId : shown
+      const owner = this.ownerOf(shard, up, nowMs)
       if (owner === null) continue
       const own = slots.get(owner) ?? []
       slots.set(owner, own)
@@ -178,7 +176,7 @@ export class ClusterMap {
     // member may be the one that survives.
     const members = speaking.filter(({ state }) => state !== 'left')
     const usable = members.filter(({ nodeId }) => up.has(nodeId) && !this.avoided.has(nodeId))
-    const contacts = new Set(hasNoQuorum || 2 * usable.length <= members.length ? members : usable)
+    const contacts = new Set(isCutOff(this.service) || 2 * usable.length <= members.length ? members : usable)
     this.nodes = speaking
       .map(node =>
         mapNode(node, slots.get(node.nodeId) ?? [], contacts.has(node), this.lastContactAtMs(node)),
@@ -193,7 +191,10 @@ export class ClusterMap {
       : 0
   }
 
-  /** Every shard gets an owner as long as any live node has a Redis Cluster port. */
+  /**
+   * Every shard gets an owner as long as any live node has a Redis Cluster port. Even without a quorum it is a node that this one
+   * reaches, because node-redis waits for a connection to every owner, and fetches no other map meanwhile.
+   */
   private ownerOf(
     { shardId, leader, voters }: ShardStatus,
     up: ReadonlySet<string>,

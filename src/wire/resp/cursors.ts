@@ -62,14 +62,15 @@ export function withCursor(
  * combine the replies. FLUSHALL stays cluster-wide, so that a leader change cannot make it miss a shard.
  */
 export function shardsCovered(
-  { mode, dispatcher }: RespClient,
+  { redirects, dispatcher }: RespClient,
   name: string,
   args: readonly Bytes[],
 ): ReadonlySet<number> | undefined {
-  if (mode !== 'cluster') return undefined
-  if (name === 'DBSIZE' || name === 'KEYS' || name === 'RANDOMKEY') return new Set(dispatcher.map.ownShards())
+  if (redirects === null) return undefined
+  if (name === 'DBSIZE' || name === 'RANDOMKEY') return new Set(dispatcher.map.ownShards())
+  if (name === 'KEYS') return new Set([...dispatcher.map.ownShards(), ...redirects.forwardedShards])
   if (name !== 'SCAN') return undefined
-  const shards = new Set(dispatcher.map.scannedShards())
+  const shards = new Set([...dispatcher.map.scannedShards(), ...redirects.forwardedShards])
   // A scan finishes the shard that it is in, even if another node has taken it over.
   if (!equalBytes(args[0]!, scanEnd)) shards.add(readKeyCursor(args[0]!).shard)
   return shards
@@ -79,10 +80,11 @@ export function shardsCovered(
  * Advances a position that is at the start of a shard to this node's next shard, because `shardsCovered` always
  * includes the position's shard.
  */
-function skipOtherShards({ dispatcher }: RespClient, position: Bytes): Bytes {
+function skipOtherShards(client: RespClient, position: Bytes): Bytes {
   if (equalBytes(position, scanEnd)) return position
   const { shard, after } = readKeyCursor(position)
   if (after !== null) return position
-  const next = dispatcher.map.scannedShards().find(each => each >= shard)
+  const covered = [...shardsCovered(client, 'SCAN', [scanEnd])!].sort((a, b) => a - b)
+  const next = covered.find(each => each >= shard)
   return next === undefined ? scanEnd : writeKeyCursor({ shard: next, after: null })
 }

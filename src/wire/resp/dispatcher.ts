@@ -265,11 +265,11 @@ export class Dispatcher {
 
   /** On the cluster port, throws CROSSSLOT, or MOVED if the keys belong to another node. */
   checkRedirect(client: RespClient, keys: readonly Bytes[]): void {
-    if (client.mode !== 'cluster' || keys.length === 0) return
+    if (client.redirects === null || keys.length === 0) return
     const slot = slotOf(keys[0]!)
     if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
       throw new RespError("CROSSSLOT Keys in request don't hash to the same slot")
-    const node = this.map.elsewhere(slot)
+    const node = client.redirects.targetOf(slot, this.map, client.library.name)
     if (node !== null) throw movedError(client, slot, node)
     client.lastSlot = slot
   }

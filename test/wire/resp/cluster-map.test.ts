@@ -69,9 +69,9 @@ describe('the slot map of a node that cannot reach another', () => {
     assert.deepEqual(ownersIn(mapWith(true)), ['a'])
   })
 
-  it('names the other if this node is cut off, but redirects nothing and omits no shard from scans', () => {
+  it('omits it also if this node is cut off, because the other may be dead', () => {
     const map = mapWith(false)
-    assert.deepEqual(ownersIn(map), ['b'])
+    assert.deepEqual(ownersIn(map), ['a'])
     assert.equal(map.elsewhere(0), null)
     assert.deepEqual(map.ownShards(), [0])
   })
@@ -110,6 +110,6 @@ describe('CLUSTER SLOTS', () => {
 
   it('lists every member once most are out of reach, because any of them may survive', () => {
     assert.deepEqual(slotsWith('bc'), ['0 16382 1', '16383 16383 1 2 3'])
-    assert.deepEqual(slotsWith('bc', false), ['0 16382 2', '16383 16383 2 1 3'])
+    assert.deepEqual(slotsWith('bc', false), ['0 16382 1', '16383 16383 1 2 3'])
   })
 })

@@ -1,0 +1,31 @@
+/**
+ * Decides whether a command for another node's slot gets MOVED or is forwarded.
+ *
+ * ioredis follows MOVED in a pipeline only if all its writes got the same one. Otherwise it fails those calls and keeps its old map.
+ * It also fails a queued pipeline whose keys a new map separates, so even the redirect of a single command is unsafe. Leaders move
+ * without anybody's request, which must not fail a call. A connection that has sent a pipeline is therefore not redirected, unless
+ * it has named another library, or this node is stopping.
+ */
+import { shardOfSlot } from '../../base/api/slot.ts'
+import type { ClusterMap, MapNode } from './cluster-map.ts'
+
+/** Older versions of ioredis send no name. */
+const mayBeIoredis = /^$|^io(redis|valkey)/
+
+export class Redirects {
+  /** Whether several commands on keys have arrived together. */
+  hasPipelined = false
+  /**
+   * The shards of other nodes that the client still expects here. Its map may lack their nodes, so this connection's SCAN and
+   * KEYS must cover them.
+   */
+  readonly forwardedShards = new Set<number>()
+
+  /** Returns the node to redirect to, or null if this node serves the slot. */
+  targetOf(slot: number, map: ClusterMap, libraryName: string): MapNode | null {
+    const node = map.elsewhere(slot)
+    if (node === null || map.isLeaving || !this.hasPipelined || !mayBeIoredis.test(libraryName)) return node
+    this.forwardedShards.add(shardOfSlot(slot, map.shardCount))
+    return null
+  }
+}
