@@ -1,6 +1,6 @@
 /**
  * MULTI/EXEC. The queued commands on data become one isolated call (KEY.EXEC), in which each succeeds or fails individually, or
- * several steps if one call cannot hold them (multi/steps.ts). The others, such as PUBLISH and CONFIG, run afterward.
+ * one for each database (multi/steps.ts). The others, such as PUBLISH and CONFIG, run afterward.
  */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -128,7 +128,7 @@ export class Transaction {
       }
     }
     const command = dispatcher.find(name, args)
-    // A flush may run apart from the other commands, which must not be applied without it.
+    // The other commands must not be applied without a forbidden flush.
     client.principal.restrictions.checkCommand(command.name)
     const keys = keysOf(command, args)
     dispatcher.checkRedirect(client, keys)

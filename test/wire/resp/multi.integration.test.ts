@@ -36,16 +36,9 @@ after(async () => {
   await cluster.stop()
 })
 
-for (const [name, database, listedKeysMax] of [
-  ['database 1', 1, defaults.listedKeysMax],
-  ['a small database 0', 0, defaults.listedKeysMax],
-  ['a large database 0', 0, -1],
-] as const)
-  describe(`MULTI in ${name}`, () => {
-    beforeEach(async () => {
-      Object.assign(keylessLimits, { listedKeysMax })
-      await Promise.all([send(`SELECT ${database}`), other(`SELECT ${database}`)])
-    })
+for (const database of [1, 0])
+  describe(`MULTI in database ${database}`, () => {
+    beforeEach(() => Promise.all([send(`SELECT ${database}`), other(`SELECT ${database}`)]))
 
     it('runs each command at its position', async () => {
       const random = new Prng(7)
@@ -136,18 +129,47 @@ for (const [name, database, listedKeysMax] of [
       assert.deepEqual(await send('KEYS *; RANDOMKEY'), [['b'], 'b'])
     })
 
-    if (listedKeysMax > 0)
-      it('shows no reader the empty database during a reload', async () => {
-        await send('SET price 0')
-        let isReloading = true
-        const reloading = (async () => {
-          for (let i = 0; i < 15; i++)
-            await multi(`${i % 2 ? 'FLUSHDB' : 'FLUSHALL'}; MSET price ${i} stock ${i}`)
-        })().finally(() => (isReloading = false))
-        while (isReloading) assert.notEqual((await other('GET price'))[0], null)
-        await reloading
-      })
+    it('shows no reader the empty database during a reload', async () => {
+      await send('SET price 0')
+      let isReloading = true
+      const reloading = (async () => {
+        for (let i = 0; i < 15; i++)
+          await multi(`${i % 2 ? 'FLUSHDB' : 'FLUSHALL'}; MSET price ${i} stock ${i}`)
+      })().finally(() => (isReloading = false))
+      while (isReloading) assert.notEqual((await other('GET price'))[0], null)
+      await reloading
+    })
   })
+
+describe('MULTI with more keys in database 0 than it may lock', () => {
+  beforeEach(async () => {
+    keylessLimits.listedKeysMax = 2
+    await send('MSET a 1 b 1 c 1')
+  })
+
+  it('fails without applying anything if it would lock them all', async () => {
+    for (const lines of [
+      'FLUSHDB; SET a 2',
+      'SET a 2; FLUSHALL',
+      'EVAL return(redis.call("incr","a")) 0; DBSIZE',
+      'SELECT 1; SET a 2; SELECT 0; SET a 2; FLUSHDB',
+    ]) {
+      assert.match(String(await multi(lines)), /^-ERR .* while database 0 has more than 2 keys/, lines)
+      assert.deepEqual(await send('MGET a b; SELECT 1; DBSIZE; SELECT 0'), [['1', '1'], 'OK', 0, 'OK'])
+    }
+  })
+
+  it('still lists and counts them', async () => {
+    assert.deepEqual(await multi('KEYS a*; DEL a; DBSIZE; KEYS a*'), [['a'], 1, 2, []])
+  })
+
+  it('runs a flush that is its only command in that database', async () => {
+    assert.deepEqual(await multi('FLUSHDB'), ['OK'])
+    await send('MSET a 1 b 1 c 1; SELECT 1')
+    assert.deepEqual(await multi('FLUSHALL; SET a 1'), ['OK', 'OK'])
+    assert.deepEqual(await send('SELECT 0; DBSIZE'), ['OK', 0])
+  })
+})
 
 describe('MULTI in several databases', () => {
   it('gives each command the reply of its position', async () => {

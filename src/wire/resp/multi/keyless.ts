@@ -10,9 +10,10 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { keyObject } from '../../auth/rules/rights.ts'
 import type { RespClient } from '../client.ts'
+import { RespError } from '../values.ts'
 import { type DataCommand, isFlush, isScript, type Keyless } from './queued.ts'
 
-/** A transaction across shards may list and lock a whole database of at most this many keys. */
+/** A transaction across shards locks every key to flush or count them, which it does for at most this many. */
 export const keylessLimits = { listedKeysMax: 10_000 }
 
 const callScript = fromLatin1('return redis.pcall(unpack(ARGV))')
@@ -41,26 +42,39 @@ export function isCounted(
   return ({ name, position }) => isAcross && name === 'DBSIZE' && position < firstScript
 }
 
-/** Returns which of these commands of the selected database their call can hold. */
-export async function inlineTest(
-  client: RespClient,
-  commands: readonly DataCommand[],
-): Promise<(command: Keyless) => boolean> {
-  const may = (action: 'read' | 'write') => client.principal.allows(action, keyObject(client.database, '*'))
-  // A script cannot leave out the keys that its caller may not read.
-  if (!may('read') || commands.every(({ kind }) => kind === 'keyed')) return () => false
-  const mayRun = (command: Keyless) => !isFlush(command) || may('write')
-  if (!spansShards(client)) return mayRun
+/** Throws unless one call can hold these commands of the selected database. Running some of them apart would break the isolation. */
+export async function checkKeyless(client: RespClient, commands: readonly DataCommand[]): Promise<void> {
+  const keyless = commands.filter(each => each.kind === 'keyless')
+  for (const command of keyless) requireAllKeys(client, command, client.database)
+  if (!spansShards(client)) return
   const counted = isCounted(client, commands)
-  // On a cluster port, a listing covers only the node's own shards.
-  if (client.mode === 'cluster') return counted
-  if (commands.every(each => each.kind === 'keyed' || counted(each))) return counted
-  if ((await sizeOf(client)) <= keylessLimits.listedKeysMax) return mayRun
-  // In a larger database, a listing is worth its locks only if it would otherwise separate commands on keys.
-  const keyed = commands.filter(({ kind }) => kind === 'keyed')
-  const isBetween = ({ position }: Keyless) =>
-    keyed.length > 0 && keyed[0]!.position < position && position < keyed.at(-1)!.position
-  return command => counted(command) || (command.name !== 'DBSIZE' && !isFlush(command) && isBetween(command))
+  const listing = keyless.filter(each => !counted(each))
+  // On a cluster port, a listing covers only the node's own shards, and a transaction only one slot.
+  if (client.mode === 'cluster' && listing.length > 0)
+    throw new RespError(
+      `ERR ${listing[0]!.name} cannot be part of a transaction on the cluster port: call it outside MULTI`,
+    )
+  const locking = listing.find(each => isFlush(each) || each.name === 'DBSIZE')
+  const { listedKeysMax } = keylessLimits
+  if (locking !== undefined && (await sizeOf(client)) > listedKeysMax)
+    throw new RespError(
+      `ERR ${isFlush(locking) ? 'a flush' : 'DBSIZE behind a script'} cannot be part of a transaction while database 0 has more ` +
+        `than ${listedKeysMax} keys: call it outside MULTI, or use a database from 1 to 15`,
+    )
+}
+
+/** A script cannot leave out the keys that its caller may not use. */
+export function requireAllKeys(
+  { principal, user }: RespClient,
+  command: DataCommand,
+  database: number,
+): void {
+  const object = keyObject(database, '*')
+  for (const action of isFlush(command) ? (['read', 'write'] as const) : (['read'] as const))
+    if (!principal.allows(action, object))
+      throw new RespError(
+        `NOPERM ${user} may not ${action} ${object}, which ${command.name} needs in a transaction: call it outside MULTI`,
+      )
 }
 
 export async function scriptOf(client: RespClient, { name, args }: Keyless): Promise<Operation> {
