@@ -187,4 +187,7 @@ export const featureLevels = {
   priorTransactions: 14,
   /** GROUP.MOVE, with which a transaction across shards locks a group, and UNCHECKED of GROUP.RESET. */
   groupMoves: 14,
+
+  /** XREAD and XREADGROUP return their COUNT of entries or fail. */
+  exactCounts: 15,
 } as const

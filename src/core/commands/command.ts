@@ -108,7 +108,7 @@ export interface Command {
   /** Combines the replies of the shards that a call was scattered to, in the order of the call's keys. */
   readonly gather?: (parts: readonly GatherPart[], args: readonly Bytes[]) => Reply
   /** With `preconditions`: whether these parts fill the reply, so that the remaining ones are left to the next call. */
-  readonly isPageFull?: (parts: readonly GatherPart[]) => boolean
+  readonly isPageFull?: (parts: readonly GatherPart[], args: readonly Bytes[]) => boolean
   /**
    * For a write with `gather` whose part in one shard can fail on its own: reads that fail in the same cases. Across
    * shards they run first, so that the command takes effect in all shards or in none.

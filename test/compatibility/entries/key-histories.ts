@@ -153,6 +153,14 @@ export const keyHistories: Record<string, History> = {
     write: log =>
       log.run('GETBIT b 70000000; BITFIELD b GET u8 70000000 SET u8 0 1; BITFIELD_RO b GET u8 70000000'),
   },
+  exactCounts: {
+    levels: [14, 14],
+    write(log) {
+      log.run('XGROUP CREATE x g 0 MKSTREAM')
+      for (let i = 1; i <= 4; i++) log.run(`XADD x ${i} f ${'x'.repeat(900_000)}`)
+      log.run('XREADGROUP GROUP g c COUNT 4 STREAMS x >; XREAD COUNT 4 STREAMS x 0')
+    },
+  },
   smallPages: {
     levels: [13, 14],
     write(log) {

@@ -131,6 +131,21 @@ describe('a stream key', () => {
     assert.throws(() => run(`XGROUP CREATE s ${name} 0`), rejection('TOO_LARGE'))
   })
 
+  it('returns as many entries as COUNT asks for, or fails without delivering any', () => {
+    const { shard, run } = open()
+    const value = new Uint8Array(3 * 1024 * 1024)
+    for (let id = 1; id <= 22; id++) shard.call('XADD', 's', `${id}`, 'f', value)
+    run('XGROUP CREATE s g 0')
+    const read = (line: string) => idsOf((run(line) as Plain[])[1]!)
+    assert.deepEqual(read('XREAD COUNT 3 STREAMS s 0'), ['1-0', '2-0', '3-0'])
+    assert.throws(() => run('XREAD COUNT 22 STREAMS s 0'), rejection('REPLY_TOO_LARGE'))
+    assert.throws(() => run('XREADGROUP GROUP g c COUNT 3 STREAMS s >'), rejection('REPLY_TOO_LARGE'))
+    assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s >'), ['1-0', '2-0'])
+    assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s >'), ['3-0', '4-0'])
+    assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s 0'), ['1-0', '2-0'])
+    assert.throws(() => run('XREADGROUP GROUP g c COUNT 3 STREAMS s 0'), rejection('REPLY_TOO_LARGE'))
+  })
+
   it('works with the commands for any key', () => {
     const { shard, run } = open()
     fill(shard, '{a}s', 1, 3)

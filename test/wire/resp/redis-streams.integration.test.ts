@@ -61,6 +61,24 @@ describe('stream keys on three nodes', () => {
     await cluster.stop()
   })
 
+  it('returns COUNT entries from every shard, or fails without delivering any', async () => {
+    const keys = spread('counted')
+    for (const key of keys) {
+      await write(`XGROUP CREATE ${key} g 0 MKSTREAM`)
+      for (let i = 1; i <= 3; i++) await write(`XADD ${key} ${i} f ${'x'.repeat(900_000)}`)
+    }
+    const streams = (id: string) => `STREAMS ${keys.join(' ')} ${keys.map(() => id).join(' ')}`
+    const countsOf = async (line: string) =>
+      ((await write(line)) as [string, unknown[]][]).map(([, entries]) => entries.length)
+    assert.deepEqual(await countsOf(`XREAD COUNT 3 ${streams('0')}`), [3, 3, 3, 3])
+    const tooMany = `XREADGROUP GROUP g c COUNT 3 ${streams('>')}`
+    for (const lines of [[tooMany], ['MULTI', tooMany, 'EXEC']])
+      assert.match(String(await write(...lines)), /^-ERR .*request fewer items/)
+    assert.deepEqual(await countsOf(`XREADGROUP GROUP g c COUNT 2 ${streams('>')}`), [2, 2, 2, 2])
+    assert.deepEqual(await countsOf(`XREADGROUP GROUP g c COUNT 2 ${streams('>')}`), [1, 1, 1, 1])
+    await write(`DEL ${keys.join(' ')}`)
+  })
+
   it('are read from several shards in the order of the call', async () => {
     const keys = spread('a').reverse()
     await write(...keys.flatMap(key => [`XGROUP CREATE ${key} g 0 MKSTREAM`, `XADD ${key} 1 f v`]))

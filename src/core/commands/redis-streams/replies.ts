@@ -35,10 +35,10 @@ export class ReplySpace {
   private bytes: number
   private parts: number = limits.replyElementsMax
   private readonly bytesMax: number
-  private readonly pageBytes: number
+  private readonly pageBytes: number | null
 
-  /** After the first item, the reply takes only items that keep it within `pageBytes`. */
-  constructor(itemsMax: number, bytesMax: number = limits.replyBytesMax, pageBytes = bytesMax) {
+  /** After the first item, a page takes only items that keep it within `pageBytes`. */
+  constructor(itemsMax: number, bytesMax: number = limits.replyBytesMax, pageBytes: number | null = null) {
     this.pageBytes = pageBytes
     this.bytes = this.bytesMax = bytesMax
     this.items = itemsMax
@@ -64,7 +64,7 @@ export class ReplySpace {
     const bytes = entryBytes(parts) + extraBytes
     if (this.items === 0 || bytes > this.bytes || parts.length > this.parts) return false
     const usedBytes = this.bytesMax - this.bytes
-    if (usedBytes > 0 && usedBytes + bytes > this.pageBytes) return false
+    if (this.pageBytes !== null && usedBytes > 0 && usedBytes + bytes > this.pageBytes) return false
     this.parts -= parts.length
     this.items--
     this.bytes -= bytes
@@ -73,11 +73,14 @@ export class ReplySpace {
 
   /** Throws REPLY_TOO_LARGE. */
   require(parts: readonly Bytes[], extraBytes = 0): void {
-    if (!this.take(parts, extraBytes))
-      throw new RoundhouseError('REPLY_TOO_LARGE', {
-        max: this.bytesMax,
-        hint: 'request fewer items at once',
-      })
+    if (!this.take(parts, extraBytes)) rejectReplySize(this.bytesMax)
+  }
+
+  /** Like `take` for a page, and like `require` for any other reply. */
+  admit(parts: readonly Bytes[], extraBytes = 0): boolean {
+    if (this.pageBytes !== null) return this.take(parts, extraBytes)
+    this.require(parts, extraBytes)
+    return true
   }
 
   /** Throws REPLY_TOO_LARGE. */
@@ -85,6 +88,10 @@ export class ReplySpace {
     this.require(entry.fields)
     return entryValue(entry)
   }
+}
+
+export function rejectReplySize(max: number): never {
+  throw new RoundhouseError('REPLY_TOO_LARGE', { max, hint: 'request fewer items at once' })
 }
 
 export function rejectState(words: string): never {

@@ -8,7 +8,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../../keyspace/keys.ts'
-import { limits, readLevel } from '../../keyspace/limits.ts'
+import { limits, readLevel, readLimits } from '../../keyspace/limits.ts'
 import { type Consumer, StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import { type EntryId, idText, maxId, minId, nextId, previousId } from '../../keyspace/redis-streams/ids.ts'
 import { advance } from '../../keyspace/redis-streams/progress.ts'
@@ -28,6 +28,7 @@ import {
   noArray,
   ReplySpace,
   rejectNoGroup,
+  rejectReplySize,
   shardPageBytesMax,
 } from './replies.ts'
 
@@ -39,10 +40,11 @@ export const xread = read({
   keys: 'streams',
   redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
   check: (args, _database, level) => void parseRead(args, false, level),
-  gather: (parts, args) => gather(partsOfPage(parts), args),
+  gather: (parts, args) =>
+    gather(hasCount(args, false) ? allParts(parts, readLimits.replyBytesMax) : partsOfPage(parts), args),
   run({ keys }, args) {
     const { split, positions, count } = parseRead(args, false, keys.level)
-    const space = ReplySpace.ofPage(keys)
+    const space = isExact(keys, count) ? ReplySpace.ofRead(keys) : ReplySpace.ofPage(keys)
     return replyOf(split.keys, (key, i) => {
       const stream = Stream.find(keys, key)
       const position = positions[i]!
@@ -66,16 +68,19 @@ export const xreadgroup = write({
   frees: 'later',
   elementsOf: countOption(Number.POSITIVE_INFINITY),
   check: (args, _database, level) => void parseRead(args, true, level),
-  gather,
-  // Delivered entries cannot be left out afterwards, so the next part is sent only if a full one would fit.
-  isPageFull: parts => bytesOfParts(parts) > limits.pageBytesMax - shardPageBytesMax,
+  gather: (parts, args) => gather(hasCount(args, true) ? allParts(parts, limits.replyBytesMax) : parts, args),
+  // Delivered entries cannot be left out afterwards, so the next part of a page is sent only if a full one would fit.
+  // With COUNT, the parts end early only if `gather` rejects them, which aborts the transaction of all.
+  isPageFull: (parts, args) =>
+    bytesOfParts(parts) >
+    (hasCount(args, true) ? limits.replyBytesMax : limits.pageBytesMax - shardPageBytesMax),
   preconditions(args) {
     const { split, group } = parseRead(args, true)
     return split.keys.map(key => ({ command: hasGroup.name, args: [key, group!] }))
   },
   run({ keys }, args) {
     const query = parseRead(args, true)
-    const space = ReplySpace.ofPage(keys)
+    const space = isExact(keys, query.count) ? new ReplySpace(limits.streamPageMax) : ReplySpace.ofPage(keys)
     return replyOf(query.split.keys, (key, i) => {
       const [stream, group] = groupToRead(keys, key, query.group!)
       const { consumer, events } = attend(group, query.consumer, keys.nowMs)
@@ -160,6 +165,12 @@ export function parseRead(args: readonly Bytes[], isGroup: boolean, level = read
   return { ...query, split, positions, count: query.count > 0 ? query.count : Number.POSITIVE_INFINITY }
 }
 
+const hasCount = (args: readonly Bytes[], isGroup: boolean) => Number.isFinite(parseRead(args, isGroup).count)
+
+/** A caller takes fewer entries than its COUNT for the end of the stream, so it gets them all or an error. Without COUNT it gets a page. */
+const isExact = ({ level }: Keys, count: number) =>
+  Number.isFinite(count) && level >= featureLevels.exactCounts
+
 function readPosition(arg: Bytes, isGroup: boolean, hasLastEntry: boolean): EntryId | null {
   const word = wordOf(arg)
   if (word === (isGroup ? '>' : '$')) return null
@@ -199,7 +210,7 @@ function* entriesAfter(stream: Stream, after: EntryId, count: number, space: Rep
   const from = stream.countThrough(after)
   let keyBytes = stream.name.length
   for (const entry of stream.entries(from, Math.min(stream.header.length, from + count))) {
-    if (!space.take(entry.fields, keyBytes)) return
+    if (!space.admit(entry.fields, keyBytes)) return
     keyBytes = 0
     yield entry
   }
@@ -235,7 +246,7 @@ function deliverAgain(
   const delivered = []
   for (const pending of from === null ? [] : group.pendingIn(from, maxId, consumer.name)) {
     const entry = stream.find(pending.id)
-    if (!space.take(entry?.fields ?? [])) {
+    if (!space.admit(entry?.fields ?? [])) {
       if (values.length === 0) return null
       break
     }
@@ -256,6 +267,12 @@ function bytesOf(value: RedisValue): number {
 
 const bytesOfParts = (parts: readonly GatherPart[]) =>
   parts.reduce((sum, { reply }) => sum + (reply.kind === 'nested' ? bytesOf(reply.value) : 0), 0)
+
+/** Throws REPLY_TOO_LARGE. */
+function allParts(parts: readonly GatherPart[], bytesMax: number): readonly GatherPart[] {
+  if (bytesOfParts(parts) > bytesMax) rejectReplySize(bytesMax)
+  return parts
+}
 
 /** Leaves the parts that do not fit to the next call. The first one with entries is always included. */
 function partsOfPage(parts: readonly GatherPart[]): GatherPart[] {

@@ -116,7 +116,7 @@ function* scatter(statement: Statement, name: string, shardCount: number, turn =
   // Otherwise a backlog in the first shard would fill every page, and the other shards would never be read.
   if (command.isPageFull !== undefined) groups.push(...groups.splice(0, turn % groups.length))
   for (const positions of groups) {
-    if (command.isPageFull?.(parts) === true) break
+    if (command.isPageFull?.(parts, args) === true) break
     parts.push({
       positions,
       reply: yield* send({ command: name, args: argsOfPart(command, args, positions) }),

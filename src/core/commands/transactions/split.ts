@@ -85,7 +85,7 @@ export class Split {
     this.parts.push([])
     this.isDivided = byShard.size > 1 && command.gather !== undefined && command.preconditions === undefined
     this.hasDataFlow ||= byShard.size > 1 && !this.isDivided
-    this.mayOverflow ||= byShard.size > 1 && command.gather === mergeItems
+    this.mayOverflow ||= byShard.size > 1 && (command.gather === mergeItems || command.keys === 'streams')
     return this.isDivided && args.length > limits.argumentsMax ? inIncrements(byShard) : byShard
   }
 

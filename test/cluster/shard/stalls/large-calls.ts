@@ -40,7 +40,7 @@ export const largeCalls = lines(`
 
   XADD :stream * … f# v | XADD :stream MINID 12000 * f v | XTRIM :stream MAXLEN 1 | XTRIM :stream MINID 12000
   XRANGE :stream - + | XREVRANGE :stream + - | XREAD STREAMS :stream 0 | XDEL :stream … # | XINFO STREAM :stream FULL COUNT 0
-  XREADGROUP GROUP g c STREAMS :stream 0 | XREADGROUP GROUP g c COUNT 99999 STREAMS :stream 0 | XACK :stream g … #
+  XREADGROUP GROUP g c STREAMS :stream 0 | XREADGROUP GROUP g c COUNT 10000 STREAMS :stream 0 | XACK :stream g … #
   XPENDING :stream g - + 99999 | XCLAIM :stream g d 0 … # | XAUTOCLAIM :stream g d 0 0 COUNT 99999
 `)
 
