@@ -190,4 +190,6 @@ export const featureLevels = {
 
   /** XREAD and XREADGROUP return their COUNT of entries or fail. */
   exactCounts: 15,
+  /** A group records when its Kafka members subscribed to each stream. */
+  subscriptionTimes: 15,
 } as const

@@ -107,6 +107,8 @@ export const limits = {
   kafkaStallMs: 1_000,
   /** A rebalancing group is written this often, which bounds the time that an election adds beyond its own. */
   kafkaRebalanceWriteMs: 2_000,
+  /** A Kafka client notices a new topic within this time, which is twice the default interval of its metadata requests. */
+  kafkaDiscoveryMs: 600_000,
   /** How long a Kafka group without members and offsets is retained. */
   kafkaUnusedGroupMs: 600_000,
   /** The least time between two searches for a group's expired offsets. */

@@ -146,6 +146,7 @@ export const streamHistories: Record<string, History> = {
       )
     },
   },
+  subscriptionTimes: { levels: [14, 14], write: log => void reconcile(log, 'a', 0) },
   groupAges: { levels: [13, 14], write: joinGroup },
   keptOffsets: {
     levels: [13, 14],

@@ -7,7 +7,7 @@ import type {
   ConsumerSettings,
   MemberStatus,
 } from '../../../src/core/keyspace/groups/kafka/consumer-messages.ts'
-import type { KafkaOffset } from '../../../src/core/keyspace/groups/kafka/messages.ts'
+import type { GroupAge, KafkaOffset } from '../../../src/core/keyspace/groups/kafka/messages.ts'
 import { postponementLimits } from '../../../src/core/keyspace/groups/kafka/postponed.ts'
 import { GroupStore } from '../../../src/core/keyspace/groups/store.ts'
 import { consumerTimes, limits } from '../../../src/core/keyspace/limits.ts'
@@ -397,6 +397,26 @@ describe('a large group of the Kafka consumer protocol', () => {
     members.push(join('x'), join('y'))
     assert.throws(() => join('z'), rejection('GROUP_FULL'))
     assert.deepEqual(shares(shard, members).sort(), [5, 6])
+  })
+})
+
+describe('the time at which a group has subscribed to a stream', () => {
+  const timesOf = (shard: Fixture) =>
+    new Map(shard.send<GroupAge>('OFFSETS', { streams: null, showsAge: true }).subscribed)
+  const resubscribe = (member: Member, stream: number, settings = member.settings) => {
+    member.reads = [...member.reads, { stream, partitions: 1 }]
+    member.send({ subscription: { settings, reads: member.reads, replaced: [] } })
+  }
+
+  it('is that of the join if an unchanged subscription gains the stream, and otherwise that of the change', () => {
+    const shard = new Fixture()
+    const [member] = shard.stable('a')
+    const joinedMs = timesOf(shard).get(orders)!
+    shard.wait(60_000, member)
+    resubscribe(member, 8)
+    settle(member)
+    resubscribe(member, 9, { ...member.settings, pattern: 'new.*' })
+    assert.deepEqual([...timesOf(shard).values()], [joinedMs, joinedMs, shard.nowMs])
   })
 })
 

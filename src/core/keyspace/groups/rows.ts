@@ -40,6 +40,7 @@ export const groupKeys = {
   kafkaAssignments: (name: string) => `${prefixes.group}a${name}\0`,
   consumers: (name: string) => `${prefixes.group}c${name}\0`,
   leftStreams: (name: string) => `${prefixes.group}l${name}\0`,
+  subscriptionTimes: (name: string) => `${prefixes.group}s${name}\0`,
   allPendingOffsets: `${prefixes.group}t`,
   pendingOffsets: (name: string) => `${prefixes.group}t${name}\0`,
   offsets: (incarnation: string) => prefixes.field + incarnation,

@@ -127,6 +127,7 @@ export class GroupStore {
     if (rows.get(groupKeys.kafkaGroup(name)) !== undefined) going.push(groupKeys.kafkaGroup(name))
     const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments, pendingOffsets } = groupKeys
     const ofMembers = [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments, pendingOffsets]
+    ofMembers.push(groupKeys.subscriptionTimes)
     if (row.kafka !== undefined) ofMembers.push(groupKeys.consumers)
     if (row.offsetsDueMs !== undefined) ofMembers.push(groupKeys.leftStreams)
     for (const prefix of ofMembers.map(of => of(name)))

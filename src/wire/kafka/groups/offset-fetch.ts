@@ -167,11 +167,11 @@ async function readAllOffsets(read: Read, context: RequestContext): Promise<BySt
 }
 
 /** The result has an entry for each of `streams`, even if it has no offsets. */
-function byStream({ offsets, sinceMs, reads }: AgedOffsets, streams: readonly number[]): ByStream {
-  const subscribed = new Set(reads)
+function byStream({ offsets, sinceMs, reads, subscribed }: AgedOffsets, streams: readonly number[]): ByStream {
+  const [read, times] = [new Set(reads), new Map(subscribed)]
   const entryOf = (stream: number) => ({
     partitions: new Map(),
-    reader: { sinceMs, isSubscribed: subscribed.has(stream) },
+    reader: { sinceMs: times.get(stream) ?? sinceMs, isSubscribed: read.has(stream) },
   })
   const found: ByStream = new Map(streams.map(stream => [stream, entryOf(stream)]))
   for (const { stream, partition, offset, metadata, leaderEpoch, isPending } of offsets) {

@@ -74,7 +74,7 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.ok(cluster.addresses.includes(`${coordinators[0]!.host}:${coordinators[0]!.port}`))
   })
 
-  it('start a partition that is newer than the group at its first record', async () => {
+  it('start a partition that is newer than the group\'s subscription at its first record', async () => {
     const { createdMs } = await client.streams.create('growing')
     await passed(createdMs)
     const early = new RawMember(await open(), 'early', ['growing'])
@@ -95,14 +95,23 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.equal(await late.commit(0, 0), 'NONE')
     assert.equal(await late.offsets([1, 2]), 'growing/1=-1 growing/2=-1')
 
-    await client.streams.create('sprouting')
-    const subscriber = await memberOf('early', ['sprouting', 'orders'])
-    assert.equal(await subscriber.offsets([0]), 'sprouting/0=-1 orders/0=-1')
+    // Both the topic and its second partition are newer than the group, and older than its subscription.
+    await client.streams.create('added')
+    await client.streams.change('added', { partitions: 2 })
+    await passed(Date.now())
+    const subscriber = await memberOf('early', ['added', 'sprouting'])
     assert.equal(errorName(await subscriber.join()), 'NONE')
-    assert.equal(await subscriber.offsets([0]), 'sprouting/0=0 orders/0=-1')
+    await passed(Date.now())
+    await client.streams.create('sprouting')
+    await client.streams.change('added', { partitions: 3 })
+    await until('the new topic is read', async () => {
+      assert.equal(errorName(await subscriber.join()), 'NONE')
+      return (await subscriber.offsets([0])) === 'added/0=-1 sprouting/0=0'
+    }, waitMs)
+    assert.match(await subscriber.offsets([1, 2]), /^added\/1=-1 added\/2=0 /)
     await subscriber.leave()
     await admin.call(deleteGroupsSchema, { groupsNames: ['early', 'late'] })
-    for (const name of ['growing', 'sprouting']) await client.streams.delete(name)
+    for (const name of ['growing', 'added', 'sprouting']) await client.streams.delete(name)
   })
 
   it('run pipelined commits together and in order, so that a heartbeat behind them is not late', async () => {

@@ -52,6 +52,7 @@ import {
 } from './messages.ts'
 import { checkSize, PostponedRebalances } from './postponed.ts'
 import { type Consumer, consumerRows, kafkaRows } from './rows.ts'
+import { noteSubscription } from './subscription-times.ts'
 
 export class ConsumerGroups {
   private readonly keys: Keys
@@ -290,8 +291,10 @@ export class ConsumerGroups {
     const member = members.get(consumer.id)!
     const [before, reads] = [member.reads, unionOf(subscription.reads)]
     member.reads = reads
+    const isUnchanged = old !== undefined && isSameSubscription(old, consumer)
+    noteSubscription(this.keys, this.store, name, row, reads, isUnchanged ? member.joinedMs : this.store.nowMs)
     // The catalog has changed, so it has for all members with this subscription. One rebalance then does for all of them.
-    if (old !== undefined && isSameSubscription(old, consumer) && !isEqual(before, reads))
+    if (isUnchanged && !isEqual(before, reads))
       for (const each of consumers)
         if (isSameSubscription(each, consumer) && isEqual(members.get(each.id)!.reads, before))
           members.get(each.id)!.reads = reads

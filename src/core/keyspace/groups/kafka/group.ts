@@ -18,6 +18,7 @@ import { noteLeftStreams } from '../offset-retention.ts'
 import type { GroupRow, Subscription } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import type { Assignment, KafkaGroupRow, KafkaMember, KafkaRows, Tally } from './rows.ts'
+import { noteSubscription } from './subscription-times.ts'
 
 /** A group with at most this many members has no tally. It decides how an entry is applied, so a change needs a feature level. */
 export const tallyLimits = { untalliedMembersMax: 32 } as const
@@ -61,6 +62,11 @@ export class KafkaGroup {
     this.members.set(member.id, member)
     this.rows.metadata.put(metadata, member.id)
     this.renew(member)
+  }
+
+  /** See subscription-times.ts. */
+  subscribe({ reads }: KafkaMember, sinceMs: number): void {
+    noteSubscription(this.keys, this.store, this.name, this.shared, reads, sinceMs)
   }
 
   /** The caller must rebalance, or put another member in its place. */

@@ -27,6 +27,8 @@ export function join(group: KafkaGroup, rows: KafkaRows, request: JoinRequest, n
     row.pending = [...row.pending, { id, sinceMs: nowMs, sessionMs: request.sessionMs }]
     return rejected('MEMBER_ID_REQUIRED')
   }
+  // Clients resolve their patterns themselves, so a running member that adds a new topic may have been waiting for it.
+  group.subscribe(member, isNew ? nowMs : Math.max(member.joinedMs, nowMs - limits.kafkaDiscoveryMs))
   const metadata = request.protocols.map(each => each.metadata)
   if (old === undefined) {
     row.protocolType = request.protocolType

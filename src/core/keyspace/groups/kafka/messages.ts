@@ -158,6 +158,8 @@ export interface GroupAge {
   readonly sinceMs: number | null
   /** The requested streams that its members read. */
   readonly reads: readonly number[]
+  /** Since when it has wanted them, where that is recorded (subscription-times.ts). The previous release omits this. */
+  readonly subscribed?: readonly (readonly [stream: number, ms: number])[]
 }
 
 export interface AgedOffsets extends GroupAge {

@@ -25,6 +25,7 @@ import {
   kafkaRows,
   noAssignment,
   pendingRows,
+  subscriptionTimeRows,
 } from './rows.ts'
 
 export class KafkaGroupReads {
@@ -120,8 +121,13 @@ export class KafkaGroupReads {
   age(group: Bytes, streams: readonly number[] | null): GroupAge {
     const shared = this.store.load(toLatin1(group))
     const wanted = streams && new Set(streams)
-    const reads = (shared?.streams ?? []).map(({ stream }) => stream)
-    return { sinceMs: shared?.sinceMs ?? null, reads: reads.filter(stream => wanted?.has(stream) !== false) }
+    const isWanted = (stream: number) => wanted?.has(stream) !== false
+    const times = subscriptionTimeRows(this.keys.rows, toLatin1(group)).get() ?? []
+    return {
+      sinceMs: shared?.sinceMs ?? null,
+      reads: (shared?.streams ?? []).map(({ stream }) => stream).filter(isWanted),
+      subscribed: times.filter(([stream]) => isWanted(stream)),
+    }
   }
 
   /** Like Kafka, it shows the protocol, metadata and assignments only of a stable group. */

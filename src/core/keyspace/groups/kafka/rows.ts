@@ -16,6 +16,7 @@ import { groupKeys, type OffsetRow, type Partition, type Subscription } from '..
  *  'o' 't' name 0 producer   its PendingOffsets, from feature level 11
  *  'o' 'c' name 0 member     Consumer, from feature level 12
  *  'o' 'l' name 0            when the group stopped reading each stream, from feature level 12 and in any protocol
+ *  'o' 's' name 0            when the group subscribed to each stream, from feature level 15
  * ```
  * The values are JSON, with the clients' opaque bytes in base64. Metadata and assignments can be large, so they have rows
  * of their own, which heartbeats and commits do not read.
@@ -199,6 +200,13 @@ export function leftStreamRows(
   name: string,
 ): JsonRows<(readonly [stream: number, ms: number])[]> {
   return new JsonRows(rows, groupKeys.leftStreams(name))
+}
+
+export function subscriptionTimeRows(
+  rows: RowStore,
+  name: string,
+): JsonRows<(readonly [stream: number, ms: number])[]> {
+  return new JsonRows(rows, groupKeys.subscriptionTimes(name))
 }
 
 export type KafkaRows = ReturnType<typeof kafkaRows>
