@@ -27,6 +27,8 @@ export interface ActiveCall {
 /** Work without an end of its own, such as a watch. */
 export interface Closer {
   close(): unknown
+  /** Makes `close` stop waiting for the application. */
+  destroy?(): void
   /** True for a lock, which must outlast the pending calls that it protects. */
   readonly isLast?: boolean
 }

@@ -253,6 +253,7 @@ export class Engine {
   destroy(): Promise<void> {
     this.isDestroyed = true
     const closed = this.close()
+    for (const watch of this.watches) watch.destroy?.()
     for (const call of [...this.calls]) this.fail(call, destroyedError(call))
     for (const call of [...this.activeCalls]) call.destroy()
     this.operations.stop()

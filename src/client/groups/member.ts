@@ -196,8 +196,8 @@ export class GroupMember {
       access: name === 'OFFSETS' || name === 'DESCRIBE' ? 'read' : 'write',
       isStale: false,
       isOrdered: false,
-      signal: name === 'LEAVE' || name === 'COMMIT' ? null : signal,
-      // The final commit and LEAVE are sent while the client closes.
+      signal: name === 'LEAVE' || name === 'COMMIT' || name === 'HEARTBEAT' ? null : signal,
+      // The last heartbeats, the final commit and LEAVE are sent while the client closes.
       isCleanup: true,
     })
     return response

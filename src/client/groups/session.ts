@@ -41,6 +41,8 @@ export class GroupSession {
   private commits: Promise<unknown> = Promise.resolve()
   private beating: NodeJS.Timeout | undefined
   private watching: NodeJS.Timeout | undefined
+  /** Heartbeats and the limit on processing continue until then, also while a closed consumer finishes its last delivery. */
+  private isLeaving = false
   private hasLeft = false
 
   /** The sources must have been looked up. */
@@ -57,6 +59,11 @@ export class GroupSession {
   /** True if `settle` must run before the next delivery. */
   get isUnsettled(): boolean {
     return this.pending !== null || this.received.length > 0
+  }
+
+  /** False once the member has lost its partitions, until it has joined again. */
+  get isMember(): boolean {
+    return this.pending !== 'out'
   }
 
   async join(): Promise<void> {
@@ -133,10 +140,11 @@ export class GroupSession {
 
   /** `mayCommit` is false if it is unknown whether the last records were processed. */
   async leave(mayCommit: boolean): Promise<void> {
+    this.isLeaving = true
     clearTimeout(this.beating)
     clearTimeout(this.watching)
     await this.turns
-    const isMember = this.pending !== 'out'
+    const { isMember } = this
     const owned = this.shares(() => true)
     // The member leaves even if the callback fails, so that its partitions do not stay blocked.
     if (mayCommit && isMember) await this.inTurn(() => this.revoke(owned))
@@ -153,7 +161,7 @@ export class GroupSession {
   // --- Heartbeats -------------------------------------------------------------------------------------------------------
 
   private beatSoon(): void {
-    if (this.context.isClosed()) return
+    if (this.isLeaving) return
     this.beating = setTimeout(
       () => void this.inTurn(() => this.beat()).then(() => this.beatSoon()),
       heartbeatMs,
@@ -163,7 +171,7 @@ export class GroupSession {
   /** Commits, sends a heartbeat and receives the current assignment. */
   private async beat(): Promise<void> {
     const { member, context } = this
-    if (context.isClosed() || this.pending === 'out') return
+    if (this.isLeaving || this.pending === 'out') return
     try {
       await this.autoCommit()
       const response = await member.beat()
@@ -179,14 +187,14 @@ export class GroupSession {
 
   /** One timer serves all deliveries: it sleeps until the current one could be overdue. */
   private watchProcessing(): void {
-    const { processingMsMax, context } = this
-    if (context.isClosed() || processingMsMax === Number.POSITIVE_INFINITY) return
+    const { processingMsMax } = this
+    if (this.isLeaving || processingMsMax === Number.POSITIVE_INFINITY) return
     const leftMs = () =>
       this.busySinceMs === null || this.pending === 'out'
         ? processingMsMax
         : this.busySinceMs + processingMsMax - performance.now()
     const check = async () => {
-      if (leftMs() <= 0 && !context.isClosed()) await this.resign()
+      if (leftMs() <= 0 && !this.isLeaving) await this.resign()
     }
     this.watching = setTimeout(
       () => void this.inTurn(check).then(() => this.watchProcessing()),
@@ -318,6 +326,8 @@ export class GroupSession {
   private async autoCommit(): Promise<void> {
     if (this.context.requested.autoCommit === false) return
     await this.afterCommits(async () => {
+      // The abort may have cut the last delivery short.
+      if (this.context.signal?.aborted === true) return
       const moved = this.sources.flatMap(({ id: streamId, cursors }) =>
         [...cursors.values()]
           .filter(({ processed, committed }) => processed !== null && processed !== committed)

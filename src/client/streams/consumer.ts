@@ -16,6 +16,7 @@ import { Pause } from '../../base/lib/clock.ts'
 import type { AtomicCommand } from '../commands/atomic.ts'
 import type { Decode } from '../commands/reply.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
+import type { Closer } from '../core/engine-options.ts'
 import { integer, optionsOf } from '../core/options.ts'
 import { type Committable, isRecords, offsetsToCommit, type RecordPosition } from '../groups/commit.ts'
 import { GroupSession, heartbeatMs } from '../groups/session.ts'
@@ -35,8 +36,6 @@ import { readRecord, type StreamRecord } from './record.ts'
 import { type ConsumerContext, range, Source } from './source.ts'
 
 const name = 'CONSUME'
-/** How long closing waits for the loop to finish its current delivery. */
-const lastRecordMsMax = 1_000
 /** The pause before a rebalance that has failed is tried again. */
 const retryMs = 100
 /** How often a consumer that follows a stream checks it for added partitions. */
@@ -80,6 +79,14 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   /** What the loop is processing, and the wait of `close` for that. */
   private inHand: Delivery | null = null
   private readonly finishing = new Pause()
+  private isAbandoned = false
+  private readonly closer: Closer = {
+    close: () => this.close(),
+    destroy: () => {
+      this.isAbandoned = true
+      this.wake()
+    },
+  }
   /** The seeks in progress, which run in the order of their calls. It never rejects. */
   private seeking: Promise<unknown> | null = null
 
@@ -208,7 +215,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     return moves.length === 0 ? null : this.session!.member.moveCommand(moves)
   }
 
-  /** In a group, resolves after the final commit, once the member has left. */
+  /**
+   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. Inside the loop, use `break`,
+   * because a loop that awaits this waits for itself until `processingTimeout`.
+   */
   close(): Promise<void> {
     this.closed ??= this.end()
     return this.closed
@@ -267,6 +277,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private wake(): void {
     this.isWoken = true
     this.idle.wake()
+    this.finishing.wake()
   }
 
   private endDelivery(): void {
@@ -319,7 +330,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const { engine, signal, requested } = this.context
     const { partition, group } = requested
     const sources = [...this.sources.values()]
-    if (this.closed !== null || !engine.watching(this))
+    if (this.closed !== null || !engine.watching(this.closer))
       throw rejectionOf(name, 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
     if (partition !== undefined) return void (await Promise.all(sources.map(each => each.open([partition]))))
@@ -339,10 +350,12 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.wake()
     signal?.removeEventListener('abort', this.onAbort)
     if (this.session !== null) {
-      if (this.inHand !== null) await this.finishing.wait(lastRecordMsMax)
+      // Another member would process the same records meanwhile. The session ends this wait after `processingTimeout`.
+      while (this.inHand !== null && this.session.isMember && !this.isAbandoned)
+        await this.finishing.wait(Number.POSITIVE_INFINITY)
       await this.session.leave(signal?.aborted !== true)
     }
-    engine.unwatch(this)
+    engine.unwatch(this.closer)
   }
 
   private growSoon(): void {

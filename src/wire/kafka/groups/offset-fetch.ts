@@ -167,7 +167,10 @@ async function readAllOffsets(read: Read, context: RequestContext): Promise<BySt
 }
 
 /** The result has an entry for each of `streams`, even if it has no offsets. */
-function byStream({ offsets, sinceMs, reads, subscribed }: AgedOffsets, streams: readonly number[]): ByStream {
+function byStream(
+  { offsets, sinceMs, reads, subscribed }: AgedOffsets,
+  streams: readonly number[],
+): ByStream {
   const [read, times] = [new Set(reads), new Map(subscribed)]
   const entryOf = (stream: number) => ({
     partitions: new Map(),

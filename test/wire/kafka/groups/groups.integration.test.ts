@@ -74,7 +74,7 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.ok(cluster.addresses.includes(`${coordinators[0]!.host}:${coordinators[0]!.port}`))
   })
 
-  it('start a partition that is newer than the group\'s subscription at its first record', async () => {
+  it("start a partition that is newer than the group's subscription at its first record", async () => {
     const { createdMs } = await client.streams.create('growing')
     await passed(createdMs)
     const early = new RawMember(await open(), 'early', ['growing'])
@@ -104,10 +104,14 @@ describe('the group APIs of the Kafka protocol', () => {
     await passed(Date.now())
     await client.streams.create('sprouting')
     await client.streams.change('added', { partitions: 3 })
-    await until('the new topic is read', async () => {
-      assert.equal(errorName(await subscriber.join()), 'NONE')
-      return (await subscriber.offsets([0])) === 'added/0=-1 sprouting/0=0'
-    }, waitMs)
+    await until(
+      'the new topic is read',
+      async () => {
+        assert.equal(errorName(await subscriber.join()), 'NONE')
+        return (await subscriber.offsets([0])) === 'added/0=-1 sprouting/0=0'
+      },
+      waitMs,
+    )
     assert.match(await subscriber.offsets([1, 2]), /^added\/1=-1 added\/2=0 /)
     await subscriber.leave()
     await admin.call(deleteGroupsSchema, { groupsNames: ['early', 'late'] })

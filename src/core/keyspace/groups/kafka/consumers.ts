@@ -292,7 +292,14 @@ export class ConsumerGroups {
     const [before, reads] = [member.reads, unionOf(subscription.reads)]
     member.reads = reads
     const isUnchanged = old !== undefined && isSameSubscription(old, consumer)
-    noteSubscription(this.keys, this.store, name, row, reads, isUnchanged ? member.joinedMs : this.store.nowMs)
+    noteSubscription(
+      this.keys,
+      this.store,
+      name,
+      row,
+      reads,
+      isUnchanged ? member.joinedMs : this.store.nowMs,
+    )
     // The catalog has changed, so it has for all members with this subscription. One rebalance then does for all of them.
     if (isUnchanged && !isEqual(before, reads))
       for (const each of consumers)
