@@ -7,12 +7,13 @@ import type { WriteTarget } from './write-back.ts'
 
 const rangeErrors = ['OFFSET_OUT_OF_RANGE', 'NO_SUCH_PARTITION', 'NO_SUCH_STREAM'] as const
 
-/** Writes the offsets of a group's line with commands. Returns those that were lowered to `ends`. */
+/** Writes the offsets of a group's line with commands. Returns those that were lowered to `ends`. `isForced` evicts members. */
 export async function restoreGroup(
   { group, offsets }: GroupLine,
   target: Pick<WriteTarget, 'run'>,
   ids: ReadonlyMap<string, number>,
   ends: ReadonlyMap<string, number> | null,
+  isForced = true,
 ): Promise<Skipped[]> {
   const name = typeof group === 'string' ? Buffer.from(group) : Buffer.from(group.base64, 'base64')
   const lowered: Skipped[] = []
@@ -29,7 +30,8 @@ export async function restoreGroup(
   )
   for (const batch of batchesOf(restored, offsetsPerCallMax)) {
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
-    const reset = (...words: string[]) => target.run('GROUP.RESET', [name, 'FORCE', ...words, ...args])
+    const reset = (...words: string[]) =>
+      target.run('GROUP.RESET', [name, ...(isForced ? ['FORCE'] : []), ...words, ...args])
     // A copy keeps an offset that retention has overtaken, so that the consumers learn of the gap, or that a mirror has yet to
     // reach. A node of the previous release checks no range, and does not know the word.
     await reset().catch(error =>

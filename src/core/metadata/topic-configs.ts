@@ -58,6 +58,11 @@ export function usesAppendTime({ configs }: Configured): boolean {
   return configs?.['message.timestamp.type'] === 'LogAppendTime'
 }
 
+/** Whether a position in time refers to the producers' timestamps. The default of Kafka's config does not count. */
+export function usesCreateTime({ configs }: Configured): boolean {
+  return configs?.['message.timestamp.type'] === 'CreateTime'
+}
+
 /** The limit of a Kafka producer's batch as it is sent. Null if the stream has none of its own. */
 export function messageBytesMaxOf({ configs }: Configured): number | null {
   const bytes = Number(configs?.['max.message.bytes'])

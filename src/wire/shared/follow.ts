@@ -5,6 +5,7 @@ import type { TurnBudget } from '../../base/lib/turn-budget.ts'
 import type { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { offsetAt, type ReadRecords, type StreamService } from '../../cluster/node/streams/ports.ts'
 import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
+import { usesCreateTime } from '../../core/metadata/topic-configs.ts'
 import type { PacedRead } from './read-budget.ts'
 
 export type Position =
@@ -27,8 +28,13 @@ export async function startOf(
       return (await streams.rangeOf(location)).start
     case 'latest':
       return (await streams.rangeOf(location)).visibleEnd
-    case 'time':
-      return streams.seek(location, position.timestampMs)
+    case 'time': {
+      if (!usesCreateTime(streams.known(location.id) ?? {}))
+        return streams.seek(location, position.timestampMs)
+      // The end is read first, so that a record that arrives during the search is not skipped.
+      const { end } = await streams.rangeOf(location)
+      return (await streams.search(location, position.timestampMs))?.offset ?? end
+    }
     // An offset that retention has overtaken is returned as it is, so that the reader learns of the gap.
     case 'committed':
       return (await position.offsetOf(location)) ?? (await streams.rangeOf(location)).start

@@ -2,18 +2,19 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { FenceLine } from '../../format/lines.ts'
 import type { Filter } from '../../restore/filter.ts'
-import type { Difference } from '../source.ts'
+import type { Difference, Retry } from '../source.ts'
 import { howOf, paired, streamDifferences } from '../streams/compare.ts'
 import type { Sides } from '../streams/ports.ts'
 import { readerOf } from '../streams/reads.ts'
 import { fencesOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
 
-export async function* differences(sides: Sides, filter: Filter): AsyncGenerator<Difference> {
+export async function* differences(sides: Sides, filter: Filter, retry: Retry): AsyncGenerator<Difference> {
   const { source, target } = sides
   const fences = await fencesOf(target)
   yield* streamDifferences({
     from: readerOf(source),
     target,
+    retry,
     isSelected: name => filter.stream(name) !== null,
     isFenced: name => fences.some(({ events }) => events === name),
   })

@@ -24,7 +24,7 @@ import type { Amounts } from '../../progress.ts'
 import { type RestoreTarget, restore } from '../../restore/restore.ts'
 import { isReserved } from '../follow/ledger.ts'
 import { namesIn } from '../streams/context.ts'
-import { catalogOf, groupsOf } from '../streams/reads.ts'
+import { OwnWrites } from '../streams/own-writes.ts'
 import { streamEntry } from '../streams/streams-copy.ts'
 import type { Context } from './context.ts'
 import { type Position, parsePosition, positionText } from './position.ts'
@@ -110,15 +110,7 @@ export async function copyFirst(
     onProgress,
   } as const
   const { skipped } = await restore(directoryStorage(directory), uncompacted, restoring, options)
-  const names = new Set(selection.streams)
-  const groups = await groupsOf(
-    target,
-    (await catalogOf(target)).streams.filter(({ name }) => names.has(name)),
-  )
-  await ledger.add(
-    'groups',
-    Array.from(groups.keys(), name => Buffer.from(name, 'latin1')),
-  )
+  await (await OwnWrites.load(ledger)).adopt(target, selection.streams)
   await rm(directory, { recursive: true, force: true })
   // An offset that was lowered is written again by the first wave.
   const lost = skipped.filter(({ what }) => !what.startsWith('group '))

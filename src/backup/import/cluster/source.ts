@@ -14,11 +14,11 @@ import type { Filter } from '../../restore/filter.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import type { VanishedRule } from '../follow/vanished.ts'
-import type { Changes, Difference, KeyReader, Source, Subscription } from '../source.ts'
+import type { Changes, Difference, KeyReader, Retry, Source, Subscription } from '../source.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
-import { callsMax, catalogOf, groupsOf, isWritten, readerOf } from '../streams/reads.ts'
+import { callsMax, catalogOf, readerOf, writtenStreams } from '../streams/reads.ts'
 import { checkRights } from '../streams/rights.ts'
-import { StreamsCopy, streamEntry } from '../streams/streams-copy.ts'
+import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import { differences } from './compare.ts'
 import type { Context } from './context.ts'
 import { Feed, milestoneOf } from './feed.ts'
@@ -73,11 +73,9 @@ export class ClusterSource implements Source {
 
   async otherData(): Promise<string[]> {
     const { target, filter } = this.options
-    const { streams, auditStream } = await catalogOf(target)
-    const selected = streams.filter(({ name }) => name !== auditStream && filter.stream(name) !== null)
-    const written = await inParallel(selected, callsMax.wide, ({ name }) => isWritten(target, name))
+    const written = await writtenStreams(target, name => filter.stream(name) !== null)
     return [
-      ...(written.includes(true) ? ['streams with records'] : []),
+      ...(written.length > 0 ? ['streams with records'] : []),
       ...(filter.hasAllKeys && (await namespacesOf(target)).size > 0 ? ['geo objects'] : []),
     ]
   }
@@ -90,27 +88,22 @@ export class ClusterSource implements Source {
     return (await namespacesOf(this.options.source)).size > 0
   }
 
-  async *otherDifferences(): AsyncGenerator<Difference> {
+  async *otherDifferences(retry: Retry): AsyncGenerator<Difference> {
     await this.checkBoth()
-    yield* differences(this.options, this.options.filter)
+    yield* differences(this.options, this.options.filter, retry)
   }
 
   async release(): Promise<void> {
     const { source, ledgerOf } = this.options
     await this.checkSource()
     const ledger = ledgerOf(this.name)
-    const { streams } = await catalogOf(source)
-    const present = {
-      streams: new Set(streams.map(each => Buffer.from(streamEntry(each)).toString('latin1'))),
-      groups: await groupsOf(source, streams),
-      fences: new Set((await fencesOf(source)).map(each => fenceEntry(each).toString('latin1'))),
-    }
-    for (const [space, names] of Object.entries(present))
-      for await (const page of ledger.pages(space))
-        await ledger.remove(
-          space,
-          page.filter(name => !names.has(name.toString('latin1'))),
-        )
+    await releaseStreams(readerOf(source), ledger)
+    const fences = new Set((await fencesOf(source)).map(each => fenceEntry(each).toString('latin1')))
+    for await (const page of ledger.pages('fences'))
+      await ledger.remove(
+        'fences',
+        page.filter(name => !fences.has(name.toString('latin1'))),
+      )
     for await (const page of ledger.pages('geo'))
       await ledger.remove('geo', await missingObjects(source, page))
   }
@@ -152,6 +145,8 @@ export class ClusterSource implements Source {
       signal,
       failures,
       ledger: ledgerOf(this.name),
+      onCopied: changes.copied,
+      onKept: text => this.notes.add(text),
     }
     const now = await this.positionNow(signal)
     // A selection is read from the source directly, since a backup would have everything.

@@ -35,6 +35,8 @@ const versionsUsed: Readonly<Record<string, readonly [min: number, max: number]>
   ListOffsets: [2, 7],
   Fetch: [4, 12],
   OffsetFetch: [2, 7],
+  ListGroups: [0, 5],
+  SaslAuthenticate: saslAuthenticateSchema.versions,
 }
 
 interface Pending {
@@ -122,8 +124,13 @@ export class KafkaConnection {
     const { minVersion = 0, maxVersion = -1 } = this.versions.get(key) ?? {}
     const version = Math.min(max, maxVersion)
     if (version >= Math.max(min, minVersion)) return version
-    const why = `it supports none of the versions ${min} to ${max} of ${name}; the import needs Kafka 1.1 or later`
-    throw new RoundhouseError('IMPORT', { source: this.address, why })
+    const why = `it supports none of the versions ${min} to ${max} of ${name}`
+    // The other requests only show what cannot be copied, so the rest can continue without them.
+    if (!(name in versionsUsed)) throw new RemoteError('MIRROR', `${this.address} cannot be checked: ${why}`)
+    throw new RoundhouseError('IMPORT', {
+      source: this.address,
+      why: `${why}; the import needs Kafka 1.1 or later`,
+    })
   }
 
   private async logIn(login: Login): Promise<void> {

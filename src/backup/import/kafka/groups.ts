@@ -5,71 +5,101 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { checkGroup } from '../../../core/commands/shared/groups.ts'
 import { largeGroupLimits, limits } from '../../../core/keyspace/limits.ts'
 import { errorCodes } from '../../../wire/kafka/errors.ts'
-import { listGroupsSchema, offsetFetchSchema } from '../../../wire/kafka/groups/schemas.ts'
-import { metadataSchema } from '../../../wire/kafka/topics/metadata.ts'
+import { decodeSubscription } from '../../../wire/kafka/groups/consumer-protocol.ts'
+import {
+  describeGroupsSchema,
+  describeShareGroupOffsetsSchema,
+  listGroupsSchema,
+  offsetFetchSchema,
+} from '../../../wire/kafka/groups/schemas.ts'
 import type { Failures } from '../failures.ts'
-import type { Offsets } from '../streams/ports.ts'
+import type { Offset, Offsets } from '../streams/ports.ts'
 import { callsMax } from '../streams/reads.ts'
 import type { Brokers } from './brokers.ts'
 import { checked } from './errors.ts'
-
-export interface Group {
-  readonly name: Buffer
-  readonly offsets: Offsets
-  /** It is false before Kafka 2.6, which does not list the state. */
-  readonly hasMembers: boolean
-}
+import { hiddenAmong } from './hidden.ts'
 
 const offsetsTopic = '__consumer_offsets'
 
-/** Returns the groups that have offsets in these topics. */
-export async function groupsOf(
-  brokers: Brokers,
-  topics: ReadonlySet<string>,
-  failures: Failures,
-): Promise<Group[]> {
-  if (topics.size === 0) return []
+async function listGroups(brokers: Brokers) {
   await requireCoordinators(brokers)
   const lists = await inParallel(brokers.metadata.brokers, callsMax.wide, async ({ nodeId }) =>
     checked(await brokers.call(nodeId, listGroupsSchema, {}), 'list the groups').groups.map(each => ({
       ...each,
       nodeId,
+      name: Buffer.from(each.groupId),
+      isShare: each.groupType.toLowerCase() === 'share',
     })),
   )
-  const groups = await inParallel(
-    lists.flat(),
-    callsMax.narrow,
-    ({ groupId, groupState, groupType, nodeId }) => {
-      const name = Buffer.from(groupId)
-      return failures.attempt(`group ${quote(name)}`, async () => {
-        const action = `read the offsets of ${groupId}`
-        if (groupType.toLowerCase() === 'share')
-          throw new RemoteError('MIRROR', 'it is a share group, which Roundhouse does not support')
-        const response = checked(await brokers.call(nodeId, offsetFetchSchema, { groupId }), action)
-        const offsets = response.topics
-          .filter(topic => topics.has(topic.name))
-          .flatMap(({ name: stream, partitions }) =>
-            partitions.flatMap(each => {
-              const { partitionIndex: partition, committedOffset: offset, metadata } = checked(each, action)
-              // The epoch counts Kafka's leaders. A client that kept it would take our metadata for outdated.
-              const committed = {
-                stream,
-                partition,
-                offset,
-                metadata: metadata ?? '',
-                leader_epoch: undefined,
-              }
-              return offset < 0 ? [] : [[`${stream}/${partition}`, committed] as const]
-            }),
-          )
-        const hasMembers = !['', 'Empty', 'Dead'].includes(groupState)
-        const group = { name, offsets: new Map(offsets), hasMembers }
-        if (offsets.length > 0) requireStorable(group)
-        return group
-      })
-    },
+  return lists.flat()
+}
+
+/** See `StreamReader.groups`. */
+export async function groupsOf(
+  brokers: Brokers,
+  topics: ReadonlySet<string>,
+  failures: Failures,
+): Promise<Map<string, Offsets>> {
+  const groups = new Map<string, Offsets>()
+  const listed = topics.size === 0 ? [] : await listGroups(brokers)
+  await inParallel(listed, callsMax.narrow, ({ groupId, name, isShare, nodeId }) =>
+    failures.attempt(`group ${quote(name)}`, async () => {
+      const action = `read the offsets of ${groupId}`
+      if (isShare) {
+        const response = await brokers.call(nodeId, describeShareGroupOffsetsSchema, {
+          groups: [{ groupId }],
+        })
+        const read = checked(response.groups[0], action).topics.find(topic => topics.has(topic.name))
+        if (read === undefined) return
+        throw new RemoteError(
+          'MIRROR',
+          `it is a share group of ${read.name}, and Roundhouse has no share groups`,
+        )
+      }
+      const response = checked(await brokers.call(nodeId, offsetFetchSchema, { groupId }), action)
+      const offsets = new Map<string, Offset>()
+      for (const { name: stream, partitions } of response.topics.filter(topic => topics.has(topic.name)))
+        for (const each of partitions) {
+          const { partitionIndex: partition, committedOffset: offset, metadata } = checked(each, action)
+          // The epoch counts Kafka's leaders. A client that kept it would take our metadata for outdated.
+          const committed = { stream, partition, offset, metadata: metadata ?? '', leader_epoch: undefined }
+          if (offset >= 0) offsets.set(`${stream}/${partition}`, committed)
+        }
+      if (offsets.size === 0) return
+      requireStorable(name, offsets)
+      groups.set(name.toString('latin1'), offsets)
+    }),
   )
-  return groups.flatMap(group => (group?.offsets.size ? [group] : []))
+  return groups
+}
+
+/** See `StreamReader.activeGroups`. `known` has the groups with offsets in these topics. */
+export async function activeGroupsOf(
+  brokers: Brokers,
+  topics: ReadonlySet<string>,
+  known: ReadonlyMap<string, Offsets>,
+): Promise<string[]> {
+  const listed = (await listGroups(brokers)).filter(
+    ({ groupState }) => !['Empty', 'Dead'].includes(groupState),
+  )
+  const names = await inParallel(listed, callsMax.narrow, async ({ groupId, name, nodeId, groupType }) => {
+    const key = name.toString('latin1')
+    // Only the classic protocol shows its subscriptions in this response, and not during a rebalance.
+    if (!['', 'classic'].includes(groupType.toLowerCase())) return known.has(key) ? [key] : []
+    const [group] = (await brokers.call(nodeId, describeGroupsSchema, { groups: [groupId] })).groups
+    // A group that the user may not describe has already failed, and one that is gone has no members.
+    const isUnreadable = [errorCodes.GROUP_AUTHORIZATION_FAILED, errorCodes.GROUP_ID_NOT_FOUND].some(
+      code => code === group?.errorCode,
+    )
+    const members = isUnreadable ? [] : checked(group, `describe ${groupId}`).members
+    const subscriptions = members.map(({ memberMetadata }) => decodeSubscription(memberMetadata))
+    return subscriptions.some(read =>
+      read.length === 0 ? known.has(key) : read.some(each => topics.has(each)),
+    )
+      ? [key]
+      : []
+  })
+  return names.flat()
 }
 
 /** No broker lists the groups whose coordinator is down, and they would seem to be deleted. Throws NOT_READY. */
@@ -80,11 +110,7 @@ async function requireCoordinators(brokers: Brokers): Promise<void> {
   if (partitions !== undefined) return
   const replicas = new Set(topics.flatMap(topic => topic.partitions.flatMap(each => each.replicaNodes)))
   const down = [...replicas].find(id => !live.some(({ nodeId }) => nodeId === id))
-  if (down === undefined) return
-  // The list of all topics does not distinguish a hidden topic from one that does not exist.
-  const request = { topics: [{ name: offsetsTopic }], allowAutoTopicCreation: false }
-  const [named] = (await brokers.callAny(metadataSchema, request)).topics
-  if (named?.errorCode !== errorCodes.TOPIC_AUTHORIZATION_FAILED) return
+  if (down === undefined || (await hiddenAmong(brokers, [offsetsTopic])).length === 0) return
   throw new RemoteError(
     'NOT_READY',
     `broker ${down} of the source is down, and may be the coordinator of groups; start it, or allow the user to describe ${offsetsTopic}`,
@@ -92,7 +118,7 @@ async function requireCoordinators(brokers: Brokers): Promise<void> {
 }
 
 /** Finds what the destination would reject, so that a dry run names it. Throws MIRROR, TOO_LARGE, INVALID_ARGUMENT. */
-function requireStorable({ name, offsets }: Group): void {
+function requireStorable(name: Buffer, offsets: Offsets): void {
   const rejection = (why: string) =>
     new RemoteError('MIRROR', `${why}; change or delete the group at the source`)
   // Old clients commit under the empty name by default.

@@ -18,6 +18,7 @@ import {
   batchAttributes,
   batchMagic,
 } from '../../../wire/kafka/records/batch-format.ts'
+import { copyFaultOf } from '../../../wire/kafka/records/decode-batch.ts'
 import type { KafkaBatch, Page, Position } from '../streams/ports.ts'
 
 export interface AbortedTransaction {
@@ -42,8 +43,16 @@ const rejection = ({ stream, partition }: Position, offset: number, why: string)
 const has = (batch: Buffer, attribute: number) => (batch.readInt16BE(batchAt.attributes) & attribute) !== 0
 const countOf = (batch: Buffer) => batch.readInt32BE(batchAt.count)
 
-/** `at` is what was fetched. The page ends there if `fetched` has no whole batch. Throws MIRROR, also from `records`. */
-export function pageOf(fetched: Buffer, aborted: readonly AbortedTransaction[], at: Position): Page {
+/**
+ * `at` is what was fetched. The page ends there if `fetched` has no whole batch. A record loses a timestamp that cannot be stored, such
+ * as one in nanoseconds, and is passed to `onInvalidTime`. Throws MIRROR, also from `records`.
+ */
+export function pageOf(
+  fetched: Buffer,
+  aborted: readonly AbortedTransaction[],
+  at: Position,
+  onInvalidTime?: (offset: number) => void,
+): Page {
   const ahead = aborted.toSorted((a, b) => b.firstOffset - a.firstOffset)
   /** The producers whose current transaction is aborted. */
   const aborting = new Set<number>()
@@ -72,7 +81,8 @@ export function pageOf(fetched: Buffer, aborted: readonly AbortedTransaction[], 
     *records(skipTo = 0) {
       for (const batch of committed)
         if (batch.to > skipTo)
-          for (const record of recordsIn(batch, at)) if (record.offset >= at.offset) yield record
+          for (const record of recordsIn(batch, at, onInvalidTime))
+            if (record.offset >= at.offset) yield record
     },
   }
 }
@@ -114,21 +124,27 @@ function isAbortMarker(batch: KafkaBatch, at: Position): boolean {
 const bufferOf = ({ buffer, byteOffset, length }: Bytes) => Buffer.from(buffer, byteOffset, length)
 const isText = (bytes: Bytes, from: number, to: number) => isUtf8(bytes.subarray(from, to))
 
-function* recordsIn({ bytes, from, to }: KafkaBatch, at: Position): Generator<Record> {
+function* recordsIn(
+  { bytes, from, to }: KafkaBatch,
+  at: Position,
+  onInvalidTime?: (offset: number) => void,
+): Generator<Record> {
   const appendMs = appendTimeOf(bytes)
-  const baseMs = Number(bytes.readBigInt64BE(batchAt.baseTimestamp))
+  const base = bytes.readBigInt64BE(batchAt.baseTimestamp)
   const count = countOf(bytes)
   if (count === 0) return
   try {
     const walk = new BatchWalk(contentsOf(bytes), null, isText)
     for (let left = count, due = from; left > 0; left--) {
+      // The sum must be exact, because a valid timestamp can be the difference of two large numbers.
+      const timeMs = appendMs ?? Number(BigInt.asIntN(64, base + walk.peekTimestampDelta()))
       walk.next()
-      const [offset, timeMs] = [from + walk.offsetDelta, appendMs ?? baseMs + walk.timestampDelta]
+      const offset = from + walk.offsetDelta
       if (offset < due || offset >= to) throw new Malformed(`a record has the offset ${offset}`)
-      if (timeMs < noTimestamp || timeMs > producerTimestampMsMax)
-        throw new Malformed(
-          `record ${offset} has the timestamp ${timeMs}: expected 0 to ${producerTimestampMsMax}`,
-        )
+      const fault = copyFaultOf(walk)
+      if (fault !== null) throw new Malformed(`record ${offset} ${fault}`)
+      const hasTime = timeMs >= 0 && timeMs <= producerTimestampMsMax
+      if (!hasTime && timeMs !== noTimestamp) onInvalidTime?.(offset)
       due = offset + 1
       const encoded = Buffer.allocUnsafe(walk.size)
       walk.write(encoded, 0)
@@ -140,8 +156,8 @@ function* recordsIn({ bytes, from, to }: KafkaBatch, at: Position): Generator<Re
         isNull,
         headers: headers.map(header => ({ ...header, value: bufferOf(header.value) })),
         // Kafka deletes whole segments by their newest timestamp, so a record's own must not decide its retention here.
-        timestampMs: BigInt(Math.max(0, appendMs ?? 0)),
-        producerTimestampMs: timeMs === noTimestamp ? undefined : BigInt(timeMs),
+        timestampMs: BigInt(hasTime ? (appendMs ?? 0) : 0),
+        producerTimestampMs: hasTime ? BigInt(timeMs) : undefined,
         term: 0n,
         type: 0,
       }

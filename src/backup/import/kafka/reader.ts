@@ -5,11 +5,11 @@ import { fetchSchema } from '../../../wire/kafka/records/fetch.ts'
 import { readCommitted } from '../../../wire/kafka/records/fetcher.ts'
 import { listOffsetsSchema } from '../../../wire/kafka/records/list-offsets.ts'
 import type { Failures } from '../failures.ts'
-import type { Page, Position, StreamReader } from '../streams/ports.ts'
+import type { Offsets, Page, Position, StreamReader } from '../streams/ports.ts'
 import { readBytes, tombstoneMsMin } from '../streams/reads.ts'
 import type { Brokers } from './brokers.ts'
 import { checked } from './errors.ts'
-import { type Group, groupsOf } from './groups.ts'
+import { activeGroupsOf, groupsOf } from './groups.ts'
 import { pageOf } from './page.ts'
 import { type Topic, topicsOf } from './topics.ts'
 
@@ -20,6 +20,8 @@ export interface KafkaReaderOptions {
   readonly majority: number
   readonly signal: AbortSignal
   isSelected(topic: string): boolean
+  /** Runs for each record whose timestamp is dropped, whenever it is decoded. */
+  onInvalidTime(topic: string, where: string): void
 }
 
 /** The timestamps with which ListOffsets returns the ends of a partition. */
@@ -29,12 +31,15 @@ const readUncommitted = 0
 const fetchWaitMs = 5_000
 /** Enough for a marker and a small batch. A broker always returns the first batch whole. */
 const singleReadBytes = 4_096
+/** A broker can respond without records that it has, as when its remote storage is slow. */
+const emptyFetches = { count: 5, pauseMs: 200 }
+
+const namesOf = (streams: readonly Stream[]) => new Set(streams.map(({ name }) => name))
 
 /** A Kafka as a source of streams. Its topics and their leaders are those of the last `list`, which every wave calls. */
 export class KafkaStreams implements StreamReader {
   topics: ReadonlyMap<string, Topic> = new Map()
-  /** As they were last read. */
-  lastGroups: readonly Group[] = []
+  private lastGroups: ReadonlyMap<string, Offsets> = new Map()
   private readonly options: KafkaReaderOptions
 
   constructor(options: KafkaReaderOptions) {
@@ -51,8 +56,13 @@ export class KafkaStreams implements StreamReader {
 
   async groups(streams: readonly Stream[]) {
     const { brokers, failures } = this.options
-    this.lastGroups = await groupsOf(brokers, new Set(streams.map(({ name }) => name)), failures)
-    return new Map(this.lastGroups.map(({ name, offsets }) => [name.toString('latin1'), offsets]))
+    const groups = await groupsOf(brokers, namesOf(streams), failures)
+    this.lastGroups = groups
+    return groups
+  }
+
+  activeGroups(streams: readonly Stream[]): Promise<string[]> {
+    return activeGroupsOf(this.options.brokers, namesOf(streams), this.lastGroups)
   }
 
   /** Kafka does not say where the last committed record is, so a partition ends at its last stable offset. */
@@ -78,8 +88,8 @@ export class KafkaStreams implements StreamReader {
     return Math.min(Number(kafkaConfigs['delete.retention.ms'] ?? tombstoneMsMin), tombstoneMsMin)
   }
 
-  async read(at: Position, isSingle = false): Promise<Page> {
-    const { brokers, signal } = this.options
+  async read(at: Position, isSingle = false, attempt = 1): Promise<Page> {
+    const { brokers, signal, onInvalidTime } = this.options
     const { stream: name, partition, offset: fetchOffset } = at
     const { stream, partitions } = this.topicOf(name)
     const action = `read ${name}/${partition} from offset ${fetchOffset}`
@@ -104,15 +114,25 @@ export class KafkaStreams implements StreamReader {
     // A broker enforces a quota with empty responses.
     if (throttleTimeMs > 0 && !fetched?.records?.length) {
       await pause(throttleTimeMs, signal)
-      return await this.read(at, isSingle)
+      return await this.read(at, isSingle, attempt)
     }
-    const { records, abortedTransactions, lastStableOffset } = checked(fetched, action)
-    const page = pageOf(records ?? Buffer.alloc(0), abortedTransactions ?? [], at)
+    const { records, abortedTransactions } = checked(fetched, action)
+    const page = pageOf(records ?? Buffer.alloc(0), abortedTransactions ?? [], at, offset =>
+      onInvalidTime(name, `record ${offset} of partition ${partition}`),
+    )
     if (page.next > fetchOffset) return page
-    // Compaction can remove every batch at the end of a partition. In any other topic, the records may still arrive.
-    if (stream.compactAfterMs !== undefined && !records?.length && lastStableOffset > fetchOffset)
-      return { next: lastStableOffset, areGapsAborted: false, records: () => [] }
-    throw new RemoteError('NOT_READY', `cannot ${action} at the source: the response has no batch`)
+    // An empty response never proves that there are no records, so nothing is skipped.
+    if (attempt < emptyFetches.count) {
+      await pause(emptyFetches.pauseMs * attempt, signal)
+      return await this.read(at, isSingle, attempt + 1)
+    }
+    const text = `cannot ${action} at the source: the responses have no batch`
+    if (stream.compactAfterMs === undefined) throw new RemoteError('NOT_READY', text)
+    // This can last, so it must not hold back the other topics.
+    throw new RemoteError(
+      'MIRROR',
+      `${text}; if compaction has emptied the end of the partition, append a record to it`,
+    )
   }
 
   private topicOf(name: string): Topic {

@@ -3,32 +3,29 @@
  * partitions and the offsets of the groups with their copies.
  */
 import { setMaxListeners } from 'node:events'
-import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RemoteError } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { bytesText } from '../../../base/lib/units.ts'
-import { limits } from '../../../core/keyspace/limits.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
-import type { VanishedRule } from '../follow/vanished.ts'
-import type { Changes, Difference, KeyReader, Preview, Source, Subscription } from '../source.ts'
+import type { Changes, Difference, KeyReader, Preview, Retry, Source, Subscription } from '../source.ts'
 import { streamDifferences } from '../streams/compare.ts'
-import { namesIn, type StreamsContext } from '../streams/context.ts'
-import type { Cluster } from '../streams/ports.ts'
-import { callsMax, catalogOf, firstRecord, isWritten, rangeOf } from '../streams/reads.ts'
-import { checkRights } from '../streams/rights.ts'
-import { StreamsCopy, streamEntry } from '../streams/streams-copy.ts'
+import type { StreamsContext } from '../streams/context.ts'
+import type { Cluster, Position, StreamReader } from '../streams/ports.ts'
+import { catalogOf, rangeOf, retrying, writtenStreams } from '../streams/reads.ts'
+import { checkRights, requireWritable } from '../streams/rights.ts'
+import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import type { Brokers } from './brokers.ts'
+import { hiddenAmong, requireVisible } from './hidden.ts'
 import { type KafkaReaderOptions, KafkaStreams } from './reader.ts'
 
-export interface KafkaSourceOptions extends Omit<KafkaReaderOptions, 'failures'> {
+export interface KafkaSourceOptions extends Omit<KafkaReaderOptions, 'failures' | 'onInvalidTime'> {
   /** Its metadata must have been read. */
   readonly brokers: Brokers
   readonly target: Cluster
   readonly overwrites: boolean
-  readonly vanished: VanishedRule
   ledgerOf(name: string): Ledger
   log(line: string): void
 }
@@ -53,6 +50,8 @@ export class KafkaSource implements Source {
   private readonly options: KafkaSourceOptions
   private readonly from: KafkaStreams
   private readonly failures: Failures
+  /** By subject, such as a topic. */
+  private readonly notes = new Map<string, string>()
   private streams: StreamsCopy | null = null
   private compared = 0
 
@@ -61,7 +60,12 @@ export class KafkaSource implements Source {
     this.clusterId = options.brokers.metadata.clusterId
     this.name = `Kafka cluster ${this.clusterId}`
     this.failures = new Failures(options.log)
-    this.from = new KafkaStreams({ ...options, failures: this.failures })
+    const onInvalidTime = (topic: string, where: string) =>
+      this.note(
+        `the timestamps in ${topic} that are not milliseconds since 1970, such as that of ${where}`,
+        topic,
+      )
+    this.from = new KafkaStreams({ ...options, failures: this.failures, onInvalidTime })
   }
 
   async open(): Promise<KeyReader> {
@@ -70,40 +74,23 @@ export class KafkaSource implements Source {
   }
 
   async otherData(): Promise<string[]> {
-    const { target } = this.options
     await this.from.list()
-    const { streams, auditStream } = await catalogOf(target)
-    const names = streams
-      .map(({ name }) => name)
-      .filter(name => name !== auditStream && this.from.topics.has(name))
-    const written = await inParallel(names, callsMax.wide, name => isWritten(target, name))
-    return names
-      .filter((_, i) => written[i])
-      .map(name => `records in the stream ${name}`)
-      .slice(0, 3)
+    const names = await writtenStreams(this.options.target, name => this.from.topics.has(name))
+    return names.slice(0, 3).map(name => `records in the stream ${name}`)
   }
 
   async streamNames(): Promise<string[]> {
     return this.options.brokers.metadata.topics.flatMap(({ name, isInternal }) => (isInternal ? [] : [name!]))
   }
 
-  otherDifferences(): AsyncIterable<Difference> {
+  async *otherDifferences(retry: Retry): AsyncGenerator<Difference> {
     const { target, isSelected } = this.options
-    return streamDifferences({ from: this.from, target, isSelected, onRecord: () => this.compared++ })
+    await retry(() => this.checkLists())
+    yield* streamDifferences({ from: this.from, target, retry, isSelected, onRecord: () => this.compared++ })
   }
 
-  async release(): Promise<void> {
-    const ledger = this.options.ledgerOf(this.name)
-    const streams = await this.from.list()
-    const present = {
-      streams: new Set(streams.map(streamEntry)),
-      groups: await this.from.groups(streams),
-    }
-    for (const [space, names] of Object.entries(present))
-      await ledger.remove(
-        space,
-        (await namesIn(ledger, space)).filter(name => !names.has(name.toString('latin1'))),
-      )
+  release(): Promise<void> {
+    return releaseStreams(this.from, this.options.ledgerOf(this.name))
   }
 
   records() {
@@ -119,16 +106,16 @@ export class KafkaSource implements Source {
     const configs = [...this.from.topics].flatMap(([name, { omitted }]) =>
       omitted.map(each => `the config ${each} of ${name}, which the destination does not support`),
     )
-    const active = this.from.lastGroups.filter(({ hasMembers }) => hasMembers)
-    const commits = active.map(
-      ({ name }) => `the later commits of the group ${name}, which still has members at the source`,
-    )
-    return { notes: [alwaysOmitted, ...configs, ...commits], failures: this.failures.texts }
+    return { notes: [alwaysOmitted, ...configs, ...this.notes.values()], failures: this.failures.texts }
   }
 
-  async preview(): Promise<Preview> {
-    const topics = await this.check(await this.contextOf(this.options.signal))
-    const groups = this.from.lastGroups.map(({ name }) => String(name))
+  async preview(retry: Retry): Promise<Preview> {
+    const context = await this.contextOf(this.options.signal, () => {})
+    const from = retrying(this.from, retry)
+    await retry(() => this.checkLists())
+    const topics = await this.check({ ...context, from }, Number.POSITIVE_INFINITY)
+    const found = await from.groups(await from.list())
+    const groups = Array.from(found.keys(), name => String(Buffer.from(name, 'latin1'))).sort()
     const offsets = sum(topics.map(each => each.offsets))
     const lines = [
       ...topics.map(
@@ -141,12 +128,13 @@ export class KafkaSource implements Source {
     return { json: { topics, groups }, text: lines.join('\n') }
   }
 
-  async subscribe(_: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
+  async subscribe(changes: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
     // Each partition has a listener.
     setMaxListeners(0, signal)
-    const context = await this.contextOf(signal)
+    const context = await this.contextOf(signal, changes.copied)
     if (this.streams === null) {
-      await this.check(context)
+      await this.checkLists()
+      await this.check(context, 1)
       for (const note of this.remarks().notes) this.options.log(`will not copy ${note}`)
     }
     const streams = await StreamsCopy.open(context, this.options.overwrites)
@@ -156,11 +144,27 @@ export class KafkaSource implements Source {
       await streams.sync()
       return null
     }
-    return { ...noKeys, sync, finish: () => streams.finish() }
+    const finish = async () => {
+      await streams.finish()
+      await this.checkLists()
+    }
+    return { ...noKeys, sync, finish }
   }
 
-  private async contextOf(signal: AbortSignal): Promise<StreamsContext> {
-    const { target, ledgerOf, isSelected, vanished } = this.options
+  private note(text: string, subject = text): void {
+    if (this.notes.has(subject)) return
+    this.notes.set(subject, text)
+    if (this.streams !== null) this.options.log(`will not copy ${text}`)
+  }
+
+  private async checkLists(): Promise<void> {
+    const { brokers, isSelected } = this.options
+    await brokers.refresh()
+    await this.failures.attempt('all topics and groups', () => requireVisible(brokers, isSelected))
+  }
+
+  private async contextOf(signal: AbortSignal, onCopied: (item: string) => void): Promise<StreamsContext> {
+    const { brokers, target, ledgerOf, isSelected } = this.options
     const { from, failures, name: source } = this
     const { auditStream } = await catalogOf(target)
     return {
@@ -171,6 +175,8 @@ export class KafkaSource implements Source {
       ledger: ledgerOf(source),
       partitionsAtOnce,
       isCopied: isSelected,
+      onCopied,
+      onKept: text => this.note(text),
       check({ name, partitions }) {
         const { error = null } = from.topics.get(name) ?? {}
         if (error !== null) throw error
@@ -182,42 +188,60 @@ export class KafkaSource implements Source {
             `it has ${partitions} partitions, but a stream has at most ${streamLimits.partitionsMax}`,
           )
       },
-      // Kafka also hides the topics that the user may no longer describe, and the destination may have their only copy.
-      beforeDeleting(gone, copiedCount) {
-        if (vanished === 'delete' || gone.length <= copiedCount / 2) return
-        const why = `${gone.length} of the ${amount(copiedCount, 'copied topic')} vanished or were recreated, such as ${gone[0]}. To continue, run the import again with --vanished keep or --vanished delete`
-        throw new RoundhouseError('IMPORT', { source, why })
+      async requireDeleted(name) {
+        if ((await hiddenAmong(brokers, [name])).length > 0)
+          throw new RemoteError(
+            'DENIED',
+            'the user may no longer describe it at the source; if it was deleted, use --vanished keep',
+          )
       },
     }
   }
 
   /**
-   * Finds what cannot be copied, without writing, and returns the other topics. It reads the first record of each partition,
-   * because only that shows a missing right or an old message format.
+   * Finds what cannot be copied, without writing, and returns the other topics. It reads up to `count` offsets of each partition,
+   * because only that shows a missing right, an old message format or a record that cannot be stored.
    */
-  private async check(context: StreamsContext) {
-    const { from, failures } = this
+  private async check(context: StreamsContext, count: number) {
+    const { from, target, failures } = context
     await checkRights(context, false, this.options.log)
     const streams = await from.list()
-    const topics = await inParallel(streams, callsMax.wide, stream =>
+    const all = [
+      ...(await catalogOf(target)).streams.filter(({ name }) => !this.from.topics.has(name)),
+      ...streams,
+    ]
+    const { streamsMax, allPartitionsMax } = streamLimits
+    if (all.length > streamsMax || sum(all.map(({ partitions }) => partitions)) > allPartitionsMax)
+      await failures.attempt('all topics', () => {
+        throw new RemoteError(
+          'STREAMS_FULL',
+          `a cluster has at most ${streamsMax} streams and ${allPartitionsMax} partitions`,
+        )
+      })
+    const topics = await inParallel(streams, partitionsAtOnce, stream =>
       failures.attempt(`stream ${stream.name}`, async () => {
         const { name, partitions, kafkaConfigs: configs } = stream
         context.check!(stream)
-        if (Number(configs['max.message.bytes']) > limits.callBytesMax)
-          this.options.log(
-            `warning: ${name} allows records of more than ${bytesText(limits.callBytesMax)}, which cannot be copied`,
-          )
+        await requireWritable(target, name)
         const ranges = (await from.describe(name)).partitions.map(rangeOf)
         for (const [partition, { start, end }] of ranges.entries())
-          await firstRecord(from, { stream: name, partition, offset: start }, Math.min(end, start + 1)).catch(
-            error =>
-              // Retention has just deleted it.
-              hasCode(error, 'OFFSET_OUT_OF_RANGE') ? undefined : Promise.reject(error),
-          )
+          await decode(from, { stream: name, partition, offset: start }, Math.min(end, start + count))
         return { name, partitions, offsets: sum(ranges.map(({ start, end }) => end - start)), configs }
       }),
     )
-    await from.groups(streams)
     return topics.flatMap(each => each ?? [])
   }
+}
+
+/** Decodes the records from a position up to `end`, except those that retention deletes meanwhile. */
+async function decode(from: StreamReader, at: Position, end: number): Promise<void> {
+  for (let { offset } = at; offset < end; )
+    try {
+      const page = await from.read({ ...at, offset }, end === offset + 1)
+      for (const _ of page.records());
+      offset = page.next
+    } catch (error) {
+      if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
+      offset = Math.max(offset + 1, rangeOf((await from.describe(at.stream)).partitions[at.partition]!).start)
+    }
 }

@@ -81,7 +81,9 @@ export function copiedConfigs(all: readonly Config[], majority: number) {
     const isSet = configSource === configSources.topic
     const isSupported =
       definition?.accepts(value) && (name !== 'min.insync.replicas' || (isSet && Number(value) <= majority))
-    if (isSupported && (isSet || value !== definition!.fallback)) configs[name] = value
+    // A stream that has this config is searched by its producers' timestamps, not by the time of its copy.
+    const isNeeded = isSet || name === 'message.timestamp.type'
+    if (isSupported && (isNeeded || value !== definition!.fallback)) configs[name] = value
     else if (isSet) omitted.push(`${name}=${value}`)
   }
   return { configs, omitted }

@@ -2,13 +2,23 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { type Stream, StreamPartition } from '../../../base/gen/roundhouse/v1/streams.ts'
-import type { Difference } from '../source.ts'
+import type { Difference, Retry } from '../source.ts'
 import type { StreamSides } from './ports.ts'
-import { catalogOf, describe, firstRecord, groupsOf, rangeOf, readerOf, recordsOf } from './reads.ts'
+import {
+  catalogOf,
+  describe,
+  firstRecord,
+  groupsOf,
+  rangeOf,
+  readerOf,
+  recordsOf,
+  retrying,
+} from './reads.ts'
 import { isSameRecord } from './same-record.ts'
 import { deletionSettings } from './streams-copy.ts'
 
 export interface Comparison extends StreamSides {
+  readonly retry: Retry
   isSelected(stream: string): boolean
   /** Whether a fence of the destination writes to the stream. */
   isFenced?(stream: string): boolean
@@ -24,7 +34,8 @@ export function paired<Item>(theirs: ReadonlyMap<string, Item>, ours: ReadonlyMa
   return Array.from(names, name => [name, theirs.get(name), ours.get(name)] as const)
 }
 
-export async function* streamDifferences(sides: Comparison): AsyncGenerator<Difference> {
+export async function* streamDifferences(given: Comparison): AsyncGenerator<Difference> {
+  const sides = { ...given, from: retrying(given.from, given.retry) }
   const { from, target, isSelected } = sides
   const catalog = await catalogOf(target)
   const isCopied = ({ name }: Stream) => name !== catalog.auditStream && isSelected(name)
@@ -70,11 +81,16 @@ async function* streamDetails(sides: Comparison, theirs: Stream, ours: Stream) {
       rangeOf(copy).stable === stable
     // The end that Kafka reports follows its aborted records and markers.
     const endsAlike = copy.endOffset === range.endOffset || rangeOf(copy).stable === Number(range.endOffset)
-    if ((!endsAlike && !isEmptied) || !(await startsAlike(sides, theirs, range, copy))) {
-      yield `partition ${copy.partition} has offsets ${ourText} instead of ${theirText}`
-      continue
-    }
-    const offset = await differingRecord(sides, theirs, range, copy)
+    const isAlike = (endsAlike || isEmptied) && (await startsAlike(sides, theirs, range, copy))
+    if (!isAlike) yield `partition ${copy.partition} has offsets ${ourText} instead of ${theirText}`
+    // The records of producers that have moved follow the copied ones, which are still compared.
+    if (!isAlike && copy.endOffset <= range.endOffset) continue
+    const offset = await differingRecord(
+      sides,
+      theirs,
+      range,
+      isAlike ? copy : { ...copy, endOffset: range.endOffset },
+    )
     if (offset !== undefined) yield `record ${offset} of partition ${copy.partition}`
   }
 }

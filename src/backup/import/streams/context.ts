@@ -11,8 +11,12 @@ export interface StreamsContext extends StreamSides {
   isCopied(stream: string): boolean
   /** Throws if the stream cannot be copied. It runs before the copy is created or changed. */
   check?(stream: Stream): void
-  /** Throws to keep the copies of `gone` streams that the source no longer has. */
-  beforeDeleting?(gone: readonly string[], copiedCount: number): void
+  /** Throws if the source only hides a stream that it no longer lists. */
+  requireDeleted?(stream: string): Promise<void>
+  /** See `Changes.copied`. */
+  onCopied(item: string): void
+  /** Names what is not copied, because clients have moved to the destination. The text completes "not imported: ". */
+  onKept(text: string): void
   /** Lowers the number of partitions that are copied together, and with it the memory. */
   readonly partitionsAtOnce?: number
   readonly signal: AbortSignal

@@ -27,6 +27,7 @@ export class Mirror implements ChangeSource {
   readonly failures: Failures
   /** The names of all streams of the source, or null until they are known. */
   available: readonly string[] | null = null
+  private changes: Changes | null = null
   private readonly options: MirrorOptions
 
   constructor(options: MirrorOptions) {
@@ -34,7 +35,8 @@ export class Mirror implements ChangeSource {
     this.failures = new Failures(options.log)
   }
 
-  async subscribe(_: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
+  async subscribe(changes: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
+    this.changes = changes
     await this.discover()
     return Object.assign(this.options.keysOf(signal), {
       sync: (isDraining: boolean) => this.sync(isDraining),
@@ -84,7 +86,8 @@ export class Mirror implements ChangeSource {
     this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
     for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
       await this.failures.attempt(`stream ${stream.name}`, async () => {
-        const options = { skipGaps, signal, isPlainLog: listed === null, checksGaps: true }
+        const onCopied = (item: string) => this.changes?.copied(item)
+        const options = { skipGaps, signal, onCopied, isPlainLog: listed === null, checksGaps: true }
         const mirror = await StreamMirror.open(stream, { from: readerOf(source), target }, options)
         const { partitions } = mirror.copy
         if (partitions > stream.partitions)

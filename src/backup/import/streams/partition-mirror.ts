@@ -15,7 +15,7 @@ import { isSameRecord } from './same-record.ts'
  * Each record is copied exactly once without any stored state, because the copy's end is the position and an append at any
  * other offset is rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same
  * result. The existing copy is trusted only if its last record equals the source's; otherwise another producer is writing
- * to it.
+ * to it. An import also knows where its own records end, and so accepts producers that have moved from the source to the copy.
  *
  * The copy stops at the source's first open Kafka transaction. Aborted records take their offsets in it too.
  */
@@ -33,6 +33,10 @@ export interface PartitionOptions extends StreamSides {
   /** The stream at the destination. */
   readonly copy: Stream
   readonly signal: AbortSignal
+  /** Returns the offset up to which the copy with this ID is known to have only copied records. */
+  ownEndOf?(id: bigint, partition: number): number
+  /** See `Changes.copied`. */
+  onCopied(item: string): void
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
 }
@@ -75,6 +79,8 @@ export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
   /** The copy is verified, and ends at `progress.next`. */
   isTrusted = false
+  /** The records before this offset are copies. Null if that is unknown. */
+  ownEnd: number | null
   /** The copy has stopped, because the source has removed the tombstone of one of its keys. Only a new copy removes that key. */
   lacksTombstones = false
   /** The copy has passed a gap that could hide a tombstone, and has not reached the source's end since. */
@@ -94,6 +100,7 @@ export class PartitionMirror {
 
   constructor(options: PartitionOptions) {
     this.options = options
+    this.ownEnd = options.ownEndOf?.(options.copy.id, options.partition) ?? null
   }
 
   get name(): string {
@@ -187,15 +194,24 @@ export class PartitionMirror {
 
   /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
   private async verify(copy: Range, source: Range | null = null): Promise<void> {
-    const { isPlainLog } = this.options
+    const { ownEnd } = this
     const next = copy.logEnd
-    this.progress.next = next
+    const hasOthers = ownEnd !== null && ownEnd < next
+    // The copy has all that the source has, and its later records come from producers that have moved.
+    const hasMoved = hasOthers && ownEnd === source?.stable && this.options.ownEndOf !== undefined
+    this.progress.next = hasMoved ? ownEnd : next
+    if (hasMoved) return
     if (source !== null && source.stable < next && next <= source.logEnd)
       throw this.rejection(
         `it continues past offset ${source.stable}, where a Kafka transaction is open at the source; restart the mirror once that has ended`,
       )
     if (source !== null && source.stable < next)
       throw this.notACopy(`it ends at ${next} here but at ${source.stable} at the source`)
+    // Following the source's start would delete these records.
+    if (hasOthers && source !== null && source.start >= next && copy.start < next)
+      throw this.notACopy(
+        `the source lacks the records from ${ownEnd} on, which a client may have written here`,
+      )
     if (source !== null && source.start > next) {
       await this.skipTo({ ...copy, end: next }, source.start)
       return
@@ -205,10 +221,16 @@ export class PartitionMirror {
       const lacking = await this.one(this.options.from, tail, next)
       if (lacking !== undefined) throw this.lacks(lacking.offset)
     }
-    const last = copy.end - 1
-    if (last < copy.start || (source !== null && last < source.start)) return
+    await this.verifyLast(copy, source)
+    this.ownEnd = next
+  }
+
+  private async verifyLast(copy: Range, source: Range | null): Promise<void> {
+    const { from, target, isPlainLog } = this.options
+    const [first, last] = [Math.max(copy.start, source?.start ?? 0), copy.end - 1]
+    if (last < first) return
     if (source !== null && last >= source.end) throw this.notACopy(`record ${last} is aborted at the source`)
-    const theirs = await this.one(this.options.from, last, last + 1).catch((error: unknown) => {
+    const found = await this.one(from, last, last + 1).catch((error: unknown) => {
       // A plain log does not report its range, so retries would fail silently forever.
       if (isPlainLog && isRange(error))
         throw this.rejection(
@@ -216,11 +238,13 @@ export class PartitionMirror {
         )
       throw error
     })
-    // The source has compacted this record away.
+    // If the source has compacted that record away, another one whose origin is unknown stands for it.
+    const theirs = found ?? (await this.one(from, Math.max(first, this.ownEnd ?? last), last))
     if (theirs === undefined) return
-    const ours = (await this.one(readerOf(this.options.target), last))!
+    const offset = found === undefined ? Number(theirs.offset) : last
+    const ours = (await this.one(readerOf(target), offset))!
     const isSame = theirs.value.equals(ours.value) && (isPlainLog || isSameRecord(theirs, ours))
-    if (!isSame) throw this.notACopy(`record ${last} differs`)
+    if (!isSame) throw this.notACopy(`record ${offset} differs`)
   }
 
   private async one(reader: StreamReader, offset: number, end = Number.POSITIVE_INFINITY) {
@@ -268,6 +292,7 @@ export class PartitionMirror {
           // A response was lost, and the retry has found the record.
           if (!isRange(error)) throw error
         })
+      this.ownEnd = start
       await this.truncate(start)
     }
     this.start = start
@@ -330,7 +355,7 @@ export class PartitionMirror {
     for (const some of inAppends(page.records(progress.next), page.recordsMax)) await this.append(some, fills)
   }
 
-  /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that is too large for that. */
+  /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that only its single records can replace. */
   private async appendBatches(batches: readonly KafkaBatch[], end: number): Promise<boolean> {
     const { target, stream: name, partition } = this.options
     const { progress } = this
@@ -345,9 +370,9 @@ export class PartitionMirror {
       }
       const response = await target
         .call('write', StreamsClient, streams => streams.copyBatches, request)
-        .catch(error => (hasCode(error, 'TOO_LARGE') ? null : Promise.reject(error)))
+        .catch(error => (hasCode(error, 'TOO_LARGE', 'INVALID_ARGUMENT') ? null : Promise.reject(error)))
       if (response === null) return false
-      progress.next = Number(response.endOffset)
+      this.onAppended(Number(response.endOffset))
       for (const { from, to, bytes } of left.filter(({ to }) => to <= progress.next)) {
         progress.copied += to - from
         progress.bytes += bytes.length
@@ -370,7 +395,12 @@ export class PartitionMirror {
       endOffset: BigInt(stable),
     }
     await target.call('write', StreamsClient, streams => streams.copy, request)
-    this.progress.next = stable
+    this.onAppended(stable)
+  }
+
+  private onAppended(end: number): void {
+    this.progress.next = this.ownEnd = end
+    this.options.onCopied(`partition ${this.name}`)
   }
 
   /** A plain log does not report its end, which is the first offset that it lacks. `before` sizes its read. */
@@ -420,7 +450,7 @@ export class PartitionMirror {
       streams => streams.copy,
       request,
     )
-    progress.next = Number(endOffset)
+    this.onAppended(Number(endOffset))
     progress.copied += records.length
     for (const { value } of records) progress.bytes += value.length
   }

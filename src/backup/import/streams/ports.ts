@@ -26,8 +26,9 @@ export interface Sides {
   readonly target: Cluster
 }
 
+export type Offset = GroupLine['offsets'][number]
 /** The offsets of a group by `stream/partition`. */
-export type Offsets = ReadonlyMap<string, GroupLine['offsets'][number]>
+export type Offsets = ReadonlyMap<string, Offset>
 
 export interface Position {
   readonly stream: string
@@ -69,6 +70,8 @@ export interface StreamReader {
   read(at: Position, isSingle?: boolean): Promise<Page>
   /** Returns the offsets in these streams by the latin1 name of their group. Groups without any are left out. */
   groups(streams: readonly Stream[]): Promise<Map<string, Offsets>>
+  /** Returns the latin1 names of the groups with members that read one of these streams. */
+  activeGroups(streams: readonly Stream[]): Promise<string[]>
 }
 
 export interface StreamSides {

@@ -1,6 +1,6 @@
 /** Reads the streams and groups of a cluster. */
 import { setTimeout as pause } from 'node:timers/promises'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { ConsumeRequest, LogClient, type Record } from '../../../base/gen/log/v1/log.ts'
 import {
   type ListStreamsResponse,
@@ -10,7 +10,9 @@ import {
 } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { decodeBytes, readValue } from '../../../client/commands/reply.ts'
+import type { DescribedGroup } from '../../../core/commands/groups/group-describe.ts'
 import type { KafkaOffset } from '../../../core/keyspace/groups/kafka/messages.ts'
+import type { Retry } from '../source.ts'
 import type { Cluster, Offsets, Page, Position, StreamReader } from './ports.ts'
 
 /** The size limit of one response. */
@@ -26,6 +28,17 @@ export const describe = (cluster: Cluster, name: string) =>
 /** A partition that cannot be read counts as written. */
 export const isWritten = async (cluster: Cluster, name: string) =>
   (await describe(cluster, name)).partitions.some(each => each.error !== '' || rangeOf(each).logEnd > 0)
+
+/** Returns the selected streams that have had records, except the audit stream. */
+export async function writtenStreams(
+  cluster: Cluster,
+  isSelected: (name: string) => boolean,
+): Promise<string[]> {
+  const { streams, auditStream } = await catalogOf(cluster)
+  const names = streams.map(({ name }) => name).filter(name => name !== auditStream && isSelected(name))
+  const written = await inParallel(names, callsMax.wide, name => isWritten(cluster, name))
+  return names.filter((_, i) => written[i])
+}
 
 export interface Range {
   readonly start: number
@@ -79,11 +92,34 @@ export async function catalogOf(cluster: Cluster): Promise<ListStreamsResponse> 
   })
 }
 
+/** Each value starts with the number of members. With several streams, the groups of all others are listed too. */
+const listGroups = async (cluster: Cluster, streams: readonly Stream[]) =>
+  streams.length === 0
+    ? []
+    : await run<Pairs>(cluster, 'GROUP.LIST', streams.length > 1 ? [] : [`${streams[0]!.id}`])
+
+/** See `StreamReader.activeGroups`. */
+export async function activeGroupsOf(cluster: Cluster, streams: readonly Stream[]): Promise<string[]> {
+  const ids = new Set(streams.map(({ id }) => Number(id)))
+  const listed = (await listGroups(cluster, streams)).filter(
+    ([, text]) => Number.parseInt(String(text), 10) > 0,
+  )
+  const names = await inParallel(listed, callsMax.narrow, async ([group]) => {
+    const json = await run(cluster, 'GROUP.DESCRIBE', [group]).catch(error =>
+      hasCode(error, 'NO_SUCH_GROUP') ? '{}' : Promise.reject(error),
+    )
+    const { members = [] }: Partial<DescribedGroup> = JSON.parse(String(json))
+    return members.some(({ reads }) => reads.some(({ stream }) => ids.has(stream)))
+      ? [group.toString('latin1')]
+      : []
+  })
+  return names.flat()
+}
+
 /** See `StreamReader.groups`. */
 export async function groupsOf(cluster: Cluster, streams: readonly Stream[]): Promise<Map<string, Offsets>> {
   const names = new Map(streams.map(({ id, name }) => [Number(id), name]))
-  const listed = streams.length === 0 ? [] : await run<Pairs>(cluster, 'GROUP.LIST')
-  const groups = await inParallel(listed, callsMax.narrow, async ([group]) => {
+  const groups = await inParallel(await listGroups(cluster, streams), callsMax.narrow, async ([group]) => {
     // This reads native groups too, and only this has the metadata and the epoch.
     const json = await run(cluster, 'GROUP.KAFKA.OFFSETS', [group, '{"streams":null}'])
     const offsets = (JSON.parse(String(json)) as KafkaOffset[]).flatMap(
@@ -114,6 +150,7 @@ export function readerOf(cluster: Cluster): StreamReader {
       ).streams,
     describe: name => describe(cluster, name),
     groups: streams => groupsOf(cluster, streams),
+    activeGroups: streams => activeGroupsOf(cluster, streams),
     tombstoneMsOf: () => tombstoneMsMin,
     async read(at, isSingle = false) {
       const request = ConsumeRequest.fromPartial({
@@ -128,6 +165,23 @@ export function readerOf(cluster: Cluster): StreamReader {
         throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
       return pageOf(record === undefined ? records : [record])
     },
+  }
+}
+
+/** Repeats each call alone, so that a long read continues where it was interrupted. */
+export function retrying(reader: StreamReader, retry: Retry): StreamReader {
+  const repeat = <Result>(work: () => Promise<Result>) => {
+    let attempts = 0
+    // A list also finds the new leaders of a Kafka.
+    return retry(() => (attempts++ === 0 ? work() : reader.list().then(work)))
+  }
+  return {
+    list: name => retry(() => reader.list(name)),
+    describe: name => repeat(() => reader.describe(name)),
+    read: (at, isSingle) => repeat(() => reader.read(at, isSingle)),
+    groups: streams => repeat(() => reader.groups(streams)),
+    activeGroups: streams => repeat(() => reader.activeGroups(streams)),
+    tombstoneMsOf: stream => reader.tombstoneMsOf(stream),
   }
 }
 

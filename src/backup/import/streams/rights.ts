@@ -1,11 +1,12 @@
 /** Finds out before the first copy what the destination denies. A node checks rights first, so no probe needs to be applied. */
 import { randomUUID } from 'node:crypto'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import type { StreamsContext } from './context.ts'
-import { callsMax, catalogOf, isWritten } from './reads.ts'
+import type { Cluster } from './ports.ts'
+import { callsMax, writtenStreams } from './reads.ts'
 
 /** No stream has this partition. */
 const noPartition = 2 ** 31 - 1
@@ -20,6 +21,13 @@ const denialOf = (probe: Promise<unknown>) =>
       throw error
     },
   )
+
+/** Throws DENIED if the destination's user may not copy records into this stream. */
+export async function requireWritable(target: Cluster, name: string): Promise<void> {
+  const request = { name, partition: noPartition, offset: 0n, records: [], offsets: [], endOffset: 1n }
+  const denial = await denialOf(target.call('write', StreamsClient, each => each.copy, request))
+  if (denial !== null) throw new RemoteError('DENIED', denial)
+}
 
 /**
  * Logs the rights that the import may need later. `restores` means that the first copy is a restore of everything, which
@@ -45,11 +53,10 @@ export async function checkRights(context: StreamsContext, restores: boolean, lo
     target.call('write', StreamsClient, each => each.delete, { name: randomUUID() }),
   )
   if (denial === null) return
-  for (const { name } of (await catalogOf(target)).streams)
-    if (names.includes(name) && (await isWritten(target, name)))
-      throw new RoundhouseError('IMPORT', {
-        source: `${target.address}`,
-        why: `the first copy must replace the stream ${name}: ${denial}`,
-      })
+  for (const name of await writtenStreams(target, each => names.includes(each)))
+    throw new RoundhouseError('IMPORT', {
+      source: `${target.address}`,
+      why: `the first copy must replace the stream ${name}: ${denial}`,
+    })
   log(`warning: ${denial}. If the source deletes one, the import is incomplete`)
 }

@@ -12,7 +12,10 @@ import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } fr
 import type { StreamSides } from './ports.ts'
 import { describe } from './reads.ts'
 
-export type StreamOptions = Pick<PartitionOptions, 'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal'>
+export type StreamOptions = Pick<
+  PartitionOptions,
+  'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal' | 'ownEndOf' | 'onCopied'
+>
 
 /** Each holds a few MiB of records. */
 export const partitionsAtOnce = 16

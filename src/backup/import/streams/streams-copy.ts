@@ -7,11 +7,15 @@
 import { isDeepStrictEqual } from 'node:util'
 import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import type { Ledger } from '../follow/ledger.ts'
 import { namesIn, type StreamsContext } from './context.ts'
 import { GroupsCopy } from './groups-copy.ts'
+import { keyOf, OwnWrites, type Values } from './own-writes.ts'
 import type { PartitionMirror } from './partition-mirror.ts'
-import { callsMax, catalogOf, firstRecord, isWritten, readerOf } from './reads.ts'
+import type { StreamReader } from './ports.ts'
+import { callsMax, catalogOf, firstRecord, groupsOf, isWritten, readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 import { requireRead } from './unread-records.ts'
 
@@ -36,9 +40,19 @@ const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 
 const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
+/** Removes from the ledger the streams and groups that the source no longer has, so that they are never deleted. */
+export async function releaseStreams(from: StreamReader, ledger: Ledger): Promise<void> {
+  const streams = await from.list()
+  const [entries, groups] = [new Set(streams.map(streamEntry)), await from.groups(streams)]
+  const gone = (await namesIn(ledger, 'streams')).filter(entry => !entries.has(String(entry)))
+  await ledger.remove('streams', gone)
+  await (await OwnWrites.load(ledger)).forget((_, group) => group !== undefined && !groups.has(group))
+}
+
 export class StreamsCopy {
   private readonly context: StreamsContext
   private readonly overwrites: boolean
+  private readonly own: OwnWrites
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
   private readonly mirrors = new Map<string, StreamMirror | null>()
@@ -46,14 +60,15 @@ export class StreamsCopy {
   private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
 
-  private constructor(context: StreamsContext, overwrites: boolean) {
+  private constructor(context: StreamsContext, overwrites: boolean, own: OwnWrites) {
     this.context = context
     this.overwrites = overwrites
-    this.groups = new GroupsCopy(context)
+    this.own = own
+    this.groups = new GroupsCopy(context, own)
   }
 
   static async open(context: StreamsContext, overwrites: boolean): Promise<StreamsCopy> {
-    const copy = new StreamsCopy(context, overwrites)
+    const copy = new StreamsCopy(context, overwrites, await OwnWrites.load(context.ledger))
     for (const entry of await namesIn(context.ledger, 'streams')) copy.mirrors.set(String(entry), null)
     return copy
   }
@@ -64,12 +79,17 @@ export class StreamsCopy {
 
   /** Copies everything that the source had when it was called, and returns the streams that have not failed. */
   async sync(): Promise<readonly Stream[]> {
-    const { from, isCopied, failures, beforeDeleting } = this.context
+    const { from, isCopied, failures } = this.context
     const streams = (await from.list()).filter(({ name }) => isCopied(name))
     const entries = new Set(streams.map(streamEntry))
     const gone = [...this.mirrors.keys()].filter(entry => !entries.has(entry))
-    beforeDeleting?.(gone.map(nameIn), this.mirrors.size)
-    for (const entry of gone) await failures.attempt(`stream ${nameIn(entry)}`, () => this.delete(entry))
+    for (const entry of gone) {
+      const name = nameIn(entry)
+      const isRecreated = streams.some(each => each.name === name)
+      await failures.attempt(`stream ${name}`, () =>
+        this.delete(entry, isRecreated ? 'the source has recreated it' : null),
+      )
+    }
     // Offsets are read before the ends of the partitions, so that no offset is ahead of the copied records.
     const groups = await from.groups(streams)
     const followsRetention = performance.now() - this.truncatedMs >= retentionMs
@@ -87,7 +107,7 @@ export class StreamsCopy {
         if (followsRetention || !hasRetention(stream) || range.startOffset === range.endOffset)
           await this.attempt(stream, () => this.followStart(stream, part, range), 'the truncation of stream')
       },
-    )
+    ).finally(() => this.recordEnds())
     this.context.signal.throwIfAborted()
     const copied = streams.filter(({ name }) => !failures.current.has(`stream ${name}`))
     await this.restartOutdated(copied)
@@ -97,14 +117,29 @@ export class StreamsCopy {
   }
 
   async finish(): Promise<void> {
+    const { from, target, failures } = this.context
     this.truncatedMs = Number.NEGATIVE_INFINITY
-    // A group whose offsets have not moved for days may have expired in the destination, where it has no members.
-    this.groups.forget()
     // A copy that was deleted in the destination goes unnoticed while its source receives no records.
-    const ids = new Set((await catalogOf(this.context.target)).streams.map(({ id }) => id))
+    const ids = new Set((await catalogOf(target)).streams.map(({ id }) => id))
     for (const [entry, mirror] of this.mirrors)
       if (mirror !== null && !ids.has(mirror.copyId)) this.mirrors.set(entry, null)
-    await inParallel(await this.sync(), callsMax.wide, async stream => {
+    // This precedes the last wave, which then has the last commit of a member that leaves in between.
+    const active = await from.activeGroups(
+      (await from.list()).filter(({ name }) => this.context.isCopied(name)),
+    )
+    const streams = await this.sync()
+    for (const group of active)
+      await failures.attempt(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, () => {
+        throw new RemoteError(
+          'MIRROR',
+          'it still has members at the source; stop them, and repeat the import with --overwrite',
+        )
+      })
+    const groups = await groupsOf(
+      target,
+      (await catalogOf(target)).streams.filter(({ name }) => this.context.isCopied(name)),
+    )
+    await inParallel(streams, callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
       if (mirror == null) return
       await this.attempt(stream, async () => {
@@ -115,23 +150,29 @@ export class StreamsCopy {
               partition,
               why: `${why}; once it has ended, repeat the import with --overwrite`,
             })
-        if (hasRetention(stream)) await requireRead(this.context.target, stream, this.groups.offsets)
+        if (hasRetention(stream)) await requireRead(target, stream, groups)
         await setDeletion(mirror, stream)
       })
     })
   }
 
+  private async recordEnds(): Promise<void> {
+    const endsOf = ({ copyId, parts }: StreamMirror) =>
+      parts.map(({ ownEnd }, partition): Values => [keyOf(copyId, partition), [`${ownEnd}`]])
+    await this.own.set([...this.mirrors.values()].flatMap(mirror => (mirror === null ? [] : endsOf(mirror))))
+  }
+
   /** Deletes the copies that have keys which the source has deleted. It then throws NOT_READY, and the next wave copies them. */
   private async restartOutdated(verified: readonly Stream[]): Promise<void> {
     const deleted: string[] = []
+    const reason = 'the source has removed tombstones that were not copied'
     for (const stream of verified) {
       const entry = streamEntry(stream)
       if (!this.mirrors.get(entry)?.parts.some(({ lacksTombstones }) => lacksTombstones)) continue
-      await this.attempt(stream, () => this.delete(entry).then(() => deleted.push(stream.name)))
+      await this.attempt(stream, () => this.delete(entry, reason).then(() => deleted.push(stream.name)))
     }
     if (deleted.length === 0) return
-    const text = `${deleted.join(', ')} must be copied again, because the source has removed tombstones that were not copied`
-    throw new RemoteError('NOT_READY', text)
+    throw new RemoteError('NOT_READY', `${deleted.join(', ')} must be copied again, because ${reason}`)
   }
 
   /** Copies the settings, and returns the partitions. */
@@ -169,55 +210,75 @@ export class StreamsCopy {
 
   private attempt<Result>(stream: Stream, work: () => Promise<Result>, kind = 'stream') {
     return this.context.failures.attempt(`${kind} ${stream.name}`, () =>
-      work().catch(error => this.requireDeleted(stream, error)),
+      work().catch(error => this.unlessDeleted(stream, error)),
     )
   }
 
   /** Rethrows the error unless the source has deleted the stream meanwhile. The next wave deletes the copy. */
-  private async requireDeleted({ id }: Stream, error: unknown): Promise<undefined> {
+  private async unlessDeleted({ id }: Stream, error: unknown): Promise<undefined> {
     const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
     if (!mayBeDeleted || (await this.context.from.list()).some(each => each.id === id)) throw error
     return undefined
   }
 
   private async create(stream: Stream): Promise<StreamMirror> {
-    const { target, ledger, signal } = this.context
+    const { target, ledger, signal, onCopied } = this.context
     const { name } = stream
     const entry = streamEntry(stream)
     if (!this.mirrors.has(entry)) {
-      const { streams: existing } = await target.call('read', StreamsClient, each => each.list, { name })
-      if (existing.length > 0) {
-        // As in a restore, a stream that a client has only created is replaced.
-        if (!this.overwrites && (await isWritten(target, name))) {
-          const why =
-            'a client has written to a stream of this name in the destination; delete it, or use --overwrite'
+      const existing = await this.existing(name)
+      if (existing !== undefined) {
+        // As in a restore, a stream that a client has only created is replaced. The flag does not cover what clients have added to a copy.
+        const isCopy = this.own.of(keyOf(existing.id, 0)).length > 0
+        const use = this.overwrites && !isCopy ? null : await this.own.useOf(target, name)
+        if (use !== null || (!this.overwrites && (await isWritten(target, name)))) {
+          const why = `a client has used a stream of this name in the destination; delete it${isCopy && use !== null ? '' : ', or use --overwrite'}`
           throw new RoundhouseError('MIRROR', { partition: name, why })
         }
-        await this.deleteCopy(name)
+        await this.deleteCopy(existing)
       }
       await ledger.add('streams', [Buffer.from(entry)])
       this.mirrors.set(entry, null)
+      onCopied(`stream ${name}`)
     }
     const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
-    const options = { skipGaps: true, isPlainLog: false, signal }
+    const ownEndOf = (id: bigint, partition: number) => this.own.endOf(id, partition)
+    const options = { skipGaps: true, isPlainLog: false, signal, ownEndOf, onCopied }
     const mirror = await StreamMirror.open(held, this.context, options)
     this.mirrors.set(entry, mirror)
     return mirror
   }
 
-  private async delete(entry: string): Promise<void> {
-    await this.deleteCopy(nameIn(entry))
-    await this.context.ledger.remove('streams', [Buffer.from(entry)])
+  /** `reason` says why the stream must be copied again, and is null if the source has deleted it. A copy that clients use stays. */
+  private async delete(entry: string, reason: string | null): Promise<void> {
+    const { target, ledger, requireDeleted, onCopied, onKept } = this.context
+    const name = nameIn(entry)
+    if (reason === null) await requireDeleted?.(name)
+    const copy = await this.existing(name)
+    const use = copy === undefined ? null : await this.own.useOf(target, name)
+    if (use !== null && reason !== null) {
+      const why = `it must be copied again, because ${reason}, but ${use}; delete the stream here, or leave it out`
+      throw new RoundhouseError('MIRROR', { partition: name, why })
+    }
+    if (use !== null)
+      onKept(`the deletion of ${name}, because ${use}; it stays, without retention or compaction`)
+    else if (copy !== undefined) await this.deleteCopy(copy)
+    await ledger.remove('streams', [Buffer.from(entry)])
     this.mirrors.delete(entry)
+    onCopied(`stream ${name}`)
   }
 
-  private async deleteCopy(name: string): Promise<void> {
-    this.groups.forget()
+  private async existing(name: string): Promise<Stream | undefined> {
+    return (await readerOf(this.context.target).list(name))[0]
+  }
+
+  private async deleteCopy({ name, id }: Stream): Promise<void> {
     await this.context.target
       .call('write', StreamsClient, each => each.delete, { name })
       .catch(error => {
         if (!hasCode(error, 'NO_SUCH_STREAM')) throw error
       })
+    await this.own.forget(each => each === id)
   }
 }
 

@@ -87,6 +87,20 @@ export class BatchWalk {
     if ((this.flags & recordFlags.nullHeaders) !== 0) this.size += sizedBytes((this.headerCount + 7) >> 3)
   }
 
+  /** Returns the next record's timestamp delta without rounding it. Call it before `next`, which validates the record. */
+  peekTimestampDelta(): bigint {
+    const { input } = this
+    let at = this.at
+    while (input[at]! >= 0x80) at++
+    let value = 0n
+    // The last byte of the length and the attributes come first.
+    for (let shift = 0n, byte = 0x80, next = at + 2; byte >= 0x80 && shift < 70n; shift += 7n) {
+      byte = input[next++] ?? 0
+      value |= BigInt(byte & 0x7f) << shift
+    }
+    return (value >> 1n) ^ -(value & 1n)
+  }
+
   /** Passes the next record without reading its fields. Throws Malformed. */
   skip(): void {
     this.enter()

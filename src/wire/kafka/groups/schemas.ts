@@ -236,6 +236,39 @@ export const describeGroupsSchema = defineSchema({
   }),
 })
 
+/** Roundhouse has no share groups. An import sends this request to find the topics that one reads. */
+export const describeShareGroupOffsetsSchema = defineSchema({
+  name: 'DescribeShareGroupOffsets',
+  key: 90,
+  versions: [0, 0],
+  flexibleSince: 0,
+  request: struct({
+    groups: structs({
+      groupId: string,
+      topics: nullableStructs({ name: string, partitions: array(int32) }).default(null),
+    }),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(0),
+    groups: structs({
+      groupId: string,
+      topics: structs({
+        name: string,
+        topicId: uuid,
+        partitions: structs({
+          partitionIndex: int32,
+          startOffset: int64,
+          leaderEpoch: int32,
+          errorCode,
+          errorMessage: textSince(0),
+        }),
+      }),
+      errorCode,
+      errorMessage: textSince(0),
+    }),
+  }),
+})
+
 export const listGroupsSchema = defineSchema({
   name: 'ListGroups',
   key: 16,

@@ -6,7 +6,7 @@ import { type Bytes, unzeroedBytes } from '../../../base/lib/bytes.ts'
 import { type Codec, codecOf, type Inspected, inspect } from '../../../base/lib/compression/codecs.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { varintBytes, writeVarint } from '../../../base/lib/varint.ts'
-import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
+import { copyLimits, kafkaLimits } from '../../../cluster/node/streams/batch.ts'
 import type { EncodedBatch } from '../../../cluster/node/streams/ports.ts'
 import {
   BatchWalk,
@@ -229,6 +229,13 @@ function faultOf({ keyBytes, headerCount }: BatchWalk, { needsKeys }: RecordRule
   if (needsKeys && keyBytes < 0) return 'it has no key, but the topic is compacted'
   if (headerCount <= kafkaLimits.headersMax) return null
   return `it has ${headerCount} headers, but the limit is ${kafkaLimits.headersMax}`
+}
+
+/** Says why Streams.Copy would reject the current record, or returns null. */
+export function copyFaultOf({ size, headerCount }: BatchWalk): string | null {
+  const { recordBytesMax, headersMax } = copyLimits
+  if (size > recordBytesMax) return `has ${size} bytes, but the limit is ${recordBytesMax}`
+  return headerCount > headersMax ? `has ${headerCount} headers, but the limit is ${headersMax}` : null
 }
 
 function timeFaultOf(

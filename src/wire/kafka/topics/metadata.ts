@@ -89,7 +89,7 @@ const namelessVersion = 12
 const singleLeaderVersion = 6
 
 /** Kafka's brokers write these. A monitor that found an empty one would report that all is well, so they stay unknown. */
-const internalTopics: ReadonlySet<string> = new Set([
+export const internalTopics: ReadonlySet<string> = new Set([
   '__cluster_metadata',
   '__consumer_offsets',
   '__remote_log_metadata',

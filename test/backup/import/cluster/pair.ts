@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test'
 import { exportSubcommand } from '../../../../src/tools/cli/backup/export.ts'
 import { importSubcommand } from '../../../../src/tools/cli/backup/import.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
+import { consumeSubcommand } from '../../../../src/tools/cli/streams/consume.ts'
 import { mirrorSubcommand } from '../../../../src/tools/cli/streams/mirror.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
@@ -14,7 +15,12 @@ export const deadlineMs = 120_000
 export function start(t: TestContext, env: Record<string, string>, ...args: string[]) {
   const shell = fakeShell(env)
   let hasEnded = false
-  const ended = runCli(args, shell, [importSubcommand, exportSubcommand, mirrorSubcommand]).then(exit => {
+  const ended = runCli(args, shell, [
+    consumeSubcommand,
+    importSubcommand,
+    exportSubcommand,
+    mirrorSubcommand,
+  ]).then(exit => {
     hasEnded = true
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   })

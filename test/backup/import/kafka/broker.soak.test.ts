@@ -1,6 +1,7 @@
 /** `import kafka://` from two brokers of Apache Kafka. kcat reads both sides, and shares no code with the import. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
+import kafkajs from 'kafkajs'
 import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
 import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
@@ -101,6 +102,37 @@ describe('an import from Apache Kafka', { skip: noBroker || noJava }, () => {
     )
     assert.match(output, /^incomplete after/)
     assert.match(output, denied)
+  })
+
+  it('fails if Kafka hides a selected topic from its user, or may hide groups', async t => {
+    const { exits } = await destination(t)
+    const admin = new kafkajs.Kafka({ brokers: [from], logLevel: kafkajs.logLevel.NOTHING }).admin()
+    t.after(() => admin.disconnect())
+    const { AclResourceTypes: types, AclOperationTypes, AclPermissionTypes, ResourcePatternTypes } = kafkajs
+    // A resource with an ACL is closed to all other users.
+    const reserve = (resourceType: number, resourceName: string) => {
+      const rule = {
+        principal: 'User:other',
+        host: '*',
+        operation: AclOperationTypes.ALL,
+        permissionType: AclPermissionTypes.ALLOW,
+      }
+      return admin.createAcls({
+        acl: [{ ...rule, resourceType, resourceName, resourcePatternType: ResourcePatternTypes.LITERAL }],
+      })
+    }
+    const url = [`kafkas://${brokers[0]!.secureAddress}`, '--from-tls-ca-path', files.file('ca.crt')]
+    const args = [...url, '--from-sasl-mechanism', 'PLAIN', '--dry-run']
+    const reports = (pattern: RegExp) =>
+      eventually(`${pattern}`, deadlineMs, async () =>
+        pattern.test(
+          await exits(1, args, { ROUNDHOUSE_FROM_USER: 'plain', ROUNDHOUSE_FROM_PASSWORD: 'secret' }),
+        ),
+      )
+    await reserve(types.TOPIC, 'strict')
+    await reports(/^not imported: all topics and groups: the user may not describe strict;/m)
+    await reserve(types.CLUSTER, 'kafka-cluster')
+    await reports(/^not imported: all topics and groups: .*describe the cluster/m)
   })
 
   it('loses and repeats nothing when brokers restart and it is killed', async t => {

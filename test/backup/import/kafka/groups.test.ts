@@ -8,18 +8,29 @@ import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 interface Source {
   /** The offset and the metadata of each group in partition 0 of `t`. */
   readonly groups?: Readonly<Record<string, readonly [offset: number, metadata?: string]>>
+  /** The topic that each share group reads. */
+  readonly shares?: Readonly<Record<string, string>>
   readonly replicaNodes?: readonly number[]
   /** The error of a request for `__consumer_offsets`, which the list of all topics lacks. */
   readonly errorCode?: number
 }
 
 /** Returns the names of the groups that can be copied from a Kafka with only broker 0 running, and the failures. */
-async function read({ groups = {}, replicaNodes = [0], errorCode = 0 }: Source) {
-  const respond = async ({ name }: { name: string }, { groupId }: { groupId: string }) => {
-    if (name === 'Metadata') return { topics: [{ errorCode }] }
-    const listed = Object.keys(groups).map(id => ({ groupId: id, groupState: 'Empty', groupType: '' }))
+async function read({ groups = {}, shares = {}, replicaNodes = [0], errorCode = 0 }: Source) {
+  const respond = async (
+    { name }: { name: string },
+    request: { groupId: string; groups: { groupId: string }[] },
+  ) => {
+    if (name === 'Metadata') return { topics: [{ name: '__consumer_offsets', errorCode }] }
+    if (name === 'DescribeShareGroupOffsets')
+      return { groups: [{ errorCode: 0, topics: [{ name: shares[request.groups[0]!.groupId] }] }] }
+    const listed = Object.keys({ ...groups, ...shares }).map(id => ({
+      groupId: id,
+      groupState: 'Empty',
+      groupType: id in shares ? 'share' : '',
+    }))
     if (name === 'ListGroups') return { errorCode: 0, groups: listed }
-    const [committedOffset, metadata = ''] = groups[groupId]!
+    const [committedOffset, metadata = ''] = groups[request.groupId]!
     const partitions = [{ partitionIndex: 0, committedOffset, metadata, errorCode: 0 }]
     return { errorCode: 0, topics: [{ name: 't', partitions }] }
   }
@@ -30,7 +41,7 @@ async function read({ groups = {}, replicaNodes = [0], errorCode = 0 }: Source) 
   })
   const failures = new Failures(() => {})
   const found = await groupsOf(brokers, new Set(['t']), failures)
-  return { names: found.map(({ name }) => String(name)), failures: failures.texts }
+  return { names: [...found.keys()], failures: failures.texts }
 }
 
 it('each Kafka group that the destination would reject fails alone, when it is read', async () => {
@@ -49,6 +60,13 @@ it('each Kafka group that the destination would reject fails alone, when it is r
   assert.equal(failures.length, 5)
   for (const reason of [/name is empty/, /too large/, /control/, /offset in t\/0/, /metadata in t\/0/])
     assert.match(failures.join('\n'), reason)
+})
+
+it('a share group fails only an import of the topics that it reads', async () => {
+  assert.deepEqual(await read({ groups: { g: [1] }, shares: { elsewhere: 'other', queue: 't' } }), {
+    names: ['g'],
+    failures: ['group "queue": it is a share group of t, and Roundhouse has no share groups'],
+  })
 })
 
 it('the groups are not read while a broker is down that may coordinate some unseen', async () => {

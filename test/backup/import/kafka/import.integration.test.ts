@@ -1,9 +1,8 @@
 /** `import kafka://` from the Kafka port of another cluster. broker.soak.test.ts uses Kafka itself. */
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
-import { it, type TestContext } from 'node:test'
+import { it } from 'node:test'
 import { gzipSync } from 'node:zlib'
-import { Record as ProtoRecord } from '../../../../src/base/gen/log/v1/log.ts'
 import { StreamsClient } from '../../../../src/base/gen/roundhouse/v1/streams.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
@@ -13,79 +12,13 @@ import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { offsetCommitSchema, offsetFetchSchema } from '../../../../src/wire/kafka/groups/schemas.ts'
 import { batchAt, batchAttributes } from '../../../../src/wire/kafka/records/batch-format.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
-import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
-import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
 import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
 import { RawProducer } from '../../../wire/kafka/producers/raw-producer.ts'
-import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
 import { batchOf, recordsOf, sealed } from '../../../wire/kafka/records/batches.ts'
-import { produceRequest } from '../../../wire/kafka/records/calls.ts'
 import { deadlineMs, start } from '../cluster/pair.ts'
 import { batchAtOffset } from './logs.ts'
-
-async function sideOf(t: TestContext) {
-  const cluster = await startCluster({ nodes: 1, shardCount: 2 })
-  const address = cluster.addresses[0]!
-  const [client, kafka] = await Promise.all([connect(address), RawKafkaClient.connect(address)])
-  t.after(async () => {
-    kafka.close()
-    await client.close()
-    await cluster.stop()
-  })
-  return {
-    address,
-    client,
-    kafka,
-    async create(name: string, configs: Record<string, string> = {}, numPartitions = 1) {
-      const topic = {
-        name,
-        numPartitions,
-        configs: Object.entries(configs).map(([name, value]) => ({ name, value })),
-      }
-      assert.equal((await kafka.call(createTopicsSchema, { topics: [topic] })).topics[0]!.errorCode, 0)
-    },
-    async send(name: string, batch: Buffer, partition = 0) {
-      const { topics } = await kafka.call(produceSchema, produceRequest(name, batch, partition))
-      assert.equal(topics[0]!.partitions[0]!.errorCode, 0)
-    },
-    /** Appends records of 1970, whose tombstones are due. A null value is a tombstone. */
-    async sendOld(name: string, offset: number, values: Record<string, string | null>) {
-      const nodes = new Nodes([address], deadlineMs, new AbortController().signal)
-      const records = Object.entries(values).map(([key, value]) =>
-        ProtoRecord.fromPartial({ key: Buffer.from(key), value: Buffer.from(value ?? ''), timestampMs: 1n }),
-      )
-      const request = { name, partition: 0, offset: BigInt(offset), records, offsets: [] }
-      await nodes.call('write', StreamsClient, each => each.copy, request).finally(() => nodes.close())
-    },
-    async commit(groupId: string, name: string, committedOffset: number) {
-      const topics = [{ name, partitions: [{ partitionIndex: 0, committedOffset }] }]
-      await kafka.call(offsetCommitSchema, { groupId, topics }, 8)
-    },
-    /** Returns the first response of a partition, without the markers that move a consumer on. */
-    async fetch(name: string, partition = 0) {
-      const fetchOffset = (await client.streams.describe(name)).parts[partition]!.start!
-      const { topics } = await kafka.call(fetchSchema, {
-        topics: [{ name, partitions: [{ partition, fetchOffset }] }],
-      })
-      const { records, highWatermark, logStartOffset } = topics[0]!.partitions[0]!
-      return { records: recordsOf(records), highWatermark, logStartOffset, attributes: records?.[22] }
-    },
-  }
-}
-
-async function pairOf(t: TestContext) {
-  const [source, target] = await Promise.all([sideOf(t), sideOf(t)])
-  const run = (...flags: string[]) =>
-    start(t, { ROUNDHOUSE_NODE: target.address }, 'import', `kafka://${source.address}`, ...flags)
-  const exits = async (status: number, ...flags: string[]) => {
-    const { exit, out, err } = await run(...flags).ended
-    assert.equal(exit, status, out + err)
-    return out + err
-  }
-  const names = async () => (await target.client.streams.list()).map(({ name }) => name).sort()
-  return { source, target, run, exits, names }
-}
+import { pairOf, sideOf } from './pair.ts'
 
 it('an import from Kafka keeps records, offsets, gaps, configs and groups, and follows changes', async t => {
   const { source, target, run, exits, names } = await pairOf(t)
@@ -171,7 +104,7 @@ it('an import from Kafka keeps records, offsets, gaps, configs and groups, and f
   assert.match(await exits(1, '--overwrite'), /^not imported: stream late: .*record 1 differs/m)
 })
 
-it('an import from Kafka copies its selection, and fails at an open transaction or if most topics vanish', async t => {
+it('an import from Kafka copies its selection, fails at an open transaction, and keeps a vanished topic on request', async t => {
   const { source, target, run, exits, names } = await pairOf(t)
   for (const name of ['a1', 'a2', 'b', 'c']) await source.create(name)
   await target.client.streams.create('unrelated')
@@ -191,10 +124,9 @@ it('an import from Kafka copies its selection, and fails at an open transaction 
   await source.send('c', batchOf(['only copy']))
   await following.prints(/^following/m)
   await eventually('the copy', deadlineMs, async () => (await target.fetch('c')).highWatermark === 1)
+  assert.equal((await following.stop()).exit, 0)
   await source.client.streams.delete('c')
-  const { exit, err } = await following.ended
-  assert.match(`${exit} ${err}`, /^1 .*1 of the 1 copied topic vanished/s)
-  await exits(0, '--stream', 'c', '--vanished', 'keep')
+  await exits(0, '--stream', 'c', '--overwrite', '--vanished', 'keep')
   assert.equal((await target.fetch('c')).records[0]!.value, 'only copy')
   const same = await start(t, { ROUNDHOUSE_NODE: source.address }, 'import', `kafka://${source.address}`)
     .ended
@@ -210,7 +142,7 @@ it('an import from Kafka copies batches that are too large to pass on whole', as
     batchOf(new Array<string>(25_000).fill('x'), { attributes: 1, compress: gzipSync }),
   )
   await source.send('many', batchOf(['last']))
-  assert.match(await exits(0), /after 25,002 records.*^warning: many allows records of more than 8/ms)
+  assert.match(await exits(0), /after 25,002 records/)
   assert.match(await exits(0, '--compare'), /compared 25,?002 records/)
 })
 

@@ -26,3 +26,21 @@ export function compacted(batch: Buffer, removed: number): Buffer {
   batch.writeInt32BE(batch.readInt32BE(batchAt.lastOffsetDelta) + removed, batchAt.lastOffsetDelta)
   return sealed(batch)
 }
+
+/** Returns a batch of empty records with any 64-bit timestamps. */
+export function withTimes(offset: number, times: readonly bigint[]): Buffer {
+  const records = times.map((time, i) => {
+    const delta = BigInt.asIntN(64, time - times[0]!)
+    const varint: number[] = []
+    let rest = BigInt.asUintN(64, (delta << 1n) ^ (delta >> 63n))
+    for (; rest >= 0x80n; rest >>= 7n) varint.push(Number(rest & 0x7fn) | 0x80)
+    // The attributes, the timestamp, the offset, a null key, an empty value and no headers.
+    const fields = [0, ...varint, Number(rest), 2 * i, 1, 0, 0]
+    return Buffer.of(2 * fields.length, ...fields)
+  })
+  const header = batchAtOffset(offset, times.map(String)).subarray(0, batchAt.records)
+  const batch = Buffer.concat([header, ...records])
+  batch.writeInt32BE(batch.length - batchAt.leaderEpoch, batchAt.length)
+  batch.writeBigInt64BE(times[0]!, batchAt.baseTimestamp)
+  return sealed(batch)
+}

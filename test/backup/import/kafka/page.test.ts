@@ -4,7 +4,7 @@ import { gzipSync } from 'node:zlib'
 import { type AbortedTransaction, pageOf } from '../../../../src/backup/import/kafka/page.ts'
 import { batchAt, batchAttributes } from '../../../../src/wire/kafka/records/batch-format.ts'
 import { sealed } from '../../../wire/kafka/records/batches.ts'
-import { batchAtOffset, compacted, inTransaction, marker } from './logs.ts'
+import { batchAtOffset, compacted, inTransaction, marker, withTimes } from './logs.ts'
 
 const read = (offset: number, batches: Buffer[], aborted: AbortedTransaction[] = []) =>
   pageOf(Buffer.concat(batches), aborted, { stream: 't', partition: 0, offset })
@@ -68,12 +68,37 @@ describe('a page of a Kafka partition', () => {
     assert.deepEqual([record!.timestampMs, record!.producerTimestampMs], [77n, 77n])
   })
 
+  it('drops only the timestamps that cannot be stored, and keeps the others in their batch exact', () => {
+    const [validMs, nanoseconds, yearOneMs] = [
+      1_800_000_000_123n,
+      1_800_000_000_123_456_789n,
+      -62_135_596_800_000n,
+    ]
+    for (const odd of [nanoseconds, yearOneMs, -2n, 2n ** 63n - 1n, -(2n ** 63n)])
+      for (const times of [
+        [odd, validMs, -1n],
+        [validMs, odd, -1n],
+      ]) {
+        const named: number[] = []
+        const at = { stream: 't', partition: 0, offset: 0 }
+        const page = pageOf(withTimes(0, times), [], at, offset => named.push(offset))
+        assert.deepEqual(
+          Array.from(page.records(), each => each.producerTimestampMs),
+          times.map(each => (each === validMs ? each : undefined)),
+        )
+        assert.deepEqual(named, [times.indexOf(odd)])
+      }
+  })
+
   it('names the batch that cannot be copied', () => {
     const changed = (at: number, byte: number) => batchAtOffset(3, ['a']).fill(byte, at, at + 1)
     for (const [batch, why] of [
       [changed(batchAt.magic, 1), 'has message format 1'],
       [changed(batchAt.records + 1, 9), 'does not match its checksum'],
-      [batchAtOffset(3, [{ timestampMs: -5 }]), 'cannot be stored: record 3 has the timestamp -5'],
+      [
+        batchAtOffset(3, [{ headers: new Array(10_001).fill(['h', '']) }]),
+        'cannot be stored: record 3 has 10001 headers',
+      ],
       [batchAtOffset(3, [{ headers: [['\xff', '']] }]), 'cannot be stored: a header name is not UTF-8'],
     ] as const)
       assert.throws(() => summary(3, [batch]), {

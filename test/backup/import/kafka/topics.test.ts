@@ -17,9 +17,14 @@ it('a copy gets the configs that are set or inherited, and those that it cannot 
       'retention.bytes': '-1',
       'vendor.other': '1',
       'flush.ms': null,
+      'message.timestamp.type': 'CreateTime',
     }),
   ]
-  const configs = { 'cleanup.policy': 'delete', 'retention.ms': '604800000' }
+  const configs = {
+    'cleanup.policy': 'delete',
+    'retention.ms': '604800000',
+    'message.timestamp.type': 'CreateTime',
+  }
   const omitted = ['vendor.tier=hot', 'segment.ms=soon']
   assert.deepEqual(copiedConfigs(all, 2), { configs: { ...configs, 'min.insync.replicas': '2' }, omitted })
   assert.deepEqual(copiedConfigs(all, 1), { configs, omitted: ['min.insync.replicas=2', ...omitted] })
