@@ -1,4 +1,4 @@
-import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
+import { status } from '@grpc/grpc-js'
 import { isError, RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import {
   CommandRequest,
@@ -14,7 +14,8 @@ import type { Prng } from '../../src/base/lib/prng.ts'
 import { statusDetailsKey } from '../../src/base/net/grpc/error-info.ts'
 import { decodeMessage, encodeMessage } from '../../src/base/net/grpc/proto-io.ts'
 import { encodeRichStatus } from '../../src/base/net/grpc/rich-status.ts'
-import { remoteErrorOf, statusOf } from '../../src/base/net/grpc/status.ts'
+import { statusOf } from '../../src/base/net/grpc/status.ts'
+import { remoteErrorIn } from '../../src/base/net/http2/grpc-call.ts'
 import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
 import { CallError } from '../../src/client/core/call-error.ts'
 import { ShardMap } from '../../src/client/core/shard-map.ts'
@@ -27,17 +28,12 @@ import type { MemberRecord } from '../../src/core/gossip/member.ts'
 import { draft, type Message } from '../../src/core/raft/types.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
 import { chunkIn } from '../../src/wire/peer/bulk.ts'
-import {
-  readResponse,
-  writeChunk,
-  writeRequest,
-  writeResponse,
-  writeTransfer,
-} from '../../src/wire/peer/call-codec.ts'
+import { writeChunk, writeResponse, writeTransfer } from '../../src/wire/peer/call-codec.ts'
 import { decodeFrame, encodeFrames, encodeHandshake, readHandshake } from '../../src/wire/peer/frames.ts'
 import { readMembers, writeMember } from '../../src/wire/peer/member-codec.ts'
 import { decodeRound, encodeRound } from '../../src/wire/peer/round-codec.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
+import { writeRequest } from '../wire/peer/caller-codec.ts'
 import { wholeOf } from '../wire/peer/encoded.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import {
@@ -527,30 +523,6 @@ function replies(random: Prng): Reply[] {
   ]
 }
 
-const responses: Family = {
-  name: 'response',
-  rejects: 'INVALID_ARGUMENT, or what protobuf throws',
-  share: 1,
-  open: async random => {
-    const corpus = replies(random).map(reply =>
-      encodeMessage(CommandResponse, writeResponse({ reply, revision: 77, lagMs: 3 }, 9n)),
-    )
-    const mutator = new Mutator(corpus)
-    return {
-      run: each => {
-        const bytes = mutator.next(each)
-        let response: CommandResponse
-        try {
-          response = decodeMessage(CommandResponse, bytes)
-        } catch {
-          return 'rejected'
-        }
-        return decodes(['INVALID_ARGUMENT'], () => readResponse(response))
-      },
-    }
-  },
-}
-
 const errorDetails: Family = {
   name: 'error-details',
   rejects: 'null: the status is told as it is',
@@ -560,10 +532,8 @@ const errorDetails: Family = {
     const mutator = new Mutator([encodeRichStatus(status.UNAVAILABLE, 'no leader here', info)])
     return {
       run: each => {
-        const metadata = new Metadata()
-        metadata.set(statusDetailsKey, Buffer.from(mutator.next(each)))
-        const error = Object.assign(new Error('x'), { code: status.UNAVAILABLE, details: 'x', metadata })
-        return remoteErrorOf(error as ServiceError) === null ? 'rejected' : 'taken'
+        const trailers = [statusDetailsKey, Buffer.from(mutator.next(each)).toString('base64')]
+        return remoteErrorIn(trailers) === null ? 'rejected' : 'taken'
       },
     }
   },
@@ -706,7 +676,6 @@ export const grpcFamilies: readonly Family[] = [
   heartbeats,
   unaryCommands,
   streamedCommands,
-  responses,
   errorDetails,
   chunks,
   clientReplies,

@@ -1,7 +1,7 @@
 /** Input that would decode to many times its size must be rejected before memory is allocated for it. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Server, ServerCredentials } from '@grpc/grpc-js'
+import { Metadata, Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
 import fc from 'fast-check'
 import { isError, RoundhouseError } from '../../src/base/errors.ts'
 import { CommandRequest } from '../../src/base/gen/clusterpb/cluster.ts'
@@ -174,12 +174,16 @@ describe('input from a peer', () => {
     const method = (path: string) => ({ path, ...shape, responseSerialize: raw, responseDeserialize: raw })
     const garbage = (_call: unknown, callback: (error: null, response: Buffer) => void) =>
       callback(null, Buffer.from([0x0f, 0xff, 0xff]))
+    const calls = (stream: ServerDuplexStream<Buffer, Buffer>) => {
+      stream.sendMetadata(new Metadata())
+      stream.on('data', () => stream.write(Buffer.from([0x0f, 0xff, 0xff])))
+    }
     server.addService(
       {
-        runCommand: method('/clusterpb.ClusterNode/RunCommand'),
+        calls: { ...method('/roundhouse.v1.Peer/Calls'), requestStream: true, responseStream: true },
         heartbeat: method('/clusterpb.ClusterNode/Heartbeat'),
       },
-      { runCommand: garbage, heartbeat: garbage },
+      { calls, heartbeat: garbage },
     )
     server.addService({ ask: method('/roundhouse.v1.Peer/Ask') }, { ask: garbage })
     const port = await new Promise<number>((resolve, reject) =>

@@ -6,41 +6,26 @@
  * The stream leaves no garbage: it frees each response at once, and its chunks are disposable too (lib/disposable.ts).
  */
 
-import type { Socket } from 'node:net'
-import type { ChannelCredentials } from '@grpc/grpc-js'
 import { crc32 } from '@node-rs/crc32'
 import { isErrorCode, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
-import type { Clock } from '../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../base/lib/deferred.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
-import { dial } from '../../base/net/dial.ts'
 import { BulkReader } from '../../base/net/grpc/bulk-reader.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
-import { ClientConnection } from '../../base/net/http2/client-connection.ts'
-import { errorCodes } from '../../base/net/http2/frame.ts'
-import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
-import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Transfer } from '../../cluster/node/ports.ts'
-import { peerHeader } from '../auth/peer-proof.ts'
-import { type Addressee, addresseeHeader, reachedHeader } from './addressee.ts'
+import { encodedBytesMax } from '../../core/commands/machine/call-codec.ts'
 import { writeTransfer } from './call-codec.ts'
-import { channelOptions } from './channel.ts'
+import { type CallHeaders, type Destination, PeerConnection } from './connection.ts'
 
 const path = '/clusterpb.ClusterNode/StreamCommand'
 /** Allows 400 MB/s at a round-trip time of 20 ms. */
 const receiveWindowBytes = 8 * 1024 * 1024
 
-export interface BulkStreamOptions {
-  readonly address: string
-  /** Absent if it is not known which member has the address. */
-  readonly addressee?: Addressee | undefined
-  readonly credentials: ChannelCredentials
-  readonly proof: string | null
-  readonly clock: Clock
+export interface BulkStreamOptions extends Destination, CallHeaders {
   /** Called once, when the stream can deliver no more chunks. */
   readonly onEnd: () => void
 }
@@ -53,21 +38,25 @@ interface Waiting {
 
 export class BulkStream {
   private readonly options: BulkStreamOptions
-  private readonly abortDial: () => void
-  private connection: ClientConnection | null = null
+  private readonly connection: PeerConnection
   private stream: Stream | null = null
   private readonly waiting: Waiting[] = []
-  private readonly reader = new BulkReader(channelOptions['grpc.max_receive_message_length'], () =>
+  private readonly reader = new BulkReader(encodedBytesMax, () =>
     broken(this.options.address, 'a response is compressed or too large'),
   )
-  private isOver = false
   private requestedAtMs = 0
 
   constructor(options: BulkStreamOptions) {
     this.options = options
-    this.abortDial = dial(options.address, options.credentials, (error, socket) =>
-      socket === null ? this.close(error!.message) : this.connected(socket),
-    )
+    this.connection = new PeerConnection(options, {
+      receiveWindowBytes,
+      isInputTransient: true,
+      onConnected: () => this.connected(),
+      onClosed: reason => {
+        this.finish(this.connection.unreachable(reason))
+        options.onEnd()
+      },
+    })
   }
 
   /** Time since the last request, or 0 while a request is pending. */
@@ -90,29 +79,13 @@ export class BulkStream {
   }
 
   close(why = 'the stream was closed'): void {
-    this.finish(new RoundhouseError('UNREACHABLE', { address: this.options.address, why }))
+    this.connection.close(why)
   }
 
-  private connected(socket: Socket): void {
-    const { address, addressee, credentials, proof } = this.options
-    this.connection = new ClientConnection(socket, {
-      receiveWindowBytes,
-      isInputTransient: true,
-      onSettings: () => {},
-      onClosed: reason => this.close(reason ?? 'the connection broke'),
-    })
-    const more = proof === null ? [] : [peerHeader, proof]
-    if (addressee !== undefined) more.push(addresseeHeader, addressee.header)
-    this.stream = this.connection.request(requestBlock(path, address, credentials._isSecure(), more), {
-      headers: list => {
-        const status = statusIn(list)
-        const reached = headerOf(list, reachedHeader)
-        if (reached !== undefined) addressee?.onWrongNode(reached)
-        if (status !== null) this.close(status.text || 'the peer ended the stream')
-      },
-      data: bytes => this.received(bytes),
-      complete: () => this.close('the peer ended the stream'),
-      closed: () => this.close('the peer ended the stream'),
+  private connected(): void {
+    this.stream = this.connection.open(path, this.options, {
+      onData: bytes => this.received(bytes),
+      onEnd: reason => this.close(reason),
     })
     for (const { transfer } of this.waiting) this.send(transfer)
   }
@@ -147,15 +120,11 @@ export class BulkStream {
   }
 
   private finish(error: Error): void {
-    if (this.isOver) return
-    this.isOver = true
-    this.connection?.destroy(errorCodes.none)
-    this.abortDial()
     for (const { chunk, cancelTimeout } of this.waiting.splice(0)) {
       cancelTimeout()
       chunk.reject(error)
     }
-    this.options.onEnd()
+    this.close()
   }
 }
 

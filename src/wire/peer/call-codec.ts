@@ -1,6 +1,5 @@
 /**
- * Converts calls and replies to and from clusterpb messages. The gRPC server reads requests and writes responses; a
- * forwarding node writes requests and reads responses.
+ * Converts calls and replies to and from clusterpb messages. The gRPC server reads requests and writes responses.
  *
  *   request   `key` is args[0]; `key_bytes` (for keys that are not UTF-8) overrides it; enums and 64-bit numbers are checked
  *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both) · nested
@@ -16,11 +15,11 @@ import {
   type Nested_Kind,
   type Transfer as ProtoTransfer,
 } from '../../base/gen/clusterpb/cluster.ts'
-import { type Bytes, bufferOf, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, bufferOf, fromLatin1, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import { varintBytes } from '../../base/lib/varint.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { Call, CallResult, Session, Transfer } from '../../cluster/node/ports.ts'
-import { nestedDepthMax, nestedKinds } from '../../core/commands/redis/nested.ts'
+import { nestedKinds } from '../../core/commands/redis/nested.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { ByteSink } from './byte-sink.ts'
 import { decodePlainRequest } from './plain-request.ts'
@@ -124,31 +123,6 @@ export function readSession(
   const sequence = toSafeInteger(request.sequence, 'sequence')
   if (sequence === 0) throwInvalid('sequence 0', 'a positive integer')
   return { id, sequence, ackedBelow: toSafeInteger(request.ackedBelow, 'acked_below') }
-}
-
-/**
- * Builds the request for a forwarded call. The first argument goes in `key_bytes`, so neither side converts it to text.
- */
-export function writeRequest(call: Call): CommandRequest {
-  const [first, ...rest] = call.args as Buffer[]
-  const hasKey = first !== undefined && first.length > 0
-  const session = call.session
-  return {
-    command: call.command,
-    key: '',
-    keyBytes: hasKey ? first : noBuffer,
-    args: hasKey ? rest : (call.args as Buffer[]),
-    id: 0n,
-    session: session === null ? noBuffer : bufferOf(session.id),
-    sequence: session === null ? 0n : BigInt(session.sequence),
-    ackedBelow: session === null ? 0n : BigInt(session.ackedBelow),
-    read: call.read === 'stale' ? 1 : 0,
-    noForward: !call.forward,
-    hops: call.hops,
-    shard: call.shard ?? undefined,
-    database: call.database === 0 ? undefined : call.database,
-    transfer: undefined,
-  }
 }
 
 /** Throws INVALID_ARGUMENT. */
@@ -300,78 +274,4 @@ export function writeChunk(bytes: Bytes, crc: number): CommandResponse {
     ...writeErrorResponse(BigInt(crc), '', '', ''),
     response: { $case: 'value', value: bufferOf(bytes) },
   }
-}
-
-/** Reads a successful response. Throws INVALID_ARGUMENT if a number is too large for this release. */
-export function readResponse(response: CommandResponse): CallResult {
-  const result = {
-    reply: readReply(response),
-    revision: toSafeInteger(response.revision, 'revision'),
-    lagMs: response.lagMs,
-  }
-  return response.stampMs === undefined
-    ? result
-    : { ...result, stampMs: toSafeInteger(response.stampMs, 'stamp_ms') }
-}
-
-function readReply({ response, affected, cursor }: CommandResponse): Reply {
-  switch (response?.$case) {
-    case undefined:
-      return { kind: 'nil' }
-    case 'value':
-      return { kind: 'value', value: response.value }
-    case 'success':
-      return {
-        kind: 'success',
-        success: response.value,
-        ...(affected === undefined ? {} : { integer: Number(affected) }),
-      }
-    case 'count':
-      return { kind: 'count', count: toCount(response.value) }
-    case 'list': {
-      const items = response.value.list.map(readItem)
-      return cursor === undefined ? { kind: 'list', items } : { kind: 'list', items, cursor }
-    }
-    case 'map':
-      return throwInvalid('reply', 'anything but a map')
-    case 'nested':
-      return { kind: 'nested', value: readNested(response.value, 1) }
-  }
-}
-
-function readNested(message: Nested, depth: number): RedisValue {
-  if (depth > nestedDepthMax) throwInvalid('reply', `at most ${nestedDepthMax} levels`)
-  const kind: RedisValue['kind'] | undefined = nestedKinds[message.kind]
-  switch (kind) {
-    case undefined:
-      return throwInvalid('reply', 'a known kind of nested value')
-    case 'null':
-    case 'null-array':
-    case 'true':
-    case 'false':
-      return { kind }
-    case 'status':
-    case 'error':
-      return { kind, text: toLatin1(message.text) }
-    case 'integer':
-      return { kind, value: toCount(message.integer) }
-    case 'bulk':
-    case 'double':
-    case 'big-number':
-    case 'verbatim':
-      return { kind, value: message.text }
-    default:
-      return { kind, items: message.items.map(item => readNested(item, depth + 1)) }
-  }
-}
-
-/** Returns a number if the value is a safe integer, and otherwise the bigint. */
-function toCount(value: bigint): number | bigint {
-  const count = Number(value)
-  return Number.isSafeInteger(count) ? count : value
-}
-
-function readItem({ key, keyBytes, value }: KeyValue): ListItem {
-  const bytes = keyBytes.length > 0 ? keyBytes : key === undefined ? undefined : fromUtf8(key)
-  return { ...(bytes === undefined ? {} : { key: bytes }), ...(value === undefined ? {} : { value }) }
 }

@@ -2,73 +2,54 @@
  * Forwards calls to one node over a long-lived Peer.Calls stream. The calls of one event loop turn share a message, and
  * so do their responses. A separate gRPC call for each costs the forwarder ten times as much as the leader's work.
  *
- * The stream is a fast path, used only while it is known to work. If dialing takes long, or if the peer is shutting down
- * or unresponsive, each call is sent as its own RunCommand, which reports the specific error.
+ * Calls are sent only once the peer has accepted the stream, so those that wait for a stream that fails were not executed.
  *
  *   dialing ──admitted──▶ open ──GOAWAY, silence or idle──▶ ending ──no pending calls──▶ closed
  *
  * This class never resends a call: without a response, the call's outcome is unknown.
  */
 
-import type { Socket } from 'node:net'
-import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { isError, RoundhouseError } from '../../base/errors.ts'
 import { PeerService } from '../../base/gen/roundhouse/v1/peer.ts'
 import { ChurnMap } from '../../base/lib/churn-map.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
-import { dial } from '../../base/net/dial.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { GrpcReader } from '../../base/net/grpc/reader.ts'
-import { ClientConnection } from '../../base/net/http2/client-connection.ts'
-import { errorCodes } from '../../base/net/http2/frame.ts'
-import { requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
-import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import type { Call, CallResult } from '../../cluster/node/ports.ts'
-import { peerHeader } from '../auth/peer-proof.ts'
-import { addresseeHeader, reachedHeader } from './addressee.ts'
-import type { BulkStreamOptions } from './bulk.ts'
+import { encodedBytesMax } from '../../core/commands/machine/call-codec.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeResponses, inFlightCallsMax, PackedWriter } from './call-messages.ts'
-import { channelOptions } from './channel.ts'
+import { type CallHeaders, connectionLimits, type Destination, PeerConnection } from './connection.ts'
 
 export const callStreamLimits = {
-  /** If calls are pending and nothing arrives for this long, the connection may have been dropped silently. */
-  silentMsMax: 1_000,
   /** An idle stream is closed before a firewall would drop it. */
   idleMsMax: 10_000,
-  /** Calls wait this long for a new stream, because only its responses carry the leader's account for the slow log. */
-  dialWaitMs: 100,
-  dialMsMax: 2_000,
-  /** Minimum interval between dials to a node. */
-  redialMs: 1_000,
   /** Interval between checks of these limits and of call deadlines. */
   reviewMs: 50,
 } as const
 
-export interface CallStreamOptions extends Omit<BulkStreamOptions, 'onEnd'> {
-  /** A node of another cluster, which may have taken over the address, rejects the stream. Empty until this node has joined. */
-  readonly clusterId: string
-  /** The fallback for a call that has not been sent: a separate RunCommand. */
-  readonly sendAlone: (call: Call, graceMs: number) => Promise<CallResult>
+export interface CallStreamOptions extends Destination, CallHeaders {
+  /** Takes over a call that this stream has not sent, and will not. */
+  readonly passOn: (pending: PendingCall) => void
   readonly onClosed: () => void
 }
 
-interface PendingCall {
+export interface PendingCall {
   readonly call: Call
   readonly deadline: number
   /** See `Peers.execute`. */
   readonly graceMs: number
-  readonly resolve: (result: CallResult | Promise<CallResult>) => void
+  readonly resolve: (result: CallResult) => void
   readonly reject: (error: Error) => void
 }
 
 export class CallStream {
   private readonly options: CallStreamOptions
   private state: 'dialing' | 'open' | 'ending' | 'closed' = 'dialing'
-  private connection: ClientConnection | null = null
+  private readonly connection: PeerConnection
   private stream: Stream | null = null
-  private readonly reader = new GrpcReader(channelOptions['grpc.max_receive_message_length'], () =>
+  private readonly reader = new GrpcReader(encodedBytesMax, () =>
     malformedFrame('an uncompressed response within the size limit'),
   )
   private readonly unsent = new Fifo<PendingCall>()
@@ -76,88 +57,65 @@ export class CallStream {
   private readonly sent = new ChurnMap<number, PendingCall | null>()
   private lastId = 0
   private isFlushDue = false
-  private isDialLate = false
-  private readonly dialedAtMs: number
+  private closeReason = ''
   /** The last time data arrived, or a call was sent while none was in flight. */
   private activeAtMs: number
-  private readonly abortDial: () => void
   private cancelReview: () => void = () => {}
 
   constructor(options: CallStreamOptions) {
     this.options = options
-    this.dialedAtMs = this.activeAtMs = options.clock.now()
-    this.abortDial = dial(options.address, options.credentials, (error, socket) =>
-      socket === null ? this.close(error!.message) : this.connected(socket),
-    )
+    this.activeAtMs = options.clock.now()
+    this.connection = new PeerConnection(options, {
+      onConnected: () => this.connected(),
+      onClosed: reason => this.closed(reason),
+    })
     this.review()
   }
 
-  /** True if the stream accepts no more calls and the redial interval has passed. */
+  /** Whether the next call needs a new stream. */
   get isSpent(): boolean {
-    if (this.state === 'dialing' || this.state === 'open') return false
-    return this.options.clock.now() - this.dialedAtMs >= callStreamLimits.redialMs
+    return this.state === 'ending' || this.connection.isSpent
   }
 
-  /** Rejects with the same errors as `sendAlone`. */
-  execute(call: Call, graceMs = 0): Promise<CallResult> {
-    const isOpen = this.state === 'open'
-    if (!isOpen && (this.state !== 'dialing' || this.isDialLate)) return this.options.sendAlone(call, graceMs)
-    return new Promise((resolve, reject) => {
-      this.unsent.push({
-        call,
-        deadline: this.options.clock.now() + call.timeoutMs,
-        graceMs,
-        resolve,
-        reject,
-      })
-      if (isOpen) this.flushSoon()
-    })
+  /** Must not be called if the stream is spent. See `Peers.execute`. */
+  add(pending: PendingCall): void {
+    if (this.state === 'closed') pending.reject(this.connection.unreachable(this.closeReason))
+    else this.unsent.push(pending)
+    if (this.state === 'open') this.flushSoon()
   }
 
   close(reason: string): void {
-    if (this.state === 'closed') return
+    this.connection.close(reason)
+  }
+
+  private closed(reason: string): void {
+    const wasAccepted = this.state !== 'dialing'
     this.state = 'closed'
+    this.closeReason = reason
     this.cancelReview()
-    this.connection?.destroy(errorCodes.none)
-    this.abortDial()
-    this.divertUnsent()
+    this.options.onClosed()
+    // A successor is worth a try only if this stream has worked.
+    if (wasAccepted) {
+      this.connection.retire()
+      this.passOnUnsent()
+    } else while (this.unsent.length > 0) this.add(this.unsent.shift()!)
     const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
       why: `a call at ${this.options.address}: ${reason}`,
     })
     for (const pending of this.sent.values()) pending?.reject(unknown)
     this.sent.clear()
-    this.options.onClosed()
   }
 
-  private connected(socket: Socket): void {
-    const { address, addressee, credentials, proof, clusterId } = this.options
-    this.connection = new ClientConnection(socket, {
-      receiveWindowBytes: channelOptions['grpc-node.flow_control_window'],
-      onSettings: () => {},
-      onClosed: reason => this.close(reason ?? 'the connection broke'),
-    })
-    const more = proof === null ? [] : [peerHeader, proof]
-    if (addressee !== undefined) more.push(addresseeHeader, addressee.header)
-    if (clusterId !== '') more.push(clusterHeader, clusterId)
-    const ended = () => this.close('the peer ended the stream')
-    this.stream = this.connection.request(
-      requestBlock(PeerService.calls.path, address, credentials._isSecure(), more),
-      {
-        headers: list => {
-          const status = statusIn(list)
-          const reached = headerOf(list, reachedHeader)
-          if (reached !== undefined) addressee?.onWrongNode(reached)
-          if (status !== null) this.close(status.text || status.name)
-          else if (this.state === 'dialing') {
-            this.state = 'open'
-            this.flushSoon()
-          }
-        },
-        data: bytes => this.received(bytes),
-        complete: ended,
-        closed: ended,
+  private connected(): void {
+    this.stream = this.connection.open(PeerService.calls.path, this.options, {
+      onAccepted: () => {
+        this.state = 'open'
+        this.activeAtMs = this.options.clock.now()
+        this.flushSoon()
       },
-    )
+      onData: bytes => this.received(bytes),
+      onEnd: reason => this.close(reason),
+    })
   }
 
   /** Flushes after all readable sockets have been read, so that their calls share a message. */
@@ -166,7 +124,7 @@ export class CallStream {
     this.isFlushDue = true
     setImmediate(() => {
       this.isFlushDue = false
-      if (this.connection!.availableStreams === 0) this.end()
+      if (this.connection.isDraining) this.end()
       while (this.maySend) this.sendSome()
     })
   }
@@ -208,17 +166,12 @@ export class CallStream {
 
   private review(): void {
     const { clock, address } = this.options
-    const { dialWaitMs, dialMsMax, silentMsMax, idleMsMax, reviewMs } = callStreamLimits
+    const { idleMsMax, reviewMs } = callStreamLimits
     this.cancelReview = clock.after(reviewMs, () => this.review())
     const nowMs = clock.now()
-    if (this.state === 'dialing') {
-      this.isDialLate = nowMs - this.dialedAtMs >= dialWaitMs
-      if (this.isDialLate) this.divertUnsent()
-      if (nowMs - this.dialedAtMs >= dialMsMax) this.close('no connection')
-      return
-    }
-    const isQuiet = nowMs - this.activeAtMs >= (this.sent.size > 0 ? silentMsMax : idleMsMax)
-    if (isQuiet || this.connection!.availableStreams === 0) this.end()
+    const isQuiet = nowMs - this.activeAtMs >= (this.sent.size > 0 ? connectionLimits.silentMsMax : idleMsMax)
+    if (isQuiet && this.state === 'dialing') this.close(`no response within ${idleMsMax} ms`)
+    else if (isQuiet || this.connection.isDraining) this.end()
     while (this.unsent.length > 0 && this.rejectIfExpired(this.unsent.first!, nowMs)) this.unsent.shift()
     let isAwaited = false
     for (const [id, pending] of this.sent.entries()) {
@@ -241,15 +194,11 @@ export class CallStream {
     if (this.state !== 'open') return
     this.state = 'ending'
     this.stream!.finish(null)
-    this.divertUnsent()
+    this.passOnUnsent()
   }
 
-  private divertUnsent(): void {
-    const { clock, sendAlone } = this.options
-    const nowMs = clock.now()
-    for (let pending = this.unsent.shift(); pending !== undefined; pending = this.unsent.shift())
-      if (!this.rejectIfExpired(pending, nowMs))
-        pending.resolve(sendAlone({ ...pending.call, timeoutMs: pending.deadline - nowMs }, pending.graceMs))
+  private passOnUnsent(): void {
+    while (this.unsent.length > 0) this.options.passOn(this.unsent.shift()!)
   }
 
   /**
@@ -258,7 +207,9 @@ export class CallStream {
   private rejectIfExpired({ deadline, reject }: PendingCall, nowMs: number): boolean {
     if (deadline > nowMs) return false
     const why = `the call could not be sent to ${this.options.address} in time`
-    reject(new RoundhouseError('NOT_READY', { why }))
+    reject(
+      this.state === 'dialing' ? this.connection.unreachable(why) : new RoundhouseError('NOT_READY', { why }),
+    )
     return true
   }
 }

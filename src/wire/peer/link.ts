@@ -11,25 +11,15 @@
  * election. Until then, the connection may lead to the wrong node (addressee.ts).
  */
 
-import type { Socket } from 'node:net'
-import type { ChannelCredentials } from '@grpc/grpc-js'
-import type { Clock } from '../../base/lib/clock.ts'
 import type { Random } from '../../base/lib/prng.ts'
-import { dial } from '../../base/net/dial.ts'
 import { writeMessage, writeParts } from '../../base/net/grpc/frame.ts'
-import { ClientConnection } from '../../base/net/http2/client-connection.ts'
-import { errorCodes } from '../../base/net/http2/frame.ts'
-import { isGrpcResponse, requestBlock, statusIn } from '../../base/net/http2/grpc-call.ts'
-import { headerOf } from '../../base/net/http2/hpack.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
 import { nodeOfWrongHost } from '../../base/net/tls/node-uri.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
-import { peerHeader } from '../auth/peer-proof.ts'
-import { type Addressee, addresseeHeader, reachedHeader } from './addressee.ts'
-import type { Channels } from './channel.ts'
+import type { Addressee } from './addressee.ts'
+import { type Destination, PeerConnection } from './connection.ts'
 import { type EncodedFrame, encodeHandshake, type TrafficClass, trafficClasses } from './frames.ts'
-import { callOn } from './link-call.ts'
 import { FrameEncoder } from './repeated-frames.ts'
 import { encodeRound } from './round-codec.ts'
 
@@ -59,20 +49,13 @@ export interface LinkCounters {
   connects: number
 }
 
-export interface LinkOptions {
-  readonly address: string
+export interface LinkOptions extends Destination {
   readonly addressee: () => Addressee
-  readonly credentials: ChannelCredentials
   readonly proof: () => string | null
   /** Overrides `linkLimits.queuedBytesMax`. */
   readonly queuedBytesMax?: number | undefined
-  /**
-   * The node's channel pool. When this link connects, its channel to the peer may still be dead or in
-   * backoff, so it is renewed.
-   */
-  readonly channels: Channels
+  readonly onConnected: () => void
   readonly identity: () => Identity
-  readonly clock: Clock
   readonly random: Random
   readonly counters: LinkCounters
   /** Called when a dial fails with ECONNREFUSED. */
@@ -95,7 +78,6 @@ interface Early {
 type LinkFrame = Pick<EncodedFrame, 'parts' | 'bytes'>
 
 interface Open {
-  readonly connection: ClientConnection
   readonly streams: Readonly<Record<TrafficClass, Stream>>
   /** Whether the peer has accepted this node's handshake. */
   isAdmitted: boolean
@@ -106,8 +88,9 @@ interface Open {
 export class Link {
   readonly address: string
   private readonly options: LinkOptions
-  private readonly headersByPath = new Map<string, Buffer>()
   private readonly encoder = new FrameEncoder()
+  /** Null while the link waits to dial. */
+  private connection: PeerConnection | null = null
   private open: Open | null = null
   /** Frames that wait until the peer has admitted the link, or null if the link is admitted or waits to dial. */
   private early: Early[] | null = null
@@ -115,8 +98,7 @@ export class Link {
   private failures = 0
   private isClosed = false
   private reportedReason: string | null = null
-  /** Cancels the backoff timer, the dial or the keepalive timer, whichever is active. */
-  private cancel: () => void = () => {}
+  private cancelBackoff: () => void = () => {}
 
   constructor(options: LinkOptions) {
     this.options = options
@@ -130,7 +112,7 @@ export class Link {
 
   send(trafficClass: TrafficClass, messages: readonly PeerMessage[]): void {
     const { counters } = this.options
-    if (this.open === null && this.early === null) {
+    if (this.connection === null) {
       counters.messagesDropped += messages.length
       return
     }
@@ -141,16 +123,21 @@ export class Link {
 
   sendRound(round: RoundFrame): void {
     const bytes = encodeRound(round)
-    if (this.open === null && this.early === null) this.options.counters.messagesDropped++
+    if (this.connection === null) this.options.counters.messagesDropped++
     else this.offer('control', { parts: [bytes], bytes: bytes.length, messages: 1 })
   }
 
-  /** Makes a unary call (link-call.ts). Also resolves with null if the link is down or has a backlog. */
-  async call(path: string, request: Buffer, timeoutMs: number): Promise<Buffer | null> {
-    const { open } = this
+  /** Makes a unary call on the link's connection. Returns null if the link is down or has a backlog. */
+  call(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> | null {
+    const { open, options } = this
     if (open?.isAdmitted !== true || this.queuedBytes > linkLimits.callBehindBytesMax) return null
-    if (open.proof !== this.options.proof()) return null
-    return callOn(open.connection, this.options.clock, { headers: this.headersOf(path), request, timeoutMs })
+    if (open.proof !== options.proof() || this.connection!.isDraining) return null
+    return this.connection!.call(
+      path,
+      { proof: open.proof, addressee: options.addressee() },
+      request,
+      timeoutMs,
+    )
   }
 
   /** Writes the frame, or drops it if the queue is full. */
@@ -163,8 +150,8 @@ export class Link {
 
   /** Dials now if the link is waiting to. */
   redial(): void {
-    if (this.isClosed || this.open !== null || this.early !== null) return
-    this.cancel()
+    if (this.isClosed || this.connection !== null) return
+    this.cancelBackoff()
     this.dial()
   }
 
@@ -195,57 +182,44 @@ export class Link {
   }
 
   private dial(): void {
-    const { clock, credentials, onRefused, counters } = this.options
+    const { proof, addressee, onRefused, counters } = this.options
     counters.connects++
     this.early = []
-    const abortDial = dial(this.address, credentials, (error, socket) => {
-      cancelTimeout()
-      if (socket !== null) {
-        this.opened(socket)
-        return
-      }
-      this.lose(error!.message)
-      if (error!.code === 'ECONNREFUSED') onRefused()
-      const reached = nodeOfWrongHost(error!)
-      if (reached !== null) this.options.addressee().onWrongNode(reached)
-    })
-    const cancelTimeout = clock.after(linkLimits.dialTimeoutMs, () => {
-      abortDial()
-      this.lose(`no connection within ${linkLimits.dialTimeoutMs} ms`)
-    })
-    this.cancel = () => {
-      cancelTimeout()
-      abortDial()
-    }
-  }
-
-  private opened(socket: Socket): void {
-    const { clock, channels, identity, proof } = this.options
-    channels.renew(this.address)
-    this.headersByPath.clear()
-    const connection = new ClientConnection(socket, {
+    const connection: PeerConnection = new PeerConnection(this.options, {
+      dialMsMax: linkLimits.dialTimeoutMs,
       receiveWindowBytes: linkLimits.receiveWindowBytes,
-      onSettings: () => {},
-      onClosed: reason => {
-        if (this.open?.connection === connection) this.lose(reason ?? 'the connection broke')
+      aliveMs: linkLimits.aliveMs,
+      onConnected: () => this.opened(connection),
+      onInterval: () => {
+        // A peer that knows only a secret that was removed here must not keep receiving entries.
+        if (this.open!.proof !== proof()) this.lose('the peer secret has changed')
+      },
+      onClosed: (reason, dialError) => {
+        if (this.connection === connection) this.lose(reason)
+        if (dialError?.code === 'ECONNREFUSED') onRefused()
+        const reached = dialError === undefined ? null : nodeOfWrongHost(dialError)
+        if (reached !== null) addressee().onWrongNode(reached)
       },
     })
-    const open: Open = {
-      connection,
-      streams: { appends: this.openStream(connection), control: this.openStream(connection) },
-      isAdmitted: false,
-      proof: proof(),
-    }
+    this.connection = connection
+  }
+
+  private opened(connection: PeerConnection): void {
+    const { identity, addressee, onConnected } = this.options
+    onConnected()
+    const proof = this.options.proof()
+    const openStream = () =>
+      connection.open(
+        framesPath,
+        { proof, addressee: addressee() },
+        {
+          onAccepted: () => this.admitted(open),
+          onData: () => {},
+          onEnd: reason => connection.close(reason),
+        },
+      )!
+    const open: Open = { streams: { appends: openStream(), control: openStream() }, isAdmitted: false, proof }
     this.open = open
-    const alive = () => {
-      this.cancel = clock.after(linkLimits.aliveMs, () => {
-        // A peer that knows only a secret that was removed here must not keep receiving entries.
-        if (open.proof !== proof()) this.lose('the peer secret has changed')
-        else connection.tick()
-        if (this.open === open) alive()
-      })
-    }
-    alive()
     for (const trafficClass of trafficClasses)
       writeMessage(open.streams[trafficClass], encodeHandshake(identity(), trafficClass))
   }
@@ -259,40 +233,6 @@ export class Link {
     for (const { trafficClass, frame } of early) this.writeTo(open, trafficClass, frame)
   }
 
-  private openStream(connection: ClientConnection): Stream {
-    let reason = 'the peer ended the stream'
-    const lost = () => {
-      if (this.open?.connection === connection) this.lose(reason)
-    }
-    const stream = connection.request(this.headersOf(framesPath), {
-      headers: list => {
-        const status = statusIn(list)
-        const reached = headerOf(list, reachedHeader)
-        if (this.open?.connection !== connection) return
-        // The peer sends its response headers once it has admitted this node.
-        if (status === null && isGrpcResponse(list)) this.admitted(this.open)
-        else if (status === null) this.lose('the address leads to a server that is not a node')
-        else if (reached === undefined) reason = status.text || status.name
-        else this.options.addressee().onWrongNode(reached)
-      },
-      data: () => {},
-      complete: lost,
-      closed: lost,
-    })
-    return stream!
-  }
-
-  private headersOf(path: string): Buffer {
-    const { credentials } = this.options
-    const proof = this.options.proof()
-    const more = [addresseeHeader, this.options.addressee().header]
-    if (proof !== null) more.push(peerHeader, proof)
-    const headers =
-      this.headersByPath.get(path) ?? requestBlock(path, this.address, credentials._isSecure(), more)
-    this.headersByPath.set(path, headers)
-    return headers
-  }
-
   private lose(reason: string): void {
     this.drop()
     if (this.isClosed) return
@@ -302,18 +242,19 @@ export class Link {
   }
 
   private drop(): void {
-    this.cancel()
-    const { open } = this
+    this.cancelBackoff()
+    const { connection } = this
+    this.connection = null
     this.open = null
     this.early = null
     this.queuedBytes = 0
-    open?.connection.destroy(errorCodes.none)
+    connection?.close('the link was closed')
   }
 
   private wait(): void {
     const { clock, random } = this.options
     const full = Math.min(linkLimits.backoffMaxMs, linkLimits.backoffMinMs * 2 ** Math.min(this.failures, 10))
     this.failures++
-    this.cancel = clock.after(full * (0.5 + random.next() / 2), () => this.dial())
+    this.cancelBackoff = clock.after(full * (0.5 + random.next() / 2), () => this.dial())
   }
 }

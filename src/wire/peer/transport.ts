@@ -6,12 +6,7 @@
 
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
 import { hasCode, isError, RemoteError, RoundhouseError } from '../../base/errors.ts'
-import {
-  CommandRequest,
-  CommandResponse,
-  HeartbeatRequest,
-  HeartbeatResponse,
-} from '../../base/gen/clusterpb/cluster.ts'
+import { HeartbeatRequest, HeartbeatResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { AskRequest, AskResponse } from '../../base/gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
@@ -28,7 +23,6 @@ import type {
   WrongNode,
 } from '../../cluster/node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
-import { isLargeWrite } from '../../core/commands/machine/large-writes.ts'
 import {
   type Addressee,
   addresseeText,
@@ -40,9 +34,8 @@ import {
 } from './addressee.ts'
 import type { Verdict } from './admission.ts'
 import { BulkStream } from './bulk.ts'
-import { readResponse, writeRequest } from './call-codec.ts'
-import { CallStream } from './call-stream.ts'
-import { Channels } from './channel.ts'
+import { CallStream, type PendingCall } from './call-stream.ts'
+import { type Destination, PeerConnection } from './connection.ts'
 import type { TrafficClass } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
 import { readMembers, writeMember } from './member-codec.ts'
@@ -65,7 +58,7 @@ export interface GrpcPeersOptions {
   readonly queuedBytesMax?: number
   /** Called after each heartbeat with whether the other node accepts this one as a peer. */
   readonly onVerdict?: (address: string, verdict: Verdict, error: unknown) => void
-  /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
+  /** Explains why an address is unreachable, or returns null if there is nothing to add to the dial's error. */
   readonly explain?: (address: string) => Promise<string | null>
   /** Whether the TLS handshake with an address fails because of its certificate. */
   readonly isUntrusted?: (address: string) => Promise<boolean>
@@ -74,21 +67,25 @@ export interface GrpcPeersOptions {
   readonly onLost?: (node: string, address: string, reason: string) => void
 }
 
-/** Channels and bulk streams that are idle for this long are closed. */
+/** Connections for requests and bulk streams that are idle for this long are closed. */
 export const idleMs = 120_000
 const sweepMs = 30_000
+/** See `PeerConnectionOptions.aliveMs`. A request may wait long for its response. */
+const aliveMs = 5_000
+const shuttingDown = 'this node is shutting down'
 /** The errors of a peer that does not accept this node's credentials. */
 const rejectionCodes = ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER', 'WRONG_IDENTITY']
 
 export class GrpcPeers implements Peers {
   private readonly options: GrpcPeersOptions
   private readonly credentials: ChannelCredentials
-  private readonly channels: Channels
+  /** The newest connection for requests to each address. */
+  private readonly channels = new Map<string, PeerConnection>()
   private readonly links = new Map<string, Link>()
   private readonly bulk = new Map<string, BulkStream>()
   /** The newest stream for each address. An older one may still be waiting for responses. */
   private readonly callStreams = new Map<string, CallStream>()
-  private readonly unclosedCallStreams = new Set<CallStream>()
+  private readonly unclosed = new Set<CallStream | PeerConnection>()
   /** The proof of each peer that has rejected the preferred one. A reload returns to the preferred one. */
   private readonly fallbacks = new WeakMap<readonly string[], Map<string, string>>()
   private readonly refusedListeners: ((node: string) => void)[] = []
@@ -99,10 +96,7 @@ export class GrpcPeers implements Peers {
 
   constructor(options: GrpcPeersOptions) {
     this.options = options
-    const credentials = options.credentials ?? grpcCredentials.createInsecure()
-    this.credentials = credentials
-    const now = () => options.clock.now()
-    this.channels = new Channels(credentials, now)
+    this.credentials = options.credentials ?? grpcCredentials.createInsecure()
     this.scheduleSweep()
   }
 
@@ -121,8 +115,8 @@ export class GrpcPeers implements Peers {
   }
 
   async request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
-    const outdated = this.options.oldReleases?.errorAt(address)
-    if (outdated) throw outdated
+    const unusable = this.errorAt(address)
+    if (unusable !== null) throw unusable
     const request = encodeMessage(AskRequest, {
       from: extended(this.options.identity(), { lane: '' }),
       method,
@@ -150,18 +144,21 @@ export class GrpcPeers implements Peers {
     timeoutMs: number,
     node?: string,
   ): Promise<Heartbeat> {
+    if (this.isClosed) throw this.errorAt(address)
     const [self, ...peers] = heartbeat.view.map(writeMember)
     const { clusterId } = heartbeat
     const clocks = { wallMs: BigInt(heartbeat.wallMs), clusterMs: BigInt(heartbeat.clusterMs) }
     const request = encodeMessage(HeartbeatRequest, { self, peers, clusterId, ...clocks })
-    // A link is the cheaper way. A channel also reaches a node that has no link, and tells why a call has failed.
+    // A link saves a connection. A channel also reaches a node that has no link, or that accepts only another proof.
     const link = node === undefined ? undefined : this.links.get(node)
     const addressee = this.addressee(node ?? anyMember, address)
     let bytes: Buffer
     try {
+      const overLink = link?.address === address ? link.call(heartbeatPath, request, timeoutMs) : null
       bytes =
-        (link?.address === address ? await link.call(heartbeatPath, request, timeoutMs) : null) ??
-        (await this.callAsNode(address, heartbeatPath, request, timeoutMs, addressee))
+        (await overLink?.catch(error =>
+          hasCode(error, 'NOT_A_PEER', 'DENIED') ? null : Promise.reject(error),
+        )) ?? (await this.callAsNode(address, heartbeatPath, request, timeoutMs, addressee))
     } catch (error) {
       void this.verdictOf(address, error).then(verdict => this.options.onVerdict?.(address, verdict, error))
       throw error
@@ -193,7 +190,7 @@ export class GrpcPeers implements Peers {
     return {
       header: addresseeText({ clusterId: this.options.identity().clusterId, nodeId: node }),
       onWrongNode: reached => {
-        if (node === anyMember) this.channels.disconnect(address)
+        if (node === anyMember) this.dropChannel(address)
         // A certificate can identify the right node and still lack its host name.
         else if (reached !== node) this.disconnect({ node, address, reached: describeReached(reached) })
       },
@@ -208,8 +205,9 @@ export class GrpcPeers implements Peers {
     if (link?.address === address) link.disconnect(reason)
     // A node that has taken over the address itself is still reached on these.
     if (this.options.addressOf(reached) !== address) {
-      this.channels.disconnect(address)
+      this.dropChannel(address)
       this.callStreams.get(address)?.end()
+      this.callStreams.delete(address)
       this.bulk.get(address)?.close(reason)
     }
     for (const listener of this.wrongNodeListeners) listener(wrong)
@@ -243,7 +241,7 @@ export class GrpcPeers implements Peers {
     const others = proofs.filter(each => each !== first)
     for (let proof = first; ; proof = others.shift()!) {
       try {
-        const response = await this.channels.to(address).unary(path, request, timeoutMs, proof, addressee)
+        const response = await this.channelTo(address).call(path, { proof, addressee }, request, timeoutMs)
         if (proof !== first)
           this.fallbacks.set(proofs, new Map(this.fallbacks.get(proofs)).set(address, proof!))
         return response
@@ -255,74 +253,79 @@ export class GrpcPeers implements Peers {
           (addressee === undefined || path === heartbeatPath) &&
           hasCode(error, 'NOT_READY', 'NOT_A_PEER', 'DENIED', 'UNAUTHENTICATED')
         )
-          this.channels.disconnect(address)
+          this.dropChannel(address)
         throw error
       }
     }
   }
 
+  private channelTo(address: string): PeerConnection {
+    const known = this.channels.get(address)
+    if (known !== undefined && !known.isSpent) return known
+    known?.retire()
+    const onClosed = () => this.unclosed.delete(channel)
+    const channel: PeerConnection = new PeerConnection(this.destination(address), { aliveMs, onClosed })
+    this.channels.set(address, channel)
+    this.unclosed.add(channel)
+    return channel
+  }
+
+  /** Makes the next request resolve the name again and use a new connection. Requests in flight continue. */
+  private dropChannel(address: string): void {
+    this.channels.get(address)?.retire()
+    this.channels.delete(address)
+  }
+
+  private destination(address: string): Destination {
+    return { address, credentials: this.credentials, clock: this.options.clock }
+  }
+
+  /** The reason why nothing but a heartbeat may be sent to the address, or null. */
+  private errorAt(address: string): RoundhouseError | null {
+    if (this.isClosed) return new RoundhouseError('UNREACHABLE', { address, why: shuttingDown })
+    return this.options.oldReleases?.errorAt(address) ?? null
+  }
+
   execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
-    if (this.isClosed) return this.executeAlone(address, call, 0)
-    const outdated = this.options.oldReleases?.errorAt(address)
-    if (outdated) return Promise.reject(outdated)
+    const deadline = this.options.clock.now() + call.timeoutMs
+    return new Promise((resolve, reject) =>
+      this.forward(address, { call, deadline, graceMs, resolve, reject }),
+    )
+  }
+
+  private forward(address: string, pending: PendingCall): void {
+    const unusable = this.errorAt(address)
     const known = this.callStreams.get(address)
-    return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call, graceMs)
+    if (unusable !== null) pending.reject(unusable)
+    else if (known?.isSpent === false) known.add(pending)
+    else this.dialCalls(address).add(pending)
   }
 
   private dialCalls(address: string): CallStream {
-    const { clock } = this.options
     const stream: CallStream = new CallStream({
-      address,
+      ...this.destination(address),
       addressee: this.addresseeAt(address),
-      clock,
       proof: this.proofFor(address),
       clusterId: this.options.identity().clusterId,
-      credentials: this.credentials,
-      sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
-      onClosed: () => this.unclosedCallStreams.delete(stream),
+      passOn: pending => this.forward(address, pending),
+      onClosed: () => this.unclosed.delete(stream),
     })
     this.callStreams.set(address, stream)
-    this.unclosedCallStreams.add(stream)
+    this.unclosed.add(stream)
     return stream
   }
 
-  private executeAlone(address: string, call: Call, graceMs: number): Promise<CallResult> {
-    // RunCommand has lower limits. The router sends the call again, and by then the stream is open.
-    if (isLargeWrite([call]))
-      return Promise.reject(new RoundhouseError('NOT_READY', { why: `it is still connecting to ${address}` }))
-    const request = encodeMessage(CommandRequest, writeRequest(call))
-    return this.channels
-      .to(address)
-      .unary(
-        '/clusterpb.ClusterNode/RunCommand',
-        request,
-        call.timeoutMs + graceMs,
-        this.proofFor(address),
-        this.addresseeAt(address),
-        this.options.identity().clusterId,
-      )
-      .then(
-        bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
-        (error: unknown) => {
-          throw asForwarder(error, address)
-        },
-      )
-  }
-
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {
-    if (this.isClosed)
-      return Promise.reject(
-        new RoundhouseError('UNREACHABLE', { address, why: 'this node is shutting down' }),
-      )
-    const outdated = this.options.oldReleases?.errorAt(address)
-    if (outdated) return Promise.reject(outdated)
-    const { clock } = this.options
-    const proof = this.proofFor(address)
-    const { credentials } = this
-    const onEnd = () => this.bulk.delete(address)
+    const unusable = this.errorAt(address)
+    if (unusable !== null) return Promise.reject(unusable)
     const stream =
       this.bulk.get(address) ??
-      new BulkStream({ address, addressee: this.addresseeAt(address), credentials, proof, clock, onEnd })
+      new BulkStream({
+        ...this.destination(address),
+        addressee: this.addresseeAt(address),
+        proof: this.proofFor(address),
+        onEnd: () => this.bulk.delete(address),
+      })
     this.bulk.set(address, stream)
     return stream.fetch(transfer, timeoutMs)
   }
@@ -356,9 +359,9 @@ export class GrpcPeers implements Peers {
     this.cancelSweep()
     for (const link of this.links.values()) link.close()
     for (const stream of [...this.bulk.values()]) stream.close()
-    for (const stream of this.unclosedCallStreams) stream.close('this node is shutting down')
+    for (const each of this.unclosed) each.close(shuttingDown)
     this.links.clear()
-    this.channels.close()
+    this.channels.clear()
     return Promise.resolve()
   }
 
@@ -371,21 +374,22 @@ export class GrpcPeers implements Peers {
     known?.close()
     this.links.delete(node)
     if (address === null) return null
-    const { identity, clock, random } = this.options
+    const { identity, random } = this.options
     const onRefused = () => {
       for (const listener of this.refusedListeners) listener(node)
     }
-    const { credentials, counters, channels } = this
+    const { counters } = this
     const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
     const link = new Link({
-      address,
+      ...this.destination(address),
       addressee: () => this.addressee(node, address),
       queuedBytesMax: this.options.queuedBytesMax,
-      credentials,
       proof: () => this.proofFor(address),
-      channels,
+      // The address can be reached, so a channel that gets no response is probably dead.
+      onConnected: () => {
+        if (this.channels.get(address)?.isSilent === true) this.dropChannel(address)
+      },
       identity,
-      clock,
       random,
       counters,
       onRefused,
@@ -404,7 +408,7 @@ export class GrpcPeers implements Peers {
       }
       for (const stream of [...this.bulk.values()]) if (stream.idleMs >= idleMs) stream.close()
       for (const [address, stream] of this.callStreams) if (stream.isSpent) this.callStreams.delete(address)
-      this.channels.closeUnused(idleMs)
+      for (const [address, channel] of this.channels) if (channel.idleMs >= idleMs) this.dropChannel(address)
       this.scheduleSweep()
     })
   }
@@ -416,13 +420,6 @@ function checkSender(addressee: Addressee | undefined, { clusterId, view: [sende
   const reached = reachedInstead(addressee.header, { clusterId, nodeId: sender.nodeId })
   // A process that has just started withholds its cluster's ID.
   if (reached !== null) addressee.onWrongNode(clusterId === '' ? sender.nodeId : reached)
-}
-
-/** A client cannot fix an authentication failure between nodes or a reused address, so report the leader as unreachable. */
-function asForwarder(error: unknown, address: string): unknown {
-  const isOurs =
-    error instanceof RemoteError && (rejectionCodes.includes(error.code) || error.code === 'WRONG_CLUSTER')
-  return isOurs ? new RoundhouseError('UNREACHABLE', { address, why: error.message }) : error
 }
 
 /** Decodes a response. If it is malformed, there is no way to tell whether the request was executed. */

@@ -5,12 +5,8 @@ import { CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { decodeMessage, encodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
 import type { CallResult } from '../../../src/cluster/node/ports.ts'
-import {
-  decodeRequest,
-  encodeResponse,
-  readResponse,
-  writeResponse,
-} from '../../../src/wire/peer/call-codec.ts'
+import { decodeRequest, encodeResponse, writeResponse } from '../../../src/wire/peer/call-codec.ts'
+import { readResponse } from './caller-codec.ts'
 
 type Reply = CallResult['reply']
 

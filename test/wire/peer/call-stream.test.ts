@@ -2,15 +2,16 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
-import { credentials, Server, ServerCredentials } from '@grpc/grpc-js'
+import { Server, ServerCredentials } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { Packed } from '../../../src/base/gen/roundhouse/v1/peer.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import { type CallResult, plainCall } from '../../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, plainCall } from '../../../src/cluster/node/ports.ts'
 import { inFlightCallsMax, PackedWriter } from '../../../src/wire/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../../src/wire/peer/call-stream.ts'
+import { connectionLimits } from '../../../src/wire/peer/connection.ts'
 import { GrpcPeers } from '../../../src/wire/peer/transport.ts'
 import type { ConnectionLimits } from '../../../src/wire/shared/options.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
@@ -22,26 +23,21 @@ const resultOf = (text: string): CallResult => ({
   lagMs: 0,
 })
 
-/** `call` returns the reply text, the error code, or `alone` if the call bypassed the stream. */
+/** `call` returns the reply text or the error code. */
 function dialed(t: TestContext, address: string) {
   const clock = new ManualClock()
-  const closed = deferred<void>()
-  const stream = new CallStream({
-    address,
-    clock,
-    credentials: credentials.createInsecure(),
-    proof: null,
-    clusterId: '',
-    sendAlone: async () => resultOf('alone'),
-    onClosed: () => closed.resolve(),
-  })
-  t.after(() => stream.close('the test is over'))
+  const identity = () => ({ clusterId: '', nodeId: 'n2', storeId: 's2' })
+  const peers = new GrpcPeers({ identity, addressOf: () => null, clock, random: new Prng(1) })
+  const added = t.mock.method(CallStream.prototype, 'add')
+  t.after(() => peers.close())
+  const send = (call: Call) => peers.execute(address, call)
   const call = (text: string, timeoutMs = 5_000) =>
-    stream.execute(plainCall('ECHO', [fromUtf8(text)], timeoutMs)).then(
+    send(plainCall('ECHO', [fromUtf8(text)], timeoutMs)).then(
       ({ reply }) => (reply.kind === 'value' ? toUtf8(reply.value) : reply.kind),
       (error: RoundhouseError) => error.code,
     )
-  return { clock, stream, call, closed: closed.promise }
+  const streams = () => new Set(added.mock.calls.map(each => each.this)).size
+  return { clock, send, call, streams }
 }
 
 /** Opens a stream to a node that echoes calls and delays `slow` until `release`. */
@@ -70,12 +66,12 @@ describe('the stream of forwarded calls', () => {
   })
 
   it('marks a call as forwarded, and returns an error with its code and leader', async t => {
-    const { node, stream } = await opened(t)
+    const { node, send } = await opened(t)
     const session = { id: new Uint8Array(16).fill(3), sequence: 2 ** 40, ackedBelow: 5 }
     const call = { ...plainCall('SET', [Uint8Array.of(255), new Uint8Array()], 700), session, shard: 9 }
     const error = new RoundhouseError('NOT_LEADER', { shard: 9, leader: 'n3', address: 'n3:1' })
     node.service.onExecute = () => Promise.reject(error)
-    await assert.rejects(stream.execute(call), {
+    await assert.rejects(send(call), {
       code: 'NOT_LEADER',
       message: error.message,
       leaderAddress: 'n3:1',
@@ -84,7 +80,7 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(node.service.calls.at(-1), { ...sent, hops: 1, forward: false })
   })
 
-  it('runs no call at a node of another cluster, on the stream or alone', async t => {
+  it('runs no call at a node of another cluster', async t => {
     const { node } = await opened(t)
     const forwardFrom = (clusterId: string) => {
       const identity = () => ({ clusterId, nodeId: 'n2', storeId: 's2' })
@@ -168,25 +164,37 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(new Set(await Promise.all(long)), new Set(['slow']))
   })
 
-  it('accepts no more calls after a silence, but still waits for those that it has sent', async t => {
-    const { call, clock, held, release, stream, closed } = await opened(t)
+  it('is replaced after a silence, but still waits for the calls that it has sent', async t => {
+    const { call, clock, held, release, streams } = await opened(t)
     const slow = call('slow')
     await held(1)
-    await clock.pass(callStreamLimits.silentMsMax)
-    assert.deepEqual([await call('next'), stream.isSpent], ['alone', true])
+    await clock.pass(connectionLimits.silentMsMax)
+    assert.deepEqual([await call('next'), streams()], ['next', 2])
     release()
     assert.equal(await slow, 'slow')
-    await closed
+  })
+
+  it('passes the calls that it could not send to its successor', async t => {
+    const { call, clock, held, release, streams } = await opened(t)
+    await Promise.all(Array.from({ length: 20 }, () => call('small')))
+    const slow = Array.from({ length: inFlightCallsMax }, () => call('slow'))
+    const unsent = call('unsent')
+    await held(inFlightCallsMax)
+    await clock.pass(connectionLimits.silentMsMax)
+    assert.deepEqual([await unsent, streams()], ['unsent', 2])
+    release()
+    assert.deepEqual(new Set(await Promise.all(slow)), new Set(['slow']))
   })
 
   it('lets a stopping node respond to the calls that it received, and then disconnects', async t => {
-    const { node, call, held, release } = await opened(t)
+    const { node, call, clock, held, release } = await opened(t)
     const slow = call('slow')
     await held(1)
     const drained = node.server.drain(600_000)
-    await until('calls take the other way', async () => (await call('next')) === 'alone')
+    await until('calls are no longer sent', async () => (await call('next')) === 'UNREACHABLE')
     release()
     assert.equal(await slow, 'slow')
+    await clock.pass(callStreamLimits.reviewMs)
     await drained
   })
 
@@ -195,35 +203,37 @@ describe('the stream of forwarded calls', () => {
     const slow = call('slow')
     await held(1)
     await node.server.close(0)
-    assert.deepEqual([await slow, await call('next')], ['OUTCOME_UNKNOWN', 'alone'])
+    assert.deepEqual([await slow, await call('next')], ['OUTCOME_UNKNOWN', 'UNREACHABLE'])
   })
 
   it('closes when it is idle and leaves no timer', async t => {
-    const { clock, closed } = await opened(t)
+    const { clock, call, streams } = await opened(t)
     await clock.pass(callStreamLimits.idleMsMax)
-    await closed
-    assert.equal(clock.pending, 0)
+    assert.equal(clock.pending, 1, 'only the sweep of the transport is left')
+    assert.deepEqual([await call('later'), streams()], ['later', 2])
   })
 
-  it('is bypassed once dialing has taken too long', async t => {
+  it('sends no call to a server that does not respond', async t => {
     const silent = createServer().listen(0, '127.0.0.1')
     t.after(() => void silent.close())
     await once(silent, 'listening')
     const { call, clock } = dialed(t, `127.0.0.1:${(silent.address() as AddressInfo).port}`)
-    const first = call('first')
-    await clock.pass(callStreamLimits.dialWaitMs)
-    assert.deepEqual([await first, await call('later')], ['alone', 'alone'])
+    const [short, long] = [call('short', 100), call('long', 60_000)]
+    await clock.pass(100)
+    assert.equal(await short, 'UNREACHABLE')
+    await clock.pass(connectionLimits.dialMsMax + connectionLimits.handshakeMsMax)
+    assert.equal(await long, 'UNREACHABLE')
   })
 
-  it('is not used with a node that does not support it', async t => {
+  it('is dialed again only after a pause if the server has rejected it', async t => {
     const older = new Server()
     t.after(() => older.forceShutdown())
     const port = await new Promise(resolve =>
       older.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (_, port) => resolve(port)),
     )
-    const { call, closed } = dialed(t, `127.0.0.1:${port}`)
-    assert.equal(await call('first'), 'alone')
-    await closed
-    assert.equal(await call('later'), 'alone')
+    const { call, clock, streams } = dialed(t, `127.0.0.1:${port}`)
+    assert.deepEqual([await call('first'), await call('next'), streams()], ['UNREACHABLE', 'UNREACHABLE', 1])
+    await clock.pass(connectionLimits.redialMs)
+    assert.deepEqual([await call('later'), streams()], ['UNREACHABLE', 2])
   })
 })

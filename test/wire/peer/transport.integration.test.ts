@@ -6,13 +6,14 @@ import { isError, RoundhouseError } from '../../../src/base/errors.ts'
 import { ClusterNodeService, CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type Clock, systemClock } from '../../../src/base/lib/clock.ts'
+import { deferred } from '../../../src/base/lib/deferred.ts'
 import { disposable } from '../../../src/base/lib/disposable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { PeerMessage } from '../../../src/cluster/shard/ports.ts'
 import { draft } from '../../../src/core/raft/types.ts'
-import { Channel } from '../../../src/wire/peer/channel.ts'
+import { inFlightCallsMax } from '../../../src/wire/peer/call-messages.ts'
 import { frameLimits } from '../../../src/wire/peer/frames.ts'
-import { linkLimits } from '../../../src/wire/peer/link.ts'
+import { Link, linkLimits } from '../../../src/wire/peer/link.ts'
 import { GrpcPeers, idleMs } from '../../../src/wire/peer/transport.ts'
 import { createServer } from '../../../src/wire/server.ts'
 import { Network } from '../../chaos/network.ts'
@@ -78,23 +79,22 @@ describe('frames between nodes', () => {
 
   const received = () => h.peerService.received.flatMap(each => each.messages)
 
-  it('share their connection with gossip, which uses a channel only to learn why it was rejected', async () => {
+  it('share their connection with gossip, also if that is rejected', async () => {
     const gossip = () =>
       peers.heartbeat(h.address, { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }, 2_000, 'n1')
     peers.send('n1', 'control', [heartbeat(1)])
     await until('it arrives', () => received().length === 1)
-    const sentOverLink = async () => {
-      const channel = mock.method(Channel.prototype, 'unary')
-      assert.equal((await gossip().finally(() => channel.mock.restore())).clusterId, 'c1')
-      return channel.mock.callCount() === 0
-    }
     // The first one may overtake the response to the handshake.
-    assert.ok((await sentOverLink()) || (await sentOverLink()))
+    await gossip()
+    const { channels } = peers.stats()
+    const request = mock.method(Link.prototype, 'call')
+    assert.equal((await gossip().finally(() => request.mock.restore())).clusterId, 'c1')
+    assert.ok(request.mock.calls[0]!.result instanceof Promise)
     h.service.heartbeat = () => {
       throw new RoundhouseError('SHUTTING_DOWN', {})
     }
     await assert.rejects(gossip(), { code: 'SHUTTING_DOWN' })
-    assert.equal(peers.stats().connects, 1)
+    assert.deepEqual([peers.stats().connects, peers.stats().channels], [1, channels])
   })
 
   it('carry entries byte for byte, in frames of at most 1 MiB', async () => {
@@ -200,7 +200,7 @@ describe('frames between nodes', () => {
       const silentFromMs = performance.now()
       const gossip = { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }
       await Promise.all([
-        assert.rejects(partitioned.heartbeat(proxy.address, gossip, 100, 'n1'), { code: 'OUTCOME_UNKNOWN' }),
+        assert.rejects(partitioned.heartbeat(proxy.address, gossip, 100, 'n1'), { code: 'DEADLINE' }),
         assert.rejects(partitioned.request(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' }),
       ])
       await partitioned.request(proxy.address, 'cluster', '{}', 2_000)
@@ -268,6 +268,23 @@ describe('a peer', () => {
       const silent = await startSilent()
       assert.equal((await failing(peers.request(silent.address, 'join', '{}', 100))).code, 'UNREACHABLE')
       silent.close()
+    })
+
+    it('gets those beyond its limit of streams once earlier ones have ended', async () => {
+      const released = deferred<void>()
+      let arrived = 0
+      h.peerService.onRequest = async (_from, _method, body) => {
+        arrived++
+        await released.promise
+        return body
+      }
+      const bodies = Array.from({ length: inFlightCallsMax + 50 }, (_, i) => `${i}`)
+      const responses = Promise.all(bodies.map(body => peers.request(h.address, 'join', body, 60_000)))
+      await until('the limit is reached', () => arrived === inFlightCallsMax, 20_000)
+      assert.equal((await failing(peers.request(h.address, 'join', '{}', 20))).code, 'UNREACHABLE')
+      released.resolve()
+      assert.deepEqual(await responses, bodies)
+      assert.equal(arrived, bodies.length)
     })
   })
 

@@ -18,7 +18,11 @@ export interface ErrorInfo {
 /** Returns the first ErrorInfo in our domain, or null if the status did not come from a Roundhouse node. */
 export function errorInfoOf(metadata: Metadata | undefined): ErrorInfo | null {
   const [raw] = metadata?.get(statusDetailsKey) ?? []
-  if (!(raw instanceof Uint8Array)) return null
+  return raw instanceof Uint8Array ? decodeErrorInfo(raw) : null
+}
+
+/** Like `errorInfoOf`, for the value of the trailer. */
+export function decodeErrorInfo(raw: Uint8Array): ErrorInfo | null {
   try {
     for (const { typeUrl, value } of Status.decode(raw).details) {
       const info = typeUrl === errorInfoUrl ? ErrorInfoMessage.decode(value) : null

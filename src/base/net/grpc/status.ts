@@ -1,18 +1,11 @@
 /**
- * Converts errors to and from gRPC statuses. The error's kind selects the status code, and its text is passed through.
+ * Converts errors to gRPC statuses. The error's kind selects the status code, and its text is passed through.
  * A google.rpc.ErrorInfo carries the error code (`reason`) and the leader's address (`metadata.leader`), so clients
  * never have to match on text.
  */
-import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
-import {
-  type ErrorKind,
-  hasCode,
-  isError,
-  isErrorCode,
-  RemoteError,
-  type RoundhouseError,
-} from '../../errors.ts'
-import { errorInfoOf, statusDetailsKey } from './error-info.ts'
+import { Metadata, status } from '@grpc/grpc-js'
+import { type ErrorKind, hasCode, isError, RemoteError, type RoundhouseError } from '../../errors.ts'
+import { statusDetailsKey } from './error-info.ts'
 import { encodeRichStatus } from './rich-status.ts'
 
 export const codeOfKind = {
@@ -122,14 +115,4 @@ function leaderOf(error: RoundhouseError | RemoteError): string {
 function wellFormed(text: string): string {
   const short = text.length > textCharsMax ? `${text.slice(0, textCharsMax)}…` : text
   return Buffer.from(short, 'utf8').toString('utf8')
-}
-
-/**
- * Returns the error that the remote node reported, or null if the status came from the transport or has a code that
- * this release does not know.
- */
-export function remoteErrorOf(error: ServiceError): RemoteError | null {
-  const info = errorInfoOf(error.metadata)
-  if (info === null || !isErrorCode(info.reason)) return null
-  return new RemoteError(info.reason, error.details, info.leader === '' ? null : info.leader)
 }

@@ -26,6 +26,11 @@ export class ClientConnection extends Connection {
     return this.isClosed || this.isDraining ? 0 : this.remoteStreamsMax - this.streams.size
   }
 
+  /** Whether the server has sent GOAWAY. */
+  get isEnding(): boolean {
+    return this.isDraining
+  }
+
   /** Opens a stream with the given header block. Returns null if no more streams can be opened. */
   request(block: Uint8Array, receiver: StreamReceiver): Stream | null {
     if (this.availableStreams <= 0) return null

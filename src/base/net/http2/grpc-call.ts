@@ -1,5 +1,7 @@
 /** The request headers and status trailers of a gRPC call, on the client side. */
 import { status } from '@grpc/grpc-js'
+import { isErrorCode, RemoteError } from '../../errors.ts'
+import { decodeErrorInfo, statusDetailsKey } from '../grpc/error-info.ts'
 import { encodeHeaders, type HeaderList, headerOf } from './hpack.ts'
 
 /** Encodes the headers of a request to `path` at `address`. `more` holds extra names and values, alternating. */
@@ -25,6 +27,16 @@ export function statusIn(list: HeaderList): { readonly name: string; readonly te
   const code = headerOf(list, 'grpc-status')
   if (code === undefined) return null
   return { name: status[Number(code)] ?? code, text: decoded(headerOf(list, 'grpc-message') ?? '') }
+}
+
+/**
+ * Returns the error that a node has reported in these trailers, or null if the status came from another program or has a code
+ * that this release does not know.
+ */
+export function remoteErrorIn(list: HeaderList): RemoteError | null {
+  const info = decodeErrorInfo(Buffer.from(headerOf(list, statusDetailsKey) ?? '', 'base64'))
+  if (info === null || !isErrorCode(info.reason)) return null
+  return new RemoteError(info.reason, statusIn(list)?.text ?? '', info.leader === '' ? null : info.leader)
 }
 
 /** Whether these are the response headers of a gRPC server that has accepted the call. */

@@ -10,12 +10,18 @@ import { Channel, connectivityState } from '@grpc/grpc-js'
 import { HandshakeLimit } from '../../../../src/base/net/grpc/handshake-limit.ts'
 import { NodeConnection } from '../../../../src/client/core/node-connection.ts'
 import { securityOf } from '../../../../src/client/core/tls.ts'
-import { channelOptions, Channel as PeerChannel } from '../../../../src/wire/peer/channel.ts'
+import { connectionLimits, PeerConnection } from '../../../../src/wire/peer/connection.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
 
 const waitMsMax = 20_000
 const limitMs = 300
+const channelOptions = {
+  'grpc.use_local_subchannel_pool': 1,
+  'grpc.enable_http_proxy': 0,
+  'grpc.initial_reconnect_backoff_ms': 50,
+}
 const files = new CertificateDirectory('node1').of('node1')
 const identity = { cert: readFileSync(files.cert), key: readFileSync(files.key), ALPNProtocols: ['h2'] }
 
@@ -62,17 +68,28 @@ for (const stage of ['in plaintext', 'before TLS', 'after TLS'] as const) {
       await eventually('the socket is closed', waitMsMax, () => sockets[0]!.destroyed)
     })
 
+    it('is closed by a node, whose call has definitely not been sent', async t => {
+      const { address, sockets } = await start(t)
+      const clock = new ManualClock()
+      const peer = new PeerConnection(
+        { address, credentials: security.credentials, clock },
+        { onClosed() {} },
+      )
+      const failed = assert.rejects(peer.call('/a/b', { proof: null }, Buffer.alloc(0), 60_000), {
+        code: 'UNREACHABLE',
+      })
+      await eventually('it has connected', waitMsMax, () => sockets.length > 0)
+      await clock.pass(connectionLimits.dialMsMax + connectionLimits.handshakeMsMax)
+      await failed
+      await eventually('the socket is closed', waitMsMax, () => sockets[0]!.destroyed)
+      assert.ok(peer.isSpent)
+    })
+
     if (isPlain)
-      it('is given up by clients and by nodes', async t => {
+      it('is given up by clients', async t => {
         const client = new NodeConnection((await start(t)).address, security, 'test')
-        const peer = new PeerChannel((await start(t)).address, security.credentials, Date.now)
-        t.after(() => Promise.all([client.close(), peer.close()]))
-        const isPeerReady = () =>
-          peer.client.getChannel().getConnectivityState(true) === connectivityState.READY
-        await Promise.all([
-          eventually('the client is ready', waitMsMax, () => client.ready(100)),
-          eventually('the node is ready', waitMsMax, isPeerReady),
-        ])
+        t.after(() => client.close())
+        await eventually('the client is ready', waitMsMax, () => client.ready(100))
       })
   })
 }

@@ -16,7 +16,7 @@ import {
 import { image } from '../../../../src/base/gen/image.ts'
 import { ConsumeRequest } from '../../../../src/base/gen/log/v1/log.ts'
 import { AskRequest, Frame } from '../../../../src/base/gen/roundhouse/v1/peer.ts'
-import { remoteErrorOf } from '../../../../src/base/net/grpc/status.ts'
+import { errorInfoOf } from '../../../../src/base/net/grpc/error-info.ts'
 import type { CertificateFiles } from '../../../../src/base/net/tls/certificates.ts'
 import { AccessControl } from '../../../../src/wire/auth/access.ts'
 import { loadRules } from '../../../../src/wire/auth/casbin.ts'
@@ -188,8 +188,8 @@ describe('a port with TLS and a CA', () => {
           ]
           assert.ok(responses.includes(code), `${callers[index]}: ${error?.message}`)
         } else {
-          const rejection = remoteErrorOf(error!)
-          assert.ok(rejection !== null && isErrorCode(rejection.code), error!.message)
+          const rejection = errorInfoOf(error!.metadata)
+          assert.ok(rejection !== null && isErrorCode(rejection.reason), error!.message)
         }
       }
       assert.deepEqual(server.unexpected, [])
@@ -198,7 +198,7 @@ describe('a port with TLS and a CA', () => {
 
   const errorOf = async (name: CallerName, path: string) => {
     const { error } = await call(clients.get(name)!, methods.find(each => each.path === path)!)
-    return { code: remoteErrorOf(error!)?.code, text: error!.details }
+    return { code: errorInfoOf(error!.metadata)?.reason, text: error!.details }
   }
 
   it('gives the reason: a missing, expired or foreign certificate, or one that is not for this node, any node or an admin', async () => {
@@ -260,7 +260,7 @@ describe('a port with TLS and a CA', () => {
             ? response.error
               ? response.code
               : 'OK'
-            : (remoteErrorOf(error)?.code ?? error.message),
+            : (errorInfoOf(error.metadata)?.reason ?? error.message),
         )
       })
     })

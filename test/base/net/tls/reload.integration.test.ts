@@ -353,7 +353,7 @@ describe('a forwarded call', () => {
     const server = await startTlsServer('node1', certificates.of('node1'))
     const none = { cert: '', key: '', ca: certificates.file('ca.crt') }
     for (const [files, reason] of [
-      [certificates.of('root'), /NOPERM client root may not forward calls/],
+      [certificates.of('root'), /NOPERM client root may not speak as a peer/],
       [none, /NOAUTH/],
     ] as const) {
       const peers = new GrpcPeers({
