@@ -192,4 +192,6 @@ export const featureLevels = {
   exactCounts: 15,
   /** A group records when its Kafka members subscribed to each stream. */
   subscriptionTimes: 15,
+  /** KEY.MARK, KEY.MARKED, and the loads that replace only marked keys. */
+  markedCopies: 15,
 } as const

@@ -21,8 +21,8 @@ export interface Staging {
   remove(staged: Buffer): Promise<void>
 }
 
-/** With `new`, existing keys are kept. */
-export type Existing = 'new' | 'replace'
+/** With `new`, existing keys are kept, and with `marked` those that a client has written. */
+export type Existing = Exclude<WholeValue['how'], 'more'>
 
 export type KeyOutcome = 'keys' | 'kept' | 'expired'
 

@@ -13,6 +13,8 @@ const buildingBlocks = new Set([
     'KEY.EXEC',
     'KEY.MATCH',
     'KEY.LOAD',
+    'KEY.MARK',
+    'KEY.MARKED',
     'KEY.RAISE',
     'KEY.STEPWISE',
     'KEY.TAIL',

@@ -26,8 +26,10 @@ import {
   type Header,
   hasRows,
   isField,
+  isMarkedHeader,
   isPacked,
   isUndecodable,
+  markedHeader,
   numberKey,
   parseDueKey,
   prefixes,
@@ -345,10 +347,25 @@ export class Keys {
     }
     header.revision = revision
     const row = this.rowOf(name)
+    // A sweep keeps the revision, because it is no write of a client. It keeps the mark for the same reason.
+    const keepsMark = revision !== this.revision && this.isMarked(name)
     if (header.type === 'string' && header.long !== undefined)
       putRow(this.rows, row, LongRow.ofHeader(header, header.long))
     else this.rows.put(row, encodeHeader(header, this.arena))
     if (revision === this.revision) this.onKey(row, 'set', events)
+    if (keepsMark) this.mark(name)
+  }
+
+  /** See commands/keys/marks.ts. */
+  isMarked(name: string): boolean {
+    const bytes = this.rows.get(this.rowOf(name), true)
+    return bytes !== undefined && isMarkedHeader(bytes)
+  }
+
+  /** The key must exist. Its revision stays, so watches and guards see no change. */
+  mark(name: string): void {
+    const row = this.rowOf(name)
+    this.rows.put(row, markedHeader(this.rows.get(row)!))
   }
 
   /** O(1) for a collection of any size: the elements of a large one become garbage. */

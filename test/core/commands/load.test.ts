@@ -98,3 +98,52 @@ describe('KEY.LOAD', () => {
     )
   })
 })
+
+describe('a marked key', () => {
+  const marked = (value: string, expiresAtMs: number | null = null) =>
+    whole('string', [value], { how: 'marked', expiresAtMs })
+
+  it('is replaced and deleted by a marked load, unlike a key that a client has written', () => {
+    const shard = new Shard()
+    const long = 'x'.repeat(20_000)
+    const writes = {
+      a: 'SET a own',
+      b: 'PEXPIRE b 9000000',
+      c: 'SETRANGE c 5 y',
+      d: 'RENAME {d}moved d',
+      e: 'GET e',
+    }
+    const names = Object.keys(writes)
+    const loadAll = (value: Uint8Array) => shard.call('KEY.LOAD', ...names.flatMap(name => [name, value]))
+    assert.equal(shard.call('KEY.LOAD', '{d}moved', marked('1')), 'w')
+    assert.deepEqual([loadAll(marked('1')), loadAll(marked(long))], ['wwwww', 'wwwww'])
+    for (const line of Object.values(writes)) shard.call(...(line.split(' ') as [string, ...string[]]))
+    assert.deepEqual([loadAll(marked('2')), loadAll(marked('', 1))], ['kkkkw', 'kkkke'])
+    assert.deepEqual([shard.call('GET', 'a'), shard.call('EXISTS', ...names)], ['own', 4])
+  })
+
+  it('stays marked when a sweep removes one of its fields', () => {
+    const shard = new Shard()
+    const fields = ['a', '1', '', 'b', '2', `${shard.nowMs + 10}`]
+    shard.call('KEY.LOAD', 'hash', whole('hash', fields, { how: 'marked' }))
+    shard.nowMs += 20
+    assert.ok(shard.sweep() > 0)
+    assert.deepEqual([shard.call('HLEN', 'hash'), shard.call('KEY.MARKED', 'hash')], [1, true])
+  })
+
+  it('keeps its value and revision when it is marked, and passes KEY.MARKED until the next write', () => {
+    const shard = new Shard()
+    shard.call('RPUSH', 'a', '1')
+    const revision = shard.call('KEY.REVISION', 'a')
+    const isRejected = () =>
+      assert.throws(() => shard.call('KEY.MARKED', 'a'), rejection('CONDITION_NOT_MET'))
+    isRejected()
+    shard.call('KEY.MARK', 'a', 'missing')
+    assert.deepEqual(
+      [shard.call('KEY.MARKED', 'a'), shard.call('KEY.MARKED', 'missing'), shard.call('KEY.REVISION', 'a')],
+      [true, true, revision],
+    )
+    assert.equal(shard.call('RPUSH', 'a', '2'), 2)
+    isRejected()
+  })
+})

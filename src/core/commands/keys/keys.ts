@@ -13,6 +13,7 @@ import { sumCounts } from '../shared/scatter.ts'
 import { checkSort, parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
 import { imageCommands } from './image-commands.ts'
 import { load } from './load.ts'
+import { mark, marked } from './marks.ts'
 import { keys } from './match-keys.ts'
 import { memory } from './memory.ts'
 import { object } from './object.ts'
@@ -301,6 +302,8 @@ export const keyCommands = [
   rename,
   copy,
   load,
+  mark,
+  marked,
   raise,
   unlink,
   touch,

@@ -1,14 +1,16 @@
 import { invalid } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { unpack } from '../../../base/lib/packed.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { addItems, parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
-import { decodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
+import { decodeWhole, isMarkedWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
 import { write } from '../command.ts'
 import { readScore } from '../shared/score.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
+import { isUnmarked } from './marks.ts'
 
 /** The reply has one byte per key, which keeps it short enough for a session to store. */
 const outcomes = { written: 0x77, kept: 0x6b, expired: 0x65 } as const
@@ -22,6 +24,8 @@ export const load = write({
   keys: 'alternate',
   bundlesValues: true,
   carriesElements: true,
+  sinceOf: args =>
+    args.some((arg, i) => i % 2 === 1 && isMarkedWhole(arg)) ? featureLevels.markedCopies : 1,
   check(args) {
     for (let i = 1; i < args.length; i += 2) {
       const { type, elements } = wholeOf(args[i]!)
@@ -49,6 +53,12 @@ function loadKey(
   key: Bytes,
   { type, how, expiresAtMs, elements }: WholeValue,
 ): keyof typeof outcomes {
+  if (how === 'marked') {
+    if (isUnmarked(keyspace, key)) return 'kept'
+    const outcome = loadKey(keyspace, key, { type, how: 'replace', expiresAtMs, elements })
+    if (keyspace.has(key)) keyspace.keys.mark(toLatin1(key))
+    return outcome
+  }
   // A damaged key cannot be read, but it can be replaced.
   const exists = how !== 'replace' && keyspace.has(key)
   if (how === 'new' && exists) return 'kept'

@@ -352,6 +352,8 @@ export interface StreamHeader extends CollectionHeader {
 }
 
 const flagExpires = 1
+/** See commands/keys/marks.ts. `Header` omits it, so that encoding a header again removes it. */
+const flagMarked = 2
 const fixedBytes = 10
 export const generationBytes = 12
 /** Size of the header fields after the generation. */
@@ -524,6 +526,17 @@ export function typeOfHeader(bytes: Bytes): Header['type'] {
 /** Whether the header is that of a string without an expiry, which no other row refers to. */
 export function isPlainString(bytes: Bytes): boolean {
   return bytes[0] === typeBytes.string && bytes[1] === 0
+}
+
+export function isMarkedHeader(bytes: Bytes): boolean {
+  return (bytes[1]! & flagMarked) !== 0
+}
+
+/** Returns a copy. */
+export function markedHeader(bytes: Bytes): Bytes {
+  const marked = new Uint8Array(bytes)
+  marked[1]! |= flagMarked
+  return marked
 }
 
 export function revisionOfHeader(bytes: Bytes): number {

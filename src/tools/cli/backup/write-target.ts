@@ -136,15 +136,18 @@ function stagingOf(client: Client<Buffer>): Staging {
     publish: async (staged, key, expiresAtMs, existing) => {
       const expiry = expiresAtMs === null ? ['PERSIST', staged] : ['PEXPIREAT', staged, expiresAtMs]
       const command = existing === 'new' ? 'RENAMENX' : 'RENAME'
-      const operations = [expiry, [command, staged, key], ['DEL', staged]] as const
+      const renaming = [expiry, [command, staged, key], ['DEL', staged]]
+      const operations =
+        existing === 'marked' ? [['KEY.MARKED', key], ...renaming, ['KEY.MARK', key]] : renaming
       try {
-        const { replies } = await client.atomic(operations as readonly AtomicCommand[])
+        const { replies } = await client.atomic(operations as unknown as AtomicCommand[])
         return existing === 'new' && Number(replies[1]) === 0 ? 'kept' : 'keys'
       } catch (error) {
-        if (!(error instanceof CallError) || error.code !== 'NO_SUCH_KEY') throw error
-        // The key expired before it could be renamed, and nothing was changed.
-        await client.run('UNLINK', staged, ...(existing === 'new' ? [] : [key]))
-        return 'expired'
+        // A client has written the key, or it has expired before it could be renamed. Nothing was changed.
+        if (!(error instanceof CallError) || !['CONDITION_NOT_MET', 'NO_SUCH_KEY'].includes(error.code))
+          throw error
+        await client.run('UNLINK', staged, ...(existing === 'replace' ? [key] : []))
+        return error.code === 'NO_SUCH_KEY' ? 'expired' : 'kept'
       }
     },
     remove: async staged => void (await client.run('UNLINK', staged)),

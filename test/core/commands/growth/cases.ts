@@ -17,7 +17,7 @@ export const bounded = lines(`
   MEMORY USAGE :text | MEMORY USAGE :hash | MEMORY USAGE :list | MEMORY USAGE :zset | MEMORY USAGE :stream
   RENAME :few :text | RENAMENX :few :set | COPY :few :zset REPLACE | SORT :few ALPHA STORE :list
   SORT_RO :list BY nosort LIMIT 0 5 | SORT_RO :zset BY nosort LIMIT 0 5
-  KEY.REVISION :text | KEY.WATCH :text | KEY.STEPWISE :text | DELEX :text IFREV 1 | KEY.TAIL :stream g
+  KEY.REVISION :text | KEY.WATCH :text | KEY.STEPWISE :text | KEY.MARK :hash | DELEX :text IFREV 1 | KEY.TAIL :stream g
 
   SET :text a | SET :text a XX KEEPTTL | SET :text a NX | SETNX :text a | SETEX :text 9 a | PSETEX :hash 9 a
   MSET :text a :few b | MSETNX :text a :none b | APPEND :text abc | STRLEN :text | SETRANGE :text 5000 abc
@@ -90,7 +90,7 @@ export const linearAcrossShards = lines(`
 /** The commands that need no case, and why. */
 export const exempt: readonly (readonly [names: RegExp, reason: string])[] = [
   [
-    /^(EVAL|SCRIPT|ATOMIC$|KEY\.(EXEC|PACKED|COMBINE|GUARD|MATCH|HASGROUP)$|TXN\.)/,
+    /^(EVAL|SCRIPT|ATOMIC$|KEY\.(EXEC|PACKED|COMBINE|GUARD|MATCH|MARKED|HASGROUP)$|TXN\.)/,
     'It carries or guards other commands.',
   ],
   [/^(GEO|FENCE|STREAM|GROUP|PRODUCER)\./, 'Redis has nothing like it, and it does not use keys.'],

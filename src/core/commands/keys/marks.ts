@@ -1,0 +1,43 @@
+/**
+ * The commands with which `import` avoids overwriting what a client has written. It marks the keys that it copies, every write
+ * removes a key's mark, and it replaces or deletes only marked keys (`marked` in keyspace/types/whole-value.ts).
+ */
+import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { write } from '../command.ts'
+import { readOnly } from '../rights.ts'
+import { done } from '../shared/replies.ts'
+
+export const mark = write({
+  name: 'KEY.MARK',
+  summary: 'Marks each key as a copy until it is next written; used by imports',
+  usage: 'key [key …]',
+  keys: 'all',
+  since: featureLevels.markedCopies,
+  gather: () => done,
+  run(keyspace, keys) {
+    for (const key of keys) if (keyspace.has(key)) keyspace.keys.mark(toLatin1(key))
+    return done
+  },
+})
+
+export const marked = write({
+  name: 'KEY.MARKED',
+  summary: 'Fails its whole entry unless a key is missing or has the mark of KEY.MARK',
+  usage: 'key',
+  since: featureLevels.markedCopies,
+  rights: readOnly,
+  isGuard: true,
+  frees: true,
+  run(keyspace, [key]) {
+    if (isUnmarked(keyspace, key!))
+      throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.MARKED' })
+    return done
+  },
+})
+
+/** Whether the key exists without a mark. */
+export const isUnmarked = (keyspace: Keyspace, key: Bytes) =>
+  keyspace.has(key) && !keyspace.keys.isMarked(toLatin1(key))
