@@ -18,6 +18,7 @@ import {
   filesOf,
   isPhysical,
   limitsField,
+  linesFormat,
   type Manifest,
   manifestName,
   physicalFormat,
@@ -169,7 +170,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
-    format: run.openState === null ? physicalFormat : 2,
+    format: run.openState === null ? physicalFormat : linesFormat,
     version: programVersion,
     cluster_id,
     shard_count,

@@ -41,8 +41,6 @@ export interface DumpCounts {
   places: number
   records: number
   groups: number
-  /** Set once a line needs this format of the manifest. */
-  format?: 3 | 4
   /** The databases other than 0 that had keys. */
   databases?: number[]
 }
@@ -115,7 +113,6 @@ export function* dump(
         continue
       }
       counts.keys++
-      if (database !== 0 || header.type === 'stream') counts.format ??= 3
       yield* keyLines(own, database, name, header, nowMs)
     }
     if (database !== 0 && counts.keys > before) counts.databases = [...(counts.databases ?? []), database]
@@ -133,7 +130,6 @@ export function* dump(
   for (const partition of keyspace.partitions.all()) {
     const stream = streams.get(partition.stream)
     if (stream === undefined) continue
-    if (keyspace.partitions.producerTimes.has(partition)) counts.format = 4
     counts.records += yield* partitionLines(
       keyspace,
       stream,
@@ -161,7 +157,6 @@ export function* dump(
           ? []
           : [{ stream: named, partition, offset, metadata, leader_epoch: leaderEpoch }]
       })
-    if (offsets.some(({ metadata }) => metadata !== undefined)) counts.format = 4
     yield JSON.stringify({ group: jsonOf(name), offsets } satisfies GroupLine)
   }
 }

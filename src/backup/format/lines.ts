@@ -90,7 +90,7 @@ export interface RecordLine {
   /** An object by name, or a list of [name, value] if an object would change the order. */
   readonly headers?: object
   readonly type?: number
-  /** The next three fields need format 4. */
+  /** The next three fields exist since format 4. */
   readonly producer_timestamp_ms?: number
   readonly null_value?: boolean
   readonly null_headers?: readonly number[]
@@ -103,7 +103,7 @@ export interface GroupLine {
     readonly stream: string
     readonly partition: number
     readonly offset: number
-    /** The text that a Kafka client committed with the offset. It needs format 4. */
+    /** The text that a Kafka client committed with the offset. */
     readonly metadata?: string | undefined
     /** The leader epoch that a Kafka client committed with it. */
     readonly leader_epoch?: number | undefined

@@ -24,8 +24,8 @@ import { type FileEntry, writeNewFile } from './new-file.ts'
  * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
-  /** JSON lines have format 3 to 5 only if their content needs it, so that earlier releases can restore all others. */
-  readonly format: 1 | 2 | 3 | 4 | 5 | typeof physicalFormat | typeof packedFormat
+  /** Each format includes the earlier ones of its kind. Only `linesFormat` and `physicalFormat` are written. */
+  readonly format: number
   /** The cluster's feature level at the end of a physical backup, which says what kinds of rows it can contain. */
   readonly feature_level?: number
   /** The version of the program that wrote the backup. Present since format 2. */
@@ -44,7 +44,7 @@ export interface Manifest {
   /** An unfinished backup lists only the restored streams that were published before its first copy. */
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
-  /** The databases that have a size limit. Earlier releases ignore it. */
+  /** The databases that have a size limit. */
   readonly database_limits?: readonly LimitEntry[]
   /** Present if an archive can roll the backup forward: the run of that archive, and a copy of the meta shard. */
   readonly archive?: { readonly run: string; readonly meta: ShardEntry }
@@ -70,11 +70,10 @@ export interface BackupAge {
   readonly extra_ms?: number
 }
 
-export const physicalFormat = 6
-/** A physical backup whose rows may include packed collections. */
-const packedFormat = 7
+export const linesFormat = 5
+export const physicalFormat = 7
 
-export const isPhysical = (format: number) => format >= physicalFormat
+export const isPhysical = (format: number) => format > linesFormat
 
 export interface StreamEntry {
   readonly name: string
@@ -83,17 +82,17 @@ export interface StreamEntry {
   readonly retention_ms: number | null
   readonly retention_bytes: number | null
   readonly compact_after_ms: number | null
-  /** Absent for `xxhash64`. Any other partitioner needs format 4. */
+  /** Absent for `xxhash64`. */
   readonly partitioner?: Partitioner
-  /** Absent for the default. Earlier releases ignore it, which changes no record. */
+  /** Absent for the default. */
   readonly compression?: Compression
-  /** Absent if there are none. They need format 5. */
+  /** Absent if there are none. */
   readonly kafka_configs?: TopicConfigs
   /** The slot of each partition. Absent if they follow from the name, and in earlier releases. */
   readonly slots?: readonly number[]
-  /** Present if a restore has published the stream. Earlier releases ignore it. */
+  /** Present if a restore has published the stream. */
   readonly restored?: true
-  /** The number of partitions that it had at first, if it has gained some. Earlier releases ignore it. */
+  /** The number of partitions that it had at first, if it has gained some. */
   readonly first_partitions?: number
 }
 
@@ -180,8 +179,6 @@ export interface ShardEntry extends FileEntry {
   readonly has_aborted?: true
   /** Identifies the rows of the copy from which JSON lines were written. Absent in earlier releases. */
   readonly rows_digest?: string
-  /** Present if the shard has lines that a reader of format 2 does not know. */
-  readonly format?: 3 | 4
   /** The databases other than 0 that have keys in the file. Absent if there are none. */
   readonly databases?: readonly number[]
 }
@@ -211,17 +208,9 @@ export const bytesOf = (shards: readonly ShardEntry[]) =>
 export const manifestName = 'manifest.json'
 
 /** Resolves once the manifest is durable. Throws BACKUP if it exists. */
-export async function writeManifest(storage: Storage, name: string, given: Manifest): Promise<void> {
-  const manifest = { ...given, format: formatOf(given) }
+export async function writeManifest(storage: Storage, name: string, manifest: Manifest): Promise<void> {
   const text = JSON.stringify({ sha256: sumOf(JSON.stringify(manifest)), backup: manifest }, null, 1)
   await writeNewFile(storage, name, out => out.write(Buffer.from(`${text}\n`)))
-}
-
-function formatOf({ format, streams, shards }: Manifest): number {
-  if (isPhysical(format)) return packedFormat
-  if (streams.some(({ kafka_configs }) => kafka_configs !== undefined)) return 5
-  if (streams.some(({ partitioner }) => partitioner !== undefined)) return 4
-  return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
 
 /** Returns null if the file does not exist. Throws CORRUPT, StorageError, and BACKUP for a later format or for want of a key. */
@@ -239,10 +228,10 @@ export async function readManifest(storage: Storage, name = manifestName): Promi
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('checksum mismatch')
-  if (![1, 2, 3, 4, 5, physicalFormat, packedFormat].includes(backup.format))
+  if (![1, 2, 3, 4, linesFormat, 6, physicalFormat].includes(backup.format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to ${packedFormat}; use a newer release`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to ${physicalFormat}; use a newer release`,
     })
   requireKnownLevel(directory, backup.feature_level ?? 0)
   return backup

@@ -80,14 +80,14 @@ describe('a backup of databases', () => {
     await rm(directory, { recursive: true, force: true })
   })
 
-  it('has a format that earlier releases reject only if it needs one', async () => {
+  it('has the latest format of its kind', async () => {
     const inLines = ['--format', 'jsonl', '--full-speed']
     await run(from, 'backup', path('lines-1'), '--since', path('full'), ...inLines)
     await run(from, 'backup', path('lines-2'), '--since', path('lines-1'), ...inLines)
     const formats = await Promise.all(
       ['plain', 'lines-1', 'lines-2', 'full'].map(async name => (await manifestIn(path(name))).format),
     )
-    assert.deepEqual(formats, [2, 3, 3, 7])
+    assert.deepEqual(formats, [5, 5, 5, 7])
   })
 
   it('is restored into another shard count, but not over keys of any database', async () => {

@@ -204,7 +204,7 @@ describe('stream keys on three nodes', () => {
       )
       const saved = await write('XINFO STREAM f FULL COUNT 0')
       await cli('backup', join(directory, 'b'), '--format', 'jsonl', '--full-speed')
-      assert.equal((await manifestIn(join(directory, 'b'))).format, 3)
+      assert.equal((await manifestIn(join(directory, 'b'))).format, 5)
       await write('DEL f')
       await cli('restore', join(directory, 'b'), '--prefix', 'f')
       assert.deepEqual(await write('XINFO STREAM f FULL COUNT 0'), saved)

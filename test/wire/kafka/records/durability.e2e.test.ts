@@ -87,7 +87,7 @@ describe('Kafka records', () => {
         assert.ok((await fetch(url, { method: 'DELETE' })).ok)
       }
     }
-    for (const [name, format] of Object.entries({ jsonl: 4, physical: 7 })) {
+    for (const [name, format] of Object.entries({ jsonl: 5, physical: 7 })) {
       const path = join(directory, name)
       await cli(source, `backup ${path} --format ${name} --full-speed`)
       assert.equal(JSON.parse(readFileSync(join(path, 'manifest.json'), 'utf8')).backup.format, format)
