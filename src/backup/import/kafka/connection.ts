@@ -1,8 +1,5 @@
-import type { Socket } from 'node:net'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
-import { Fifo } from '../../../base/lib/fifo.ts'
-import { systemReason } from '../../../base/lib/system-reason.ts'
 import { splitAddress } from '../../../base/net/address.ts'
 import { apiVersionsSchema } from '../../../wire/kafka/api-versions.ts'
 import { FrameSplitter } from '../../../wire/kafka/codec/frames.ts'
@@ -11,7 +8,7 @@ import { KafkaReader } from '../../../wire/kafka/codec/reader.ts'
 import type { Decoded, Encodable } from '../../../wire/kafka/codec/schema.ts'
 import { errorCodes } from '../../../wire/kafka/errors.ts'
 import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../wire/kafka/sasl.ts'
-import { dial, type SourceTls, tlsFailure } from '../dial.ts'
+import { SourceConnection, type SourceTls } from '../connection.ts'
 import { authenticate, type Login } from './sasl.ts'
 
 export interface KafkaSecurity {
@@ -19,8 +16,6 @@ export interface KafkaSecurity {
   readonly login: Login | null
 }
 
-/** The timeout for the first response includes the time to connect. */
-const responseMsMax = { first: 10_000, later: 60_000 }
 /** Kafka's own limit for a request, and so for a batch. */
 const responseBytesMax = 100 * 2 ** 20
 /** The metadata of a partition with three replicas has seven elements. */
@@ -46,37 +41,25 @@ interface Pending {
 }
 
 /** A connection to one broker of the source. Requests are pipelined, and a broker responds to them in order. */
-export class KafkaConnection {
+export class KafkaConnection extends SourceConnection<Pending> {
   private readonly address: string
   private readonly security: KafkaSecurity
-  private readonly socket: Socket
   private readonly frames = new FrameSplitter()
-  private readonly pending = new Fifo<Pending>()
-  private readonly signal: AbortSignal
-  private readonly onAbort = () => this.fail(this.signal.reason)
   /** The broker's versions by API key. */
   private versions = new Map([[apiVersionsSchema.key, { minVersion: 0, maxVersion: 0 }]])
-  /** The timeout for the next response. */
-  private timer: NodeJS.Timeout | undefined
   private requests = 0
-  private responses = 0
-  private failure: unknown = null
 
   private constructor(address: string, security: KafkaSecurity, signal: AbortSignal) {
-    const { host, port } = splitAddress(address)
+    super(
+      { ...splitAddress(address), ...security, product: 'Kafka', address: `the Kafka broker ${address}` },
+      signal,
+    )
     this.address = address
     this.security = security
-    this.signal = signal
-    this.socket = dial(host, port, security.tls)
-    this.socket.on('data', bytes => this.receive(bytes))
-    this.socket.on('error', error => this.fail(this.failureOf(error)))
-    this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
-    signal.addEventListener('abort', this.onAbort, { once: true })
   }
 
   /** Logs in. The connection closes when `signal` aborts. Throws UNREACHABLE, TLS, UNAUTHENTICATED or IMPORT. */
   static async open(address: string, security: KafkaSecurity, signal: AbortSignal): Promise<KafkaConnection> {
-    signal.throwIfAborted()
     const connection = new KafkaConnection(address, security, signal)
     try {
       const { apiKeys } = await connection.call(apiVersionsSchema, {})
@@ -89,33 +72,21 @@ export class KafkaConnection {
     }
   }
 
-  get hasFailed(): boolean {
-    return this.failure !== null
-  }
-
   /** The caller must check the error codes in the response. */
   call<Schema extends ApiSchema>(
     schema: Schema,
     request: Encodable<Schema['request']>,
   ): Promise<Decoded<Schema['response']>> {
     return new Promise((resolve, reject) => {
-      if (this.failure !== null) return reject(this.failure)
       const version = this.versionOf(schema)
       const correlationId = ++this.requests | 0
-      this.socket.write(
-        encodeRequest(schema, { version, correlationId, clientId: 'roundhouse-import' }, request),
-      )
+      const header = { version, correlationId, clientId: 'roundhouse-import' }
       const take = (frame: Buffer) => {
         const reader = new KafkaReader(frame, elementsMax)
         if (reader.int32() !== correlationId) throw new Malformed('it responds to another request')
         resolve(readResponse(reader, schema, version))
       }
-      this.pending.push({ take, reject })
-      const ms = this.responses === 0 ? responseMsMax.first : responseMsMax.later
-      this.timer ??= setTimeout(
-        () => this.fail(this.unreachable(`no response within ${ms / 1_000} s${this.hint}`)),
-        ms,
-      )
+      this.write(encodeRequest(schema, header, request), { take, reject })
     })
   }
 
@@ -149,8 +120,7 @@ export class KafkaConnection {
     })
   }
 
-  private receive(bytes: Buffer): void {
-    this.timer?.refresh()
+  protected receive(bytes: Buffer): void {
     this.frames.push(bytes)
     try {
       for (
@@ -165,48 +135,14 @@ export class KafkaConnection {
       }
     } catch (error) {
       if (!(error instanceof Malformed)) throw error
-      const why = `its response is invalid: ${error.message}${this.hint}`
+      const why = `its response is invalid: ${error.message}${this.hint()}`
       this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
     }
   }
 
-  /** Suggests causes. Without a login, Kafka responds to ApiVersions and closes the connection at the next request. */
-  private get hint(): string {
-    const { tls, login } = this.security
-    if (this.responses === 1 && login === null)
-      return '; it may require SASL (ROUNDHOUSE_FROM_USER, ROUNDHOUSE_FROM_PASSWORD and --from-sasl-mechanism)'
-    if (this.responses > 0) return ''
-    return tls === null
-      ? '; it may not be Kafka, or may require TLS (kafkas://)'
-      : '; it may not support TLS (kafka://)'
-  }
-
-  private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
-    const why = this.security.tls === null ? null : tlsFailure(error, 'kafka')
-    if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
-    // A host name with several addresses produces one error per address.
-    const reason = systemReason(error.errors?.[0] ?? error)
-    return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
-  }
-
-  private unreachable(why: string): RoundhouseError {
-    return new RoundhouseError('UNREACHABLE', { address: `the Kafka broker ${this.address}`, why })
-  }
-
-  private fail(error: unknown): void {
-    if (this.failure !== null) return
-    this.failure = error
-    this.signal.removeEventListener('abort', this.onAbort)
-    this.socket.destroy()
-    while (this.pending.length > 0) this.end().reject(error)
-  }
-
-  /** Removes the oldest request and returns it. */
-  private end(): Pending {
-    if (this.pending.length === 1) {
-      clearTimeout(this.timer)
-      this.timer = undefined
-    }
-    return this.pending.shift()!
+  /** Without a login, Kafka responds to ApiVersions and closes the connection at the next request. */
+  protected override hint(): string {
+    if (this.responses !== 1 || this.security.login !== null) return super.hint()
+    return '; it may require SASL (ROUNDHOUSE_FROM_USER, ROUNDHOUSE_FROM_PASSWORD and --from-sasl-mechanism)'
   }
 }

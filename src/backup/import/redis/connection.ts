@@ -1,7 +1,5 @@
-import { connect, type Socket } from 'node:net'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
-import { systemReason } from '../../../base/lib/system-reason.ts'
-import { dial, type SourceTls, tlsFailure } from '../dial.ts'
+import { SourceConnection, type SourceTls } from '../connection.ts'
 import { ErrorReply, isTooLarge, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
 
 export interface RedisEndpoint {
@@ -18,9 +16,6 @@ export interface RedisEndpoint {
 /** A command name and its arguments, as bytes or ASCII strings. */
 export type RedisCommand = readonly (Buffer | string)[]
 
-/** The timeout for the first reply, including the time to connect. */
-const firstResponseMsMax = 10_000
-const responseMsMax = 60_000
 /** A TLS server responds to plaintext with an alert. */
 const tlsAlert = '"\\u0015\\u0003'
 
@@ -47,34 +42,18 @@ export function addressOf({ host, port, local }: RedisEndpoint): string {
 }
 
 /** A connection to the source Redis. A caller sends one pipeline at a time, so the server can serve others in between. */
-export class RedisConnection {
+export class RedisConnection extends SourceConnection<Pipeline> {
   readonly endpoint: RedisEndpoint
   listener: Listener | null = null
-  private readonly socket: Socket
   private readonly parser = new ReplyParser(reply => this.take(reply))
-  private readonly signal: AbortSignal
-  private readonly onAbort = () => this.fail(this.signal.reason)
-  /** The pipelines in flight, oldest first. */
-  private readonly pipelines: Pipeline[] = []
-  /** The timeout for the next reply. */
-  private timer: NodeJS.Timeout | undefined
-  private hasResponded = false
-  private failure: unknown = null
 
   private constructor(endpoint: RedisEndpoint, signal: AbortSignal) {
+    super({ ...endpoint, product: 'Redis', address: addressOf(endpoint), path: endpoint.local?.path }, signal)
     this.endpoint = endpoint
-    this.signal = signal
-    const { host, port, local, tls } = endpoint
-    this.socket = local === undefined ? dial(host, port, tls) : connect(local.path)
-    this.socket.on('data', bytes => this.receive(bytes))
-    this.socket.on('error', error => this.fail(this.failureOf(error)))
-    this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
-    signal.addEventListener('abort', this.onAbort, { once: true })
   }
 
   /** Logs in and selects the database. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY or IMPORT. */
   static async open(endpoint: RedisEndpoint, signal: AbortSignal): Promise<RedisConnection> {
-    signal.throwIfAborted()
     const connection = new RedisConnection(endpoint, signal)
     try {
       await connection.logIn()
@@ -89,23 +68,12 @@ export class RedisConnection {
     return addressOf(this.endpoint)
   }
 
-  get hasFailed(): boolean {
-    return this.failure !== null
-  }
-
   /** Sends the commands as one pipeline. Error replies are returned. Throws UNREACHABLE or IMPORT if the connection fails. */
   send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     if (commands.length === 0) return Promise.resolve([])
-    return new Promise((resolve, reject) => {
-      if (this.failure !== null) return reject(this.failure)
-      this.pipelines.push({ replies: [], length: commands.length, resolve, reject })
-      const ms = this.hasResponded ? responseMsMax : firstResponseMsMax
-      this.timer ??= setTimeout(
-        () => this.fail(this.unreachable(`no reply within ${ms / 1_000} s${this.hint}`)),
-        ms,
-      )
-      this.socket.write(commands.map(encode).join(''), 'latin1')
-    })
+    return new Promise((resolve, reject) =>
+      this.write(commands.map(encode).join(''), { replies: [], length: commands.length, resolve, reject }),
+    )
   }
 
   /** Throws if the reply is an error. */
@@ -154,10 +122,6 @@ export class RedisConnection {
     }
   }
 
-  close(): void {
-    this.fail(new Error('closed'))
-  }
-
   private async logIn(): Promise<void> {
     const { user, password, database } = this.endpoint
     if (password !== null) {
@@ -174,8 +138,7 @@ export class RedisConnection {
     if (database !== 0) await this.sendOne('SELECT', String(database))
   }
 
-  private receive(bytes: Buffer): void {
-    this.timer?.refresh()
+  protected receive(bytes: Buffer): void {
     try {
       this.parser.push(bytes)
     } catch (error) {
@@ -188,13 +151,13 @@ export class RedisConnection {
   }
 
   private take(reply: RedisReply): void {
-    if (this.failure !== null) return
-    this.hasResponded = true
+    if (this.hasFailed) return
+    this.responses++
     if (this.listener !== null && Array.isArray(reply) && /^(message|invalidate)$/.test(String(reply[0]))) {
       this.listener.onMessage(reply.at(-1))
       return
     }
-    const [pipeline] = this.pipelines
+    const pipeline = this.pending.first
     // An unsolicited error explains why the server is about to close the connection.
     if (pipeline === undefined) {
       if (reply instanceof ErrorReply) this.fail(this.rejection(reply))
@@ -204,42 +167,10 @@ export class RedisConnection {
     if (pipeline.replies.length === pipeline.length) this.end().resolve(pipeline.replies)
   }
 
-  /** Suggests causes if the server has never replied. */
-  private get hint(): string {
-    if (this.hasResponded) return ''
-    return this.endpoint.tls === null
-      ? '; it may not be Redis, or may require TLS (rediss://)'
-      : '; it may not support TLS (redis://)'
-  }
-
-  private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
-    const why = this.endpoint.tls === null ? null : tlsFailure(error, 'redis')
-    if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
-    // A host name with several addresses produces one error per address.
-    const reason = systemReason(error.errors?.[0] ?? error)
-    return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
-  }
-
-  private unreachable(why: string): RoundhouseError {
-    return new RoundhouseError('UNREACHABLE', { address: this.address, why })
-  }
-
-  private fail(error: unknown): void {
-    if (this.failure !== null) return
-    this.failure = error
-    this.signal.removeEventListener('abort', this.onAbort)
-    this.socket.destroy()
-    while (this.pipelines.length > 0) this.end().reject(error)
+  protected override fail(error: unknown): void {
+    if (this.hasFailed) return
+    super.fail(error)
     this.listener?.onFailure(error)
-  }
-
-  /** Removes the oldest pipeline and returns it. */
-  private end(): Pipeline {
-    if (this.pipelines.length === 1) {
-      clearTimeout(this.timer)
-      this.timer = undefined
-    }
-    return this.pipelines.shift()!
   }
 }
 
