@@ -1,6 +1,11 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { Record } from '../../../base/gen/log/v1/log.ts'
-import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import {
+  type CopyStreamRequest,
+  type Stream,
+  type StreamPartition,
+  StreamsClient,
+} from '../../../base/gen/roundhouse/v1/streams.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import { missingRecord } from './missing-record.ts'
 import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
@@ -51,6 +56,7 @@ export interface Ranges {
   readonly atMs: number
   /** How long the source keeps a tombstone. See `lacksTombstones`. */
   readonly tombstoneMs: number
+  readonly isCompacted: boolean
 }
 
 export interface PartitionProgress {
@@ -83,7 +89,7 @@ export class PartitionMirror {
   ownEnd: number | null
   /** The copy has stopped, because the source has removed the tombstone of one of its keys. Only a new copy removes that key. */
   lacksTombstones = false
-  /** The copy has passed a gap that could hide a tombstone, and has not reached the source's end since. */
+  /** The copy may have passed a gap of compaction, and has not reached the source's end since. */
   private hasPassedGap = false
   /** The copy had records when it was opened, and has not reached the source's end since. */
   private isResumed = false
@@ -145,8 +151,6 @@ export class PartitionMirror {
         if (!this.isTrusted) continue
         const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs, ranges)
         if (!source || reached < source.end) return
-        // The source has gone on removing tombstones since the first check.
-        if (this.hasPassedGap) await this.checkTombstones()
         this.hasPassedGap = this.isResumed = false
         await this.copyAbortedTail(source)
         if (reached > source.start) this.syncedMs = ranges.atMs
@@ -285,13 +289,10 @@ export class PartitionMirror {
     // The source has no records, but the next one here must get the same offset. Only an append can move the end.
     if (copy.logEnd < start) {
       const records = [Record.fromPartial({ timestampMs })]
-      const request = { name, partition, offset: BigInt(start - 1), records, offsets: [] }
-      await target
-        .call('write', StreamsClient, streams => streams.copy, request)
-        .catch(error => {
-          // A response was lost, and the retry has found the record.
-          if (!isRange(error)) throw error
-        })
+      await this.copy(start - 1, { records }).catch(error => {
+        // A response was lost, and the retry has found the record.
+        if (!isRange(error)) throw error
+      })
       this.ownEnd = start
       await this.truncate(start)
     }
@@ -299,22 +300,18 @@ export class PartitionMirror {
   }
 
   /** Returns the offset up to which the source was read. */
-  private async copyTo(end: number, untilMs: number, { atMs, tombstoneMs }: Ranges): Promise<number> {
+  private async copyTo(end: number, untilMs: number, ranges: Ranges): Promise<number> {
     const read = async (from: number, previous?: Page) =>
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
     let from = this.progress.next
     for (let page = await read(from); page !== null; ) {
-      // This comes before the append, because a restarted mirror would not see the gap again.
-      if (!this.hasPassedGap && this.hasOldGap(page, from, Date.now() - tombstoneMs)) {
-        await this.checkTombstones()
-        if (this.lacksTombstones) break
-        this.hasPassedGap = true
-      }
+      if (this.endsDelay(page, page.next >= end, ranges)) await this.checkTombstones()
+      if (this.lacksTombstones) break
       const following = read(page.next, page)
       // It is awaited after the appends, unless they fail.
       following.catch(() => {})
       await this.appendPage(page, from)
-      this.syncedMs ??= atMs
+      this.syncedMs ??= ranges.atMs
       this.options.signal.throwIfAborted()
       from = page.next
       page = await following
@@ -322,21 +319,17 @@ export class PartitionMirror {
     return from
   }
 
-  /** Whether compaction may have removed records of this page that were appended before `beforeMs`. */
-  private hasOldGap(page: Page, from: number, beforeMs: number): boolean {
-    if (this.syncedMs === null) return false
-    // The copy of a Kafka topic has the times of copying, which do not tell how far behind it was.
-    if (page.areGapsAborted !== undefined)
-      return !page.areGapsAborted && (this.isResumed || this.syncedMs < beforeMs)
-    if (this.syncedMs >= beforeMs) return false
-    let due = from
-    for (const { offset, timestampMs } of page.records()) {
-      if (Number(offset) > due && !this.areGapsAborted) return this.syncedMs < beforeMs
-      // Times of append never decrease.
-      this.syncedMs = Math.max(this.syncedMs, Number(timestampMs))
-      due = Number(offset) + 1
-    }
-    return false
+  /**
+   * Whether this page ends a delay in which the source may have removed tombstones that the copy lacks. The keys are compared before
+   * it is appended, so a copy that is interrupted earlier still looks delayed. Half of a tombstone's life is left for the rest.
+   */
+  private endsDelay(page: Page, isLast: boolean, { tombstoneMs, isCompacted }: Ranges): boolean {
+    const beforeMs = Date.now() - tombstoneMs / 2
+    this.hasPassedGap ||= !(page.areGapsAborted ?? this.areGapsAborted) || (this.isResumed && isCompacted)
+    if (!this.hasPassedGap || this.syncedMs === null) return false
+    // The copy of a Kafka topic has the times of copying, which do not tell how far behind it is.
+    if (page.areGapsAborted !== undefined) return isLast && (this.isResumed || this.syncedMs < beforeMs)
+    return this.syncedMs < beforeMs && (isLast || [...page.records()].at(-1)!.timestampMs >= beforeMs)
   }
 
   /** Most gaps are only superseded records, so the keys decide. */
@@ -345,6 +338,7 @@ export class PartitionMirror {
     const copy = rangeOf((await describe(target, stream)).partitions[partition]!)
     const describeSource = async () => rangeOf((await describeAgain()).source!)
     this.lacksTombstones = await lacksTombstone(this.options, copy, describeSource)
+    this.syncedMs = Date.now()
   }
 
   /** `from` is where the page was read. The copy ends before it if the previous page has ended with a gap. */
@@ -383,19 +377,15 @@ export class PartitionMirror {
 
   /** A Kafka group can be positioned after these records, and their removal at the source must not look like a loss. */
   private async copyAbortedTail({ stable }: Range): Promise<void> {
-    const { target, stream: name, partition } = this.options
     const { next } = this.progress
-    if (next >= stable) return
-    const request = {
-      name,
-      partition,
-      offset: BigInt(next),
-      records: [],
-      offsets: [],
-      endOffset: BigInt(stable),
-    }
-    await target.call('write', StreamsClient, streams => streams.copy, request)
-    this.onAppended(stable)
+    if (next < stable) this.onAppended(await this.copy(next, { endOffset: BigInt(stable) }))
+  }
+
+  /** Returns the copy's new end. */
+  private async copy(offset: number, given: Partial<CopyStreamRequest>): Promise<number> {
+    const { target, stream: name, partition } = this.options
+    const request = { name, partition, offset: BigInt(offset), records: [], offsets: [], ...given }
+    return Number((await target.call('write', StreamsClient, streams => streams.copy, request)).endOffset)
   }
 
   private onAppended(end: number): void {
@@ -420,7 +410,7 @@ export class PartitionMirror {
   }
 
   private async append(records: readonly Record[], fills: boolean): Promise<void> {
-    const { stream, partition, isPlainLog } = this.options
+    const { isPlainLog } = this.options
     const { progress } = this
     let due = progress.next
     let hasGaps = false
@@ -436,21 +426,8 @@ export class PartitionMirror {
     // A plain log and Kafka report no time of the append, so the time of copying is used.
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
     const offsets = hasGaps ? records.map(({ offset }) => offset) : []
-    const request = {
-      name: stream,
-      partition,
-      offset: BigInt(progress.next),
-      records: timed,
-      offsets,
-      ...(hasGaps && fills && { endOffset: BigInt(due) }),
-    }
-    const { endOffset } = await this.options.target.call(
-      'write',
-      StreamsClient,
-      streams => streams.copy,
-      request,
-    )
-    this.onAppended(Number(endOffset))
+    const end = hasGaps && fills ? { endOffset: BigInt(due) } : {}
+    this.onAppended(await this.copy(progress.next, { records: timed, offsets, ...end }))
     progress.copied += records.length
     for (const { value } of records) progress.bytes += value.length
   }

@@ -1,8 +1,8 @@
 /** Finds out whether the source has removed a tombstone that the copy of a partition needs. */
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import type { Record } from '../../../base/gen/log/v1/log.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { Fingerprints } from '../follow/fingerprints.ts'
 import type { StreamReader, StreamSides } from './ports.ts'
-import { firstRecord, isTombstone, type Range, readerOf, recordsOf } from './reads.ts'
+import { isTombstone, type Range, readerOf, recordsOf } from './reads.ts'
 
 interface Search extends StreamSides {
   readonly stream: string
@@ -15,56 +15,58 @@ interface Search extends StreamSides {
  * and until that takes little time.
  */
 const rounds = { countMin: 3, countMax: 20, lastMsMax: 1_000 }
-
-const keyOf = ({ key }: Record) => key?.toString('latin1')
+/** The keys of one pass, which take 8 MiB. */
+const passKeysMax = 750_000
 
 /**
  * Compaction keeps the latest record of each key, unless that is an old tombstone. So each value that only the copy has must be
- * followed by a record with its key. Only the keys of such values are held in memory.
+ * followed by a record with its key. One pass looks for the keys of at most `keysMax` such values, and the next one continues.
  */
 export async function lacksTombstone(
-  search: Search,
+  { stream, partition, signal, from, target }: Search,
   copy: Range,
   describeSource: () => Promise<Range>,
+  keysMax = passKeysMax,
 ): Promise<boolean> {
-  const { stream, partition, signal } = search
-  const ours = readerOf(search.target)
-  const read = (reader: StreamReader, offset: number, end: number) =>
-    recordsOf(reader, { stream, partition, offset }, end)
-  const offsets = new Map<string | undefined, number>()
-  // This comes after the copy was described, or the copy's latest records would look as if the source had removed them.
-  const source = await describeSource()
-  const start = Math.max(copy.start, source.start)
-  const theirs = read(search.from, start, Math.min(copy.end, source.end))
-  let other = (await theirs.next()).value
-  for await (const record of read(ours, start, copy.end)) {
-    signal.throwIfAborted()
-    while (other !== undefined && other.offset < record.offset) other = (await theirs.next()).value
-    if (record.key !== undefined && !isTombstone(record) && other?.offset !== record.offset)
-      offsets.set(keyOf(record), Number(record.offset))
-    else offsets.delete(keyOf(record))
-  }
-  for (let round = 1, from = copy.end; offsets.size > 0; round++) {
-    signal.throwIfAborted()
-    if (round > rounds.countMax)
-      throw new RoundhouseError('NOT_READY', {
-        why: `${stream}/${partition} grows faster than it can be read`,
-      })
-    const { end } = await describeSource()
-    const startedMs = performance.now()
-    for await (const record of read(search.from, from, end)) {
+  const ours = readerOf(target)
+  async function* read(reader: StreamReader, offset: number, end: number) {
+    for await (const record of recordsOf(reader, { stream, partition, offset }, end)) {
       signal.throwIfAborted()
-      if (offsets.delete(keyOf(record)) && offsets.size === 0) break
+      if (record.key !== undefined)
+        yield { key: record.key, offset: Number(record.offset), isValue: !isTombstone(record) }
     }
-    from = Math.max(from, end)
-    if (round >= rounds.countMin && performance.now() - startedMs <= rounds.lastMsMax) break
   }
-  // The copy's own compaction can have removed a value and its tombstone while it was read.
-  for (const offset of offsets.values()) {
-    const value = await firstRecord(ours, { stream, partition, offset }, offset + 1).catch(error =>
-      hasCode(error, 'OFFSET_OUT_OF_RANGE') ? undefined : Promise.reject(error),
-    )
-    if (value !== undefined) return true
+  for (let next = copy.start; next < copy.end; ) {
+    // This comes after the copy was described, or the copy's latest records would look as if the source had removed them.
+    const source = await describeSource()
+    const start = Math.max(next, source.start)
+    const keys = new Fingerprints()
+    const theirs = read(from, start, Math.min(copy.end, source.end))
+    let other = (await theirs.next()).value
+    next = copy.end
+    for await (const { key, offset, isValue } of read(ours, start, copy.end)) {
+      while (other && other.offset < offset && offset < next) other = (await theirs.next()).value
+      keys.delete(key)
+      if (!isValue || other?.offset === offset || offset >= next) continue
+      if (keys.size < keysMax) keys.add(key)
+      else next = offset
+    }
+    for (let round = 1, offset = copy.end; keys.size > 0; round++) {
+      if (round > rounds.countMax)
+        throw new RoundhouseError('NOT_READY', {
+          why: `${stream}/${partition} grows faster than it can be read`,
+        })
+      const { end } = await describeSource()
+      const startedMs = performance.now()
+      for await (const { key } of read(from, offset, end)) {
+        keys.delete(key)
+        if (keys.size === 0) break
+      }
+      offset = Math.max(offset, end)
+      if (round >= rounds.countMin && performance.now() - startedMs <= rounds.lastMsMax) break
+    }
+    // The copy's own compaction can have removed a value and its tombstone while it was read.
+    for await (const { key } of keys.size > 0 ? read(ours, start, next) : []) if (keys.has(key)) return true
   }
   return false
 }

@@ -123,9 +123,10 @@ export class StreamMirror {
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
       throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
     const tombstoneMs = source?.stream ? sides.from.tombstoneMsOf(source.stream) : Number.POSITIVE_INFINITY
+    const isCompacted = source?.stream?.compactAfterMs !== undefined
     return parts.map(({ progress }, i) => {
       progress.end = Number(source?.partitions[i]?.endOffset ?? 0)
-      return { copy: copy?.partitions[i], source: source?.partitions[i], atMs, tombstoneMs }
+      return { copy: copy?.partitions[i], source: source?.partitions[i], atMs, tombstoneMs, isCompacted }
     })
   }
 

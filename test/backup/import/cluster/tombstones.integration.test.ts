@@ -52,6 +52,7 @@ it('mirror and import keep no key whose tombstone the source has removed', async
   const changes = {
     deleted: ['a= z=1', 'b=1 z=1'],
     uncompacted: ['a= z=1', 'b=1 z=1'],
+    interrupted: ['a= z=1 y=1', 'b=1 z=1 y=1'],
     superseded: ['a=2 a=3 z=1', 'b=1 a=3 z=1'],
     revived: ['a= a=2 z=1', 'b=1 a=2 z=1'],
     unseen: ['c=1 c= z=1', 'a=1 b=1 z=1'],
@@ -72,6 +73,13 @@ it('mirror and import keep no key whose tombstone the source has removed', async
     assert.match(await mirror(1, name), /has removed tombstones.*delete the stream here/)
     assert.equal(await pairsOf(to, name), 'a=1 b=1')
   }
+  // A mirror has passed the gap, and was killed before it had reached the end.
+  const passed = [Record.fromPartial({ key: Buffer.from('z'), value: Buffer.from('1'), timestampMs: 1n })]
+  const copies = new Nodes([to], deadlineMs, new AbortController().signal)
+  const request = { name: 'interrupted', partition: 0, offset: 2n, records: passed, offsets: [3n] }
+  await copies.call('write', StreamsClient, each => each.copy, request).finally(() => copies.close())
+  assert.match(await mirror(1, 'interrupted'), /has removed tombstones/)
+  await target.streams.delete('interrupted')
   for (const name of ['superseded', 'revived', 'unseen']) {
     await mirror(0, name)
     assert.match(await pairsOf(to, name), /z=1$/)
