@@ -31,15 +31,8 @@ export async function* keyDifferences(
   retry: Retry,
   onKeys: (count: number) => void,
 ): AsyncGenerator<Difference> {
-  const compare = async (names: readonly Buffer[]) => {
-    const [from, to] = await Promise.all(
-      [source, destination].map(side => retry(() => readableIn(side, database, names))),
-    )
-    return names.flatMap(name => {
-      const found = differenceOf(from!.get(toLatin1(name)), to!.get(toLatin1(name)))
-      return found === null ? [] : [{ kind: 'key', database, name, ...found }]
-    })
-  }
+  const compare = (names: readonly Buffer[]) =>
+    retry(() => differencesAmong(source, destination, database, names))
   const ordinary = (names: readonly Buffer[]) => names.filter(name => !isReserved(database, name))
   for await (const page of source.scan(database, retry)) {
     const names = ordinary(page)
@@ -49,6 +42,19 @@ export async function* keyDifferences(
   }
   for await (const page of destination.scan(database, retry))
     yield* await compare(await retry(() => source.missing(database, ordinary(page))))
+}
+
+export async function differencesAmong(
+  source: KeyReader,
+  destination: KeyReader,
+  database: number,
+  names: readonly Buffer[],
+): Promise<Difference[]> {
+  const [from, to] = await Promise.all([source, destination].map(side => readableIn(side, database, names)))
+  return names.flatMap(name => {
+    const found = differenceOf(from!.get(toLatin1(name)), to!.get(toLatin1(name)))
+    return found === null ? [] : [{ kind: 'key', database, name, ...found }]
+  })
 }
 
 /** Returns the whole keys among `parts` that the destination does not have exactly. */
@@ -66,7 +72,9 @@ function differenceOf(from: Found, to: Found): Pick<Difference, 'how' | 'detail'
       how: to === undefined ? 'missing' : 'different',
       detail: `a key ${typeof from === 'string' ? from : to}`,
     }
-  if (from === undefined) return to === undefined ? null : { how: 'extra' }
+  // The source's clock may be ahead, so that a key has expired only there.
+  const isDue = (to?.expiresAtMs ?? Number.POSITIVE_INFINITY) <= Date.now() + expiryToleranceMs
+  if (from === undefined) return to === undefined || isDue ? null : { how: 'extra' }
   if (to === undefined) return { how: 'missing' }
   const both = (text: (side: Summary) => string) =>
     ({ how: 'different', detail: `${text(from)} in the source, ${text(to)} in the destination` }) as const

@@ -2,34 +2,25 @@
 
 import { limits } from '../../core/keyspace/limits.ts'
 import type { Filter } from '../restore/filter.ts'
-import type { ChangeSource, KeyReader } from './source.ts'
+import type { ChangeSource, Changes, KeyReader } from './source.ts'
 
 export function selectedSource(source: ChangeSource, filter: Filter): ChangeSource {
   if (filter.isAll) return source
-  return {
-    databases: source.databases,
-    subscribe: async (changes, position, signal) => {
-      const from = await source.subscribe(
-        {
-          ...changes,
-          key: (database, name) => {
-            const renamed = filter.key(name, database)
-            if (renamed !== null) changes.key(database, renamed)
-          },
-          keys: (database, names, after) =>
-            changes.keys(
-              database,
-              names.flatMap(name => filter.key(name, database) ?? []),
-              after,
-            ),
-        },
-        position,
-        signal,
-      )
-      return { ...from, ...selectedKeys(from, filter) }
-    },
+  const subscribe: ChangeSource['subscribe'] = async (changes, position, signal) => {
+    const key: Changes['key'] = (database, name) => {
+      const renamed = filter.key(name, database)
+      if (renamed !== null) changes.key(database, renamed)
+    }
+    const keys: Changes['keys'] = (database, names, after) =>
+      changes.keys(database, selected(filter, database, names), after)
+    const from = await source.subscribe({ ...changes, key, keys }, position, signal)
+    return { ...from, ...selectedKeys(from, filter) }
   }
+  return { databases: source.databases, subscribe }
 }
+
+const selected = (filter: Filter, database: number, names: readonly Buffer[]) =>
+  names.flatMap(name => filter.key(name, database) ?? [])
 
 /** A name that the filter cannot produce is never `missing`, so it is neither deleted nor reported. */
 export function selectedKeys(keys: KeyReader, filter: Filter): KeyReader {
@@ -38,11 +29,10 @@ export function selectedKeys(keys: KeyReader, filter: Filter): KeyReader {
     names.flatMap(name => filter.original(name, database) ?? [])
   return {
     async *scan(database, retry) {
-      for await (const page of keys.scan(database, retry))
-        yield page.flatMap(name => filter.key(name, database) ?? [])
+      for await (const page of keys.scan(database, retry)) yield selected(filter, database, page)
     },
     missing: async (database, names) =>
-      (await keys.missing(database, originals(database, names))).map(name => filter.key(name, database)!),
+      selected(filter, database, await keys.missing(database, originals(database, names))),
     read: (database, names, sink) => {
       const renamed = (name: Buffer) => filter.key(name, database)!
       return keys.read(database, originals(database, names), {

@@ -43,6 +43,8 @@ export interface Changes {
   copied(item: string): void
   /** Ends the subscription, because changes may be lost. After a temporary error, the source is subscribed to again. */
   fail(error: unknown): void
+  /** For work outside the calls of the subscription, which the caller retries. */
+  readonly retry: Retry
 }
 
 export interface Subscription extends KeyReader {
@@ -89,6 +91,13 @@ export interface ChangeSource {
    * which everything is copied. A source that cannot resume there calls `everything`.
    */
   subscribe(changes: Changes, position: string | null, signal: AbortSignal): Promise<Subscription>
+  /** Present if the source has no keys, so that its progress is reported in records. */
+  records?(): RecordCounts
+  /** Describes what was not copied besides keys. `failures` has all data that the destination may lack, and fails the copy. */
+  remarks?(isAllSelected: boolean): {
+    readonly notes: readonly string[]
+    readonly failures: readonly string[]
+  }
 }
 
 export interface Source extends ChangeSource {
@@ -113,8 +122,4 @@ export interface Source extends ChangeSource {
   otherDifferences?(retry: Retry): AsyncIterable<Difference>
   /** Writes nothing. Afterward, `remarks` has what would not be copied. */
   preview?(retry: Retry): Promise<Preview>
-  /** Present if the source has no keys, so that its progress is reported in records. */
-  records?(): RecordCounts
-  /** Describes what was not copied besides keys. Anything in `failures` makes the exit status 1. */
-  remarks?(): { readonly notes: readonly string[]; readonly failures: readonly string[] }
 }

@@ -311,7 +311,7 @@ export const backupOperations: Readonly<Record<string, Operation>> = {
       const site = await world.startSite({ nodes: 1, shardCount: dice.pick([1, 2]) }, false)
       const line = `mirror --from ${world.site.addresses.join(',')} --streams ${stream.name} --once`
       for (let round = 0; round < 2; round++) {
-        const copy = await copyWith(world, line, { site })
+        const copy = await copyWith(world, line, { site, mayFail: /^not mirrored: later writes/m })
         await world.check()
         site.model.changeStream(stream.name, () => [copy.streams.get(stream.name)!])
         await world.check(site.model, site)

@@ -7,8 +7,7 @@ import { randomBytes } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { hasCode, isTransient } from '../../../base/errors.ts'
-import { pause } from '../../../base/lib/clock.ts'
+import { hasCode, RemoteError } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import { flushedBefore } from '../../../core/keyspace/flushes.ts'
@@ -22,7 +21,9 @@ import { readRowBlocks } from '../../format/snapshot-file.ts'
 import { directoryStorage } from '../../objects/storage.ts'
 import type { Amounts } from '../../progress.ts'
 import { type RestoreTarget, restore } from '../../restore/restore.ts'
+import { batchesOf } from '../../restore/streams/restore-streams.ts'
 import { isReserved } from '../follow/ledger.ts'
+import type { Changes } from '../source.ts'
 import { namesIn } from '../streams/context.ts'
 import { OwnWrites } from '../streams/own-writes.ts'
 import { streamEntry } from '../streams/streams-copy.ts'
@@ -45,8 +46,7 @@ export interface FirstCopy {
 const space = 'first copy'
 const done = Buffer.from('done')
 const shardsAtOnce = 4
-const backupAttemptsMax = 10
-const retryMs = 1_000
+const marksPerCall = 8_000
 const progressMs = 10_000
 const [headerCode, geoCode, clockCode] = [prefixes.header, prefixes.geoObject, prefixes.clock].map(each =>
   each.charCodeAt(0),
@@ -70,6 +70,7 @@ export async function copyFirst(
   context: Context,
   { directory }: FirstCopy,
   ports: FirstCopyPorts,
+  changes: Changes,
 ): Promise<string[]> {
   const { target, ledger, isCopied, signal } = context
   const restoring = await ports.restoreTarget()
@@ -77,14 +78,14 @@ export async function copyFirst(
   await restoring.readNote()
   ports.log(`first copy: reading the source into ${directory}`)
   const manifest =
-    (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, signal))
+    (await readManifest(directoryStorage(directory))) ?? (await backUpInto(directory, ports, changes, signal))
   ports.log('first copy: writing the destination')
   const streams = manifest.streams.filter(({ name }) => isCopied(name))
   await ledger.add(
     'streams',
     streams.map(each => Buffer.from(streamEntry(each))),
   )
-  await recordNames(context, directory, manifest)
+  await forEachName(directory, manifest, signal, (space, names) => ledger.add(space, names))
   // A selection of all keys and streams leaves out the fences and the retention, and does not hold the clients.
   const selection = {
     hasKeys: true,
@@ -111,6 +112,11 @@ export async function copyFirst(
   } as const
   const { skipped } = await restore(directoryStorage(directory), uncompacted, restoring, options)
   await (await OwnWrites.load(ledger)).adopt(target, selection.streams)
+  await forEachName(directory, manifest, signal, async (space, names) => {
+    if (space === 'geo') return
+    for (const some of batchesOf(names, marksPerCall))
+      await (await target.inDatabase(space)).run('KEY.MARK', some)
+  })
   await rm(directory, { recursive: true, force: true })
   // An offset that was lowered is written again by the first wave.
   const lost = skipped.filter(({ what }) => !what.startsWith('group '))
@@ -130,11 +136,21 @@ function progressOf({ log }: FirstCopyPorts, verb: string): (bytes: number, tota
 }
 
 /** A node that restarts loses the copies that it holds. The next attempt continues with the unfinished shards. */
-async function backUpInto(directory: string, ports: FirstCopyPorts, signal: AbortSignal): Promise<Manifest> {
+function backUpInto(
+  directory: string,
+  ports: FirstCopyPorts,
+  changes: Changes,
+  signal: AbortSignal,
+): Promise<Manifest> {
   // A barrier would hold the source's writes. The watches deliver the rest of a transaction that the copy splits.
   const form = { openState: null, hasBarrier: false, allowsSplit: true, since: null } as const
   const show = progressOf(ports, 'read')
-  const onProgress = ({ doneBytes, totalBytes }: Amounts) => show(Number(doneBytes), Number(totalBytes))
+  let mostBytes = -1
+  const onProgress = ({ doneBytes, totalBytes }: Amounts) => {
+    if (doneBytes > mostBytes) changes.copied('the first copy')
+    mostBytes = Math.max(mostBytes, Number(doneBytes))
+    show(Number(doneBytes), Number(totalBytes))
+  }
   const options = {
     ...form,
     storage: directoryStorage(directory),
@@ -142,23 +158,24 @@ async function backUpInto(directory: string, ports: FirstCopyPorts, signal: Abor
     pace: sharingMachine(),
     onProgress,
   }
-  for (let attempt = 1; ; attempt++)
-    try {
-      const source = await ports.backupSource()
-      return await backUp(source, options).finally(source.close)
-    } catch (error) {
-      if (attempt === backupAttemptsMax || !(isTransient(error) || hasCode(error, 'NO_SUCH_TRANSFER')))
-        throw error
-      ports.log(`retrying: ${(error as Error).message}`)
-      await pause(retryMs, signal)
-    }
+  return changes.retry(async () => {
+    const source = await ports.backupSource()
+    return await backUp(source, options)
+      .catch(error =>
+        Promise.reject(
+          hasCode(error, 'NO_SUCH_TRANSFER') ? new RemoteError('NOT_READY', error.message) : error,
+        ),
+      )
+      .finally(source.close)
+  })
 }
 
-/** Adds the keys and geo objects that the restore will write to the ledger. */
-async function recordNames(
-  { ledger, signal }: Context,
+/** Passes on the keys and geo objects that the restore writes. */
+async function forEachName(
   directory: string,
   { shards }: Manifest,
+  signal: AbortSignal,
+  onNames: (space: number | 'geo', names: Buffer[]) => Promise<void>,
 ): Promise<void> {
   await inParallel(shards, shardsAtOnce, async shard => {
     const isLive = (expiresAtMs: number | null) =>
@@ -179,7 +196,7 @@ async function recordNames(
         const isFlushed = flushes !== undefined && revisionOfHeader(value) < flushedBefore(flushes, database)
         if (!isFlushed && isLive(expiryOfHeader(value)) && !isReserved(database, name)) add(database, name)
       }
-      for (const [space, some] of names) await ledger.add(space, some)
+      for (const [space, some] of names) await onNames(space, some)
     }
   })
 }

@@ -11,6 +11,7 @@ import { nameOf } from '../../../core/keyspace/geo/object-rows.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import { restoreFences } from '../../restore/fences.ts'
 import { batchesOf } from '../../restore/streams/restore-streams.ts'
+import type { Changes } from '../source.ts'
 import { namesIn } from '../streams/context.ts'
 import type { Cluster } from '../streams/ports.ts'
 import { callsMax, run } from '../streams/reads.ts'
@@ -46,13 +47,13 @@ export async function missingObjects(cluster: Cluster, entries: readonly Buffer[
 
 export class GeoCopy {
   private readonly context: Context
-  private readonly onFailure: (error: unknown) => void
+  private readonly changes: Changes
   private readonly followed = new Map<string, Followed>()
   private changedCount = 0
 
-  constructor(context: Context, onFailure: (error: unknown) => void) {
+  constructor(context: Context, changes: Changes) {
     this.context = context
-    this.onFailure = onFailure
+    this.changes = changes
   }
 
   get feeds(): Feed[] {
@@ -89,7 +90,7 @@ export class GeoCopy {
         signal,
         onChange,
         onGap,
-        onFailure: this.onFailure,
+        onFailure: this.changes.fail,
       }
       const followed: Followed = {
         feed: new Feed(source, from, options),
@@ -149,10 +150,13 @@ export class GeoCopy {
       'geo',
       entries.filter((_, i) => objects[i] === undefined),
     )
-    await inParallel(deleted, callsMax.narrow, entry =>
-      run(target, 'GEO.DELETE', [namespace, entry.subarray(prefix.length)]),
+    const removals = await inParallel(deleted, callsMax.narrow, entry =>
+      run<number>(target, 'GEO.DELETE', [namespace, entry.subarray(prefix.length)]),
     )
     await ledger.remove('geo', deleted)
+    // An object that has expired is gone on both sides.
+    if (objects.some(Boolean) || removals.some(count => count > 0))
+      this.changes.copied(`geo namespace ${quote(namespace)}`)
   }
 
   async createFences(fences: readonly FenceLine[]): Promise<void> {

@@ -170,11 +170,11 @@ export class ClusterSource implements Source {
       return new Feed(await source.inDatabase(database), from.cursor, { signal, onChange, onGap, onFailure })
     })
     const keys = this.options.keysOf(signal)
-    const geo = filter.hasAllKeys ? new GeoCopy(context, onFailure) : null
+    const geo = filter.hasAllKeys ? new GeoCopy(context, changes) : null
     await geo?.deleteFences()
     await geo?.discover(from.cursor, isUnknown)
     if (restores) {
-      this.lost = await copyFirst(context, first, this.options)
+      this.lost = await copyFirst(context, first, this.options, changes)
       for (const text of this.lost) this.options.log(`cannot copy ${text}`)
       // The copy may be of another history than the source now has.
       if (isUnknown) await geo?.discover(from.cursor, true)

@@ -4,7 +4,6 @@ import { slotCount } from '../../../base/api/slot.ts'
 import { RemoteError } from '../../../base/errors.ts'
 import { emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Client } from '../../../client/client.ts'
-import { limits } from '../../../core/keyspace/limits.ts'
 import { CallWindow } from '../../restore/call-window.ts'
 import {
   type Existing,
@@ -13,7 +12,7 @@ import {
   type KeyTarget,
   KeyWriter,
 } from '../../restore/key-writer.ts'
-import { differingParts } from '../compare.ts'
+import { differencesAmong, differingParts } from '../compare.ts'
 import { isDenied } from '../denied.ts'
 import type { KeyReader } from '../source.ts'
 import { databaseOf, type Entry, idOf, type Lane, nameOf } from './backlog.ts'
@@ -23,6 +22,7 @@ import type { Patch, Patches } from './patches.ts'
 export interface Destination {
   /** Null for a one-time copy, which records nothing and therefore deletes nothing. */
   readonly ledger: Ledger | null
+  /** It is `marked` if there is a ledger. */
   readonly existing: Existing
   readonly keys: KeyReader
   /** Throws EVICTING if the destination may have evicted keys that were written. */
@@ -39,8 +39,10 @@ export interface Batch {
   readonly entries: readonly Entry[]
   readonly lane: Lane
   readonly patches: Patches
-  /** Throws unless this many keys may be deleted. */
-  beforeDeleting(count: number): Promise<void>
+  /** Whether to replace unmarked keys too. They are never deleted. */
+  readonly overwrites: boolean
+  /** Throws unless keys may be deleted. */
+  beforeDeleting(): Promise<void>
 }
 
 export interface Copied extends Record<KeyOutcome, number> {
@@ -59,14 +61,15 @@ const stagedSpace = 'staged'
 const heldBytesMax = 2 * 1024 * 1024
 /** Fewer keys than this share a call whatever their shards, instead of taking one call each. */
 const fewKeys = 1_000
+const keptReason = 'written in the destination with other contents (--overwrite replaces them)'
 
 /** No write is in flight once it has returned or thrown. */
 export async function copyKeys(
   reader: KeyReader,
   { ledger, existing, keys: present, targetOf }: Destination,
-  { database, entries, lane, patches, beforeDeleting }: Batch,
+  { database, entries, lane, patches, overwrites, beforeDeleting }: Batch,
 ): Promise<Copied> {
-  const { load, staging, client } = await targetOf(database)
+  const { staging, client, ...target } = await targetOf(database)
   const names = entries.map(({ id }) => nameOf(id))
   const copied: Copied = {
     keys: 0,
@@ -77,11 +80,6 @@ export async function copyKeys(
     deferred: new Set(),
     leftOut: new Map(),
   }
-  const exist = async (some: readonly Buffer[]) => Number(await client.run('EXISTS', ...some)) === some.length
-  // The destination rejects other names even in EXISTS, and the reader reports them.
-  const areValid = names.every(({ length }) => length > 0 && length <= limits.keyBytesMax)
-  if (existing === 'new' && areValid && (await exist(names.slice(0, 1))) && (await exist(names)))
-    return { ...copied, kept: names.length }
   const absent = new Map(names.map(name => [toLatin1(name), name]))
   const recorded = new Set((await ledger?.among(database, names))?.map(toLatin1))
   const scanned = new Set(entries.flatMap(({ id, isScanned }) => (isScanned ? [id.slice(1)] : [])))
@@ -92,6 +90,15 @@ export async function copyKeys(
       database,
       keys.filter(key => !recorded.has(toLatin1(key))),
     )
+  }
+  const takeOver = async (parts: readonly KeyPart[]) => {
+    if (overwrites && parts.length > 0) await client.run('KEY.MARK', ...parts.map(({ key }) => key))
+  }
+  const kept: Buffer[] = []
+  const load: KeyTarget['load'] = async keys => {
+    const outcomes = await target.load(keys)
+    for (const [i, [key]] of keys.entries()) if (outcomes[i] === 'kept') kept.push(key)
+    return outcomes
   }
   const calls = new CallWindow()
   const small = new KeyWriter(
@@ -113,10 +120,13 @@ export async function copyKeys(
       },
       staging: {
         ...staging,
+        has: async key => (await staging.has(key)) && kept.push(key) > 0,
         publish: async (name, key, ...rest) => {
           unpublished.delete(idOf(database, key))
           await record([key])
-          return await staging.publish(name, key, ...rest)
+          const outcome = await staging.publish(name, key, ...rest)
+          if (outcome === 'kept') kept.push(key)
+          return outcome
         },
       },
     },
@@ -130,6 +140,7 @@ export async function copyKeys(
     const parts = held
     held = []
     heldBytes = 0
+    await takeOver(parts)
     // A key that was copied before and is only named by a scan has usually not changed.
     const isLikelySame = ({ key }: KeyPart) => recorded.has(toLatin1(key)) && scanned.has(toLatin1(key))
     const doubtful = parts.filter(isLikelySame)
@@ -148,6 +159,7 @@ export async function copyKeys(
       add: async part => {
         const { key, isFirst, isLast } = part
         if (isLast) found(key)
+        if (isFirst && (lane === 'large' || !isLast)) await takeOver([part])
         if (isFirst)
           patch = lane === 'large' && recorded.has(toLatin1(key)) ? await patches.start(database, part) : null
         if (patch !== null) {
@@ -172,7 +184,7 @@ export async function copyKeys(
     })
     await write()
     deleted = [...absent.values()].filter(name => recorded.has(toLatin1(name)))
-    if (deleted.length > 0) await beforeDeleting(deleted.length).then(() => record([]))
+    if (deleted.length > 0) await beforeDeleting().then(() => record([]))
     for (const key of deleted) await small.add(deletionOf(key), 0)
     await small.send()
   } catch (error) {
@@ -185,9 +197,12 @@ export async function copyKeys(
   if (calls.failure !== null) throw calls.failure
   if (unpublished.size > 0 && ledger !== null)
     throw new RemoteError('NOT_READY', 'a large key was deleted while it was being written')
+  // Nothing is lacking if the source has deleted such a key, or if both sides have the same contents.
+  for (const { name, how } of await differencesAmong(reader, present, database, kept))
+    if (how !== 'extra') copied.leftOut.set(idOf(database, name), keptReason)
   await ledger?.remove(database, deleted)
   await ledger?.remove(stagedSpace, [...staged.values()])
-  return { ...copied, deleted: deleted.length }
+  return { ...copied, deleted: deleted.length - kept.filter(key => absent.has(toLatin1(key))).length }
 }
 
 /** Deletes the parts of large keys whose copy was interrupted. No copy may be in progress. */

@@ -7,11 +7,13 @@ import { setMaxListeners } from 'node:events'
 import { hasCode } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { pause } from '../../../base/lib/clock.ts'
+import { differencesAmong } from '../compare.ts'
 import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
 import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Wave } from './backlog.ts'
 import { copyKeys, type Destination, removeStaged } from './copy-keys.ts'
 import { isReserved } from './ledger.ts'
 import { Patches } from './patches.ts'
+import { Patience } from './patience.ts'
 import { VanishedKeys, type VanishedRule } from './vanished.ts'
 
 export interface FollowOptions {
@@ -19,14 +21,20 @@ export interface FollowOptions {
   readonly stop: AbortSignal
   /** Ends the import at once, with its reason as the error. */
   readonly abort: AbortSignal
-  /** How long a drain keeps retrying after its first failure. */
+  /** How long a drain or a one-time copy keeps retrying without progress. */
   readonly retryMs: number
+  /** Until `stop`, it retries without a time limit. */
+  readonly follows: boolean
+  /** For how long a drain watches the source for further changes. */
+  readonly quietMs: number
+  /** The first wave also replaces the keys that clients have written. */
+  readonly overwrites?: boolean
   readonly vanished?: VanishedRule
   /** Returns the message of an error after which to try again, and null for any other. `hasCopied` rules out wrong settings. */
   temporary(error: unknown, hasCopied: boolean): string | null
   /** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
-  rejection?(error: unknown): string | null
-  log?(line: string): void
+  rejection(error: unknown): string | null
+  log(line: string): void
 }
 
 export interface Progress {
@@ -52,18 +60,17 @@ const paceMs = 200
 /** The pause between batches that are not full, each of which costs an entry in every shard. */
 const batchPaceMs = 400
 const pollMs = 20
-const retryPauseMs = 500
 /** A large key that has changed during its copy makes its worker rest for a multiple of the time of the copy. */
 const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax: 10_000 } }
 /** The rest lasts up to this much longer while small keys are further behind, since both lanes share one thread. */
 const yieldMs = 30_000
 const positionEveryMs = 1_000
-/** The second wave confirms that the source did not fail over or move keys during the first. */
-const drainWaves = 2
 const leftOutMax = 10_000
 
 export class Follower {
   readonly backlog: Backlog
+  /** An item that the source has changed after the drain had started, such as `key "a"`. */
+  lateChange: string | null = null
   /** The reasons why keys are not imported, by ID. A key is removed once it has been copied or deleted. */
   private readonly leftOut = new Map<string, string>()
   /** The keys that did not fit into `leftOut`, by reason. They are not tried again, and can be counted repeatedly. */
@@ -74,14 +81,14 @@ export class Follower {
   private readonly destination: Destination
   private readonly options: FollowOptions
   private readonly patches: Patches
+  private readonly patience: Patience
   private readonly vanished: VanishedKeys
   private readonly counts = { written: 0, kept: 0, expired: 0, deleted: 0 }
   private position: string | null = null
-  private hasSubscribed = false
+  private hasReachedSource = false
   private lastBatchMs = 0
-  /** When a drain that has failed stops retrying. */
-  private retryUntilMs = Number.POSITIVE_INFINITY
-  private logged = { messages: new Set<string>(), complete: null as Backlog['complete'] }
+  /** The number of the wave that follows the first sync of the drain. */
+  private drainWave = Number.POSITIVE_INFINITY
 
   constructor(
     source: ChangeSource,
@@ -94,7 +101,14 @@ export class Follower {
     this.options = options
     this.backlog = backlog
     this.patches = new Patches(destination)
-    this.vanished = new VanishedKeys(destination, options.vanished ?? 'stop')
+    this.vanished = new VanishedKeys(destination, source.databases, options.vanished ?? 'stop')
+    const hasCopied = () => (options.follows && backlog.complete !== null) || this.counts.written > 0
+    this.patience = new Patience({
+      ...options,
+      isEndless: () => options.follows && !options.stop.aborted,
+      // A wrong address or password is reported at once.
+      temporary: error => (this.hasReachedSource ? options.temporary(error, hasCopied()) : null),
+    })
   }
 
   get progress(): Progress {
@@ -110,44 +124,22 @@ export class Follower {
     return byReason
   }
 
-  /** Resolves once the drain is complete. `position` is the one that an earlier process has reached. */
+  /** Resolves once the drain has ended. `position` is the one that an earlier process has reached. */
   async run(position: string | null): Promise<void> {
     this.position = position
-    for (; ; await pause(retryPauseMs, this.options.abort)) {
-      this.options.abort.throwIfAborted()
-      try {
-        return await this.attempt()
-      } catch (error) {
-        if (!this.hasSubscribed || !this.mayRetry(error)) throw error
-      }
-    }
-  }
-
-  /** Logs the error if it is retried, unless that would repeat a line without any progress since. */
-  private mayRetry(error: unknown): boolean {
-    const { stop, retryMs, temporary, log } = this.options
-    const { complete } = this.backlog
-    const message = temporary(error, complete !== null || this.counts.written > 0)
-    if (stop.aborted) this.retryUntilMs = Math.min(this.retryUntilMs, performance.now() + retryMs)
-    if (message === null || performance.now() >= this.retryUntilMs) return false
-    if (complete !== this.logged.complete) this.logged = { messages: new Set(), complete }
-    if (!this.logged.messages.has(message)) log?.(`retrying: ${message}`)
-    this.logged.messages.add(message)
-    return true
-  }
-
-  /** Repeats work within a subscription, since a new one means comparing everything. Only the source ends a subscription. */
-  private retryUntil(signal: AbortSignal): Retry {
-    return async work => {
-      for (; ; await pause(retryPauseMs, signal)) {
-        signal.throwIfAborted()
-        try {
-          return await work()
-        } catch (error) {
-          if (signal.aborted || !this.mayRetry(error)) throw error
-        }
-      }
-    }
+    const retry = this.patience.retryUntil(this.options.abort)
+    await retry(() => this.attempt())
+    await retry(async () => {
+      // A copy of a later change may have been interrupted.
+      await removeStaged(this.destination)
+      await this.destination.confirm?.().catch(async error => {
+        // The next run must copy every key again.
+        if (hasCode(error, 'EVICTING')) await this.destination.ledger?.set('position', null)
+        throw error
+      })
+      // Otherwise the same command resumes the import.
+      if (this.lateChange === null) await this.destination.ledger?.markDrained()
+    })
   }
 
   /** Runs one subscription. All its work has ended when it returns or throws, and what is unfinished is in the backlog. */
@@ -160,21 +152,27 @@ export class Follower {
     const { abort } = this.options
     const onAbort = () => fail(abort.reason)
     abort.addEventListener('abort', onAbort)
-    const retry = this.retryUntil(signal)
+    // Work is repeated within the subscription, since a new one means comparing everything. Only the source ends it.
+    const retry = this.patience.retryUntil(signal)
     const tasks: Promise<void>[] = []
     let subscription: Subscription | undefined
     try {
+      this.drainWave = Number.POSITIVE_INFINITY
       await removeStaged(this.destination)
-      const changes = { ...this.changesUntil(signal), fail }
+      const retryInSource: Retry = work => {
+        this.hasReachedSource = true
+        return retry(work)
+      }
+      const changes = { ...this.changesUntil(signal), fail, retry: retryInSource }
       const from = await this.source.subscribe(changes, this.position, signal)
       subscription = from
-      this.hasSubscribed = true
-      await this.vanished.start(from, this.source.databases, retry)
+      this.hasReachedSource = true
+      await retry(() => this.vanished.check(from))
       if (this.source.databases.length > 0)
         for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
           tasks.push(task.catch(fail))
       await this.follow(from, signal)
-      await retry(async () => await from.finish?.())
+      if (this.lateChange === null) await retry(async () => await from.finish?.())
       controller.abort()
     } catch (error) {
       fail(error)
@@ -184,35 +182,22 @@ export class Follower {
       subscription?.close()
       await Promise.all(tasks)
     }
-    // A copy of a later change may have been interrupted.
-    await this.retryUntil(abort)(async () => {
-      await removeStaged(this.destination)
-      await this.destination.confirm?.().catch(async error => {
-        // The next run must copy every key again.
-        if (hasCode(error, 'EVICTING')) await this.destination.ledger?.set('position', null)
-        throw error
-      })
-      await this.destination.ledger?.markDrained()
-    })
   }
 
-  private changesUntil(signal: AbortSignal): Omit<Changes, 'fail'> {
-    const addScans: Changes['everything'] = (databases, reason) => {
+  private changesUntil(signal: AbortSignal): Omit<Changes, 'fail' | 'retry'> {
+    const everything: Changes['everything'] = (databases, reason) => {
       const added = databases.filter(database => this.backlog.addScan(database))
-      if (added.length > 0 && reason !== null) this.options.log?.(`copying again: ${reason}`)
+      if (added.length > 0 && reason !== null) this.options.log(`copying again: ${reason}`)
     }
     return {
-      copied: () => {
-        this.retryUntilMs = Number.POSITIVE_INFINITY
-      },
-      everything: (databases, reason) => {
-        this.vanished.suspect(databases)
-        addScans(databases, reason)
+      everything,
+      copied: item => {
+        this.patience.onProgress()
+        if (this.backlog.wave.number >= this.drainWave) this.lateChange ??= item
       },
       key: (database, name) => {
         if (isReserved(database, name) || this.backlog.addChanged(idOf(database, name))) return
-        this.vanished.onDropped(database)
-        addScans([database], `database ${database} changes faster than it can be copied`)
+        everything([database], `database ${database} changes faster than it can be copied`)
       },
       keys: async (database, names, position) => {
         await this.addScanned(database, names, null, signal)
@@ -221,16 +206,21 @@ export class Follower {
     }
   }
 
-  /** Syncs until the drain is complete. */
+  /**
+   * Syncs until the drain is complete. Its first wave copies the rest. The second must find nothing left to copy, and confirms
+   * that the source did not fail over or move keys during the first.
+   */
   private async follow(from: Subscription, signal: AbortSignal): Promise<void> {
-    const { stop } = this.options
-    const retry = this.retryUntil(signal)
+    const { stop, quietMs } = this.options
+    const retry = this.patience.retryUntil(signal)
     let savedMs = 0
-    for (let drained = 0; drained < drainWaves; ) {
+    for (let drained = 0; drained < 2; ) {
       const { isDraining, ...sync } = await retry(async () => {
         const [isDraining, startedMs] = [stop.aborted, performance.now()]
         await this.destination.ledger?.requireOwner()
-        return { isDraining, startedMs, position: await from.sync(isDraining) }
+        const position = await from.sync(isDraining)
+        await this.vanished.check(from)
+        return { isDraining, startedMs, position }
       })
       const { startedMs } = sync
       // The reason may have been temporary, such as a rule that was being changed.
@@ -238,7 +228,10 @@ export class Follower {
         for (const id of this.leftOut.keys()) this.backlog.addChanged(id)
       signal.throwIfAborted()
       this.backlog.endWave(sync)
-      if (isDraining) drained++
+      if (isDraining && ++drained === 1) {
+        this.drainWave = this.backlog.wave.number
+        await pause(Math.max(0, startedMs + quietMs - performance.now()), signal)
+      }
       // A slow sync burdens the source, so it takes at most half of the time.
       const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)
       while (isDraining ? this.backlog.complete !== sync : !stop.aborted && performance.now() < nextMs) {
@@ -262,7 +255,7 @@ export class Follower {
   /** Queues the keys that were copied and no longer exist, and then all that exist. */
   private async scan(from: Subscription, signal: AbortSignal): Promise<void> {
     const { backlog } = this
-    const retry = this.retryUntil(signal)
+    const retry = this.patience.retryUntil(signal)
     while (!signal.aborted) {
       const scan = backlog.takeScan()
       if (scan === null) {
@@ -270,7 +263,6 @@ export class Follower {
         continue
       }
       const { database, wave } = scan
-      this.vanished.onScan(database)
       try {
         const leftOut = [...this.leftOut.keys()].filter(id => databaseOf(id) === database).map(nameOf)
         await this.addScanned(database, leftOut, wave, signal)
@@ -352,21 +344,31 @@ export class Follower {
     entries: readonly Entry[],
     signal: AbortSignal,
   ): Promise<boolean> {
-    const { backlog, counts, leftOut, patches, vanished } = this
+    const { backlog, counts, destination, leftOut, options, patches, vanished } = this
     const database = databaseOf(entries[0]!.id)
-    const retry = this.retryUntil(signal)
-    const beforeDeleting = async (count: number) => {
-      // An empty or outdated source lacks keys too. This also delivers any message about a flush.
+    const retry = this.patience.retryUntil(signal)
+    const beforeDeleting = async () => {
+      // An empty or outdated source lacks keys too.
       await from.confirm?.()
-      await vanished.check(from, retry, { database, count, waiting: backlog.keyCount })
+      await vanished.check(from)
     }
-    const copied = await retry(async () => {
-      await vanished.check(from, retry)
-      const batch = { database, entries, lane, patches, beforeDeleting }
-      return await copyKeys(from, this.destination, batch).catch(
-        error => this.options.rejection?.(error) ?? Promise.reject(error),
-      )
-    })
+    const copy = async () => {
+      await vanished.check(from)
+      // A key is also named when it expires, or when a key of that name changes in another database.
+      const late = entries.flatMap(({ id, wave }) => (wave.number >= this.drainWave ? [nameOf(id)] : []))
+      const [change] = await differencesAmong(from, destination.keys, database, this.lateChange ? [] : late)
+      if (change !== undefined) this.lateChange = `key ${quote(change.name)}`
+      const overwrites = options.overwrites === true && backlog.complete === null
+      return await copyKeys(from, destination, {
+        database,
+        entries,
+        lane,
+        patches,
+        overwrites,
+        beforeDeleting,
+      })
+    }
+    const copied = await retry(() => copy().catch(error => options.rejection(error) ?? Promise.reject(error)))
     if (typeof copied === 'string') {
       // One key makes a whole call fail, so the others are found by halving.
       const half = entries.length >> 1
@@ -376,6 +378,7 @@ export class Follower {
           await this.copy(lane, from, some, signal)
       return false
     }
+    if (copied.keys + copied.kept + copied.deleted > 0) this.patience.onProgress()
     counts.written += copied.keys
     for (const outcome of ['kept', 'expired', 'deleted'] as const) counts[outcome] += copied[outcome]
     for (const entry of entries) {
@@ -388,7 +391,7 @@ export class Follower {
 
   private leaveOut(id: string, reason: string): void {
     if (this.reasons.size < this.reasons.add(reason).size)
-      this.options.log?.(`cannot copy keys ${reason}, such as ${quote(nameOf(id))}`)
+      this.options.log(`cannot copy keys ${reason}, such as ${quote(nameOf(id))}`)
     if (this.leftOut.size < leftOutMax || this.leftOut.has(id)) this.leftOut.set(id, reason)
     else countIn(this.moreLeftOut, reason, id)
   }

@@ -7,7 +7,8 @@
  *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
  * ```
  *
- * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted.
+ * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted, and a key
+ * only while it has the mark that shows that no client has written it (core/commands/keys/marks.ts).
  * The ID comes from the source's address, which proves nothing about the server behind it: see continuation.ts.
  */
 import { createHash, randomBytes } from 'node:crypto'
@@ -148,10 +149,6 @@ export class Ledger {
     return copied
   }
 
-  async sizeOf(space: Space): Promise<number> {
-    return Number(await this.client.run('SCARD', `${this.key}:${space}`))
-  }
-
   pages(space: Space, retry: Retry = work => work()): AsyncGenerator<Buffer[]> {
     return this.scan(cursor =>
       retry(() => this.client.run('SSCAN', `${this.key}:${space}`, cursor, 'COUNT', 1_000)),
@@ -159,7 +156,7 @@ export class Ledger {
   }
 
   private async load(database: number): Promise<void> {
-    if (!this.fits(await this.sizeOf(database))) return
+    if (!this.fits(Number(await this.client.run('SCARD', `${this.key}:${database}`)))) return
     const known = new Fingerprints()
     for await (const page of this.pages(database)) for (const name of page) known.add(name)
     this.known.set(database, known)

@@ -148,7 +148,9 @@ export class Patches {
       for (const some of commands) {
         const { replies } = await client.atomic([
           ['KEY.GUARD', key, after.revision],
+          ['KEY.MARKED', key],
           ...some,
+          ['KEY.MARK', key],
           ['KEY.REVISION', key],
         ])
         after.revision = Number(replies.at(-1))

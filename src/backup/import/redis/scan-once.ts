@@ -1,12 +1,21 @@
 /**
- * One database of Redis as a source that names each key once and then ends. It needs only read access. Its positions are the
+ * One database of Redis as a source that names each key once and then ends. It needs no tracking. Its positions are the
  * cursors that `import` prints.
  */
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import type { ChangeSource, Changes, Subscription } from '../source.ts'
 import type { RedisEndpoint } from './connection.ts'
 import { RedisKeys } from './keys.ts'
-import { fieldOf, mastersOf, ownersOf, requireClosedSlots, type Server, textOf } from './servers.ts'
+import {
+  fieldOf,
+  mastersOf,
+  ownersOf,
+  remarksOn,
+  requireClosedSlots,
+  type Server,
+  textOf,
+} from './servers.ts'
 
 export class ScanOnce implements ChangeSource {
   readonly databases: readonly number[]
@@ -15,13 +24,26 @@ export class ScanOnce implements ChangeSource {
   servers: readonly Server[] = []
   /** False if slots may have moved, so that no cursor is valid. */
   isResumable = true
+  /** The number of keys that this process has named, and that it has yet to name. */
+  readonly keys = { done: 0, left: 0 }
+  /** Why the source may have changed since the scan started, or null. */
+  private unrest: string | null = null
   private readonly seed: RedisEndpoint
-  private readonly onProgress: (done: number, total: number) => void
 
-  constructor(seed: RedisEndpoint, into: number, onProgress: (done: number, total: number) => void) {
+  constructor(seed: RedisEndpoint, into: number) {
     this.seed = seed
     this.databases = [into]
-    this.onProgress = onProgress
+  }
+
+  remarks(isAllSelected: boolean) {
+    const { notes, failures } = remarksOn(
+      this.servers.map(({ info }) => info),
+      isAllSelected,
+    )
+    return {
+      notes,
+      failures: [...failures, ...(this.unrest ? [`any writes during the copy, because ${this.unrest}`] : [])],
+    }
   }
 
   async subscribe(changes: Changes, from: string | null, signal: AbortSignal): Promise<Subscription> {
@@ -39,34 +61,52 @@ export class ScanOnce implements ChangeSource {
       if (textOf(owners) === 'all' || fieldOf(servers[0]!.info, 'server_name') === 'roundhouse') return
       for (const server of servers) await requireClosedSlots(await keys.connectionTo(server, 0), server)
       if (textOf(await ownersOf(seed, signal)) === textOf(owners)) return
-      const text =
-        'slots have moved between its nodes during the import; run it again to copy any missed keys'
-      throw new RemoteError('NOT_READY', `${source}: ${text}`)
+      const why = 'slots have moved between its nodes during the import; run it again to copy any missed keys'
+      throw new RoundhouseError('IMPORT', { source, why })
     }
     await requireStable()
     let position = from
     const scan = async () => {
-      const sizeOf = (some: readonly Server[]) => some.reduce((sum, { keys }) => sum + keys, 0)
-      let seen = sizeOf(servers.slice(0, first))
+      this.keys.left = sum(servers.slice(first).map(({ keys }) => keys))
       for (const [i, server] of servers.slice(first).entries())
-        for await (const [next, names] of keys.pagesOf(server, seed.database, i === 0 ? cursor : '0', work =>
-          work(),
+        for await (const [next, names] of keys.pagesOf(
+          server,
+          seed.database,
+          i === 0 ? cursor : '0',
+          changes.retry,
         )) {
           const nextId = (next === '0' ? servers[first + i + 1] : server)?.id
           const after = nextId ? `${nextId}:${next}` : undefined
           await changes.keys(this.databases[0]!, names, after)
           position = after ?? position
-          seen += names.length
-          this.onProgress(seen, Math.max(sizeOf(servers), seen))
+          this.keys.done += names.length
+          this.keys.left = Math.max(0, this.keys.left - names.length)
         }
     }
     scan().then(() => this.ended.abort(), changes.fail)
     return Object.assign(keys, {
       sync: async () => position,
-      finish: () => {
+      finish: async () => {
         this.isResumable = false
-        return requireStable()
+        await requireStable()
+        // No client can write to the temporary server of a file.
+        if (seed.local !== undefined) return
+        for (const [i, { info }] of (await mastersOf(owners, signal)).entries())
+          this.unrest ??= unrestBetween(servers[i]!.info, info)
       },
     })
   }
+}
+
+/** Redis counts the writes to all its databases together, and only since it has last saved them. */
+function unrestBetween(before: string, after: string): string | null {
+  const differs = (field: string) => fieldOf(before, field) !== fieldOf(after, field)
+  if (before === '') return 'the source denies INFO, which would show them; grant +info'
+  if (fieldOf(before, 'rdb_changes_since_last_save') === undefined)
+    return 'the INFO of the source does not count its writes; use --follow, or roundhouse:// for a cluster'
+  if (differs('run_id') || differs('rdb_last_save_time'))
+    return 'the source has saved or restarted, which resets its count of writes; repeat the import with --overwrite'
+  return differs('rdb_changes_since_last_save')
+    ? 'the source is still changing; stop its writers, or use --follow'
+    : null
 }

@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto'
 import { slotCount, tagOfSlot } from '../../../base/api/slot.ts'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { amount } from '../../../base/lib/plural.ts'
 import { RedisConnection, type RedisEndpoint } from './connection.ts'
 import type { Master } from './keys.ts'
 import { isKeyDenied } from './reader.ts'
@@ -90,6 +91,21 @@ export function doubtIn(info: string): string | null {
   if (fieldOf(info, 'loading') === '1') return 'is loading its data'
   if (fieldOf(info, 'role') !== 'slave' || fieldOf(info, 'master_link_status') === 'up') return null
   return 'is a replica without a link to its master; import from the master, or promote it with REPLICAOF NO ONE'
+}
+
+/** Describes what these servers have besides keys, and what they may lack. */
+export function remarksOn(infos: readonly string[], isAllSelected: boolean) {
+  const most = (field: string) => Math.max(0, ...infos.map(info => Number(fieldOf(info, field) ?? 0)))
+  const [scripts, functions] = [most('number_of_cached_scripts'), most('number_of_functions')]
+  const failures = [
+    isAllSelected &&
+      functions > 0 &&
+      `${amount(functions, 'function')}, because FCALL is not supported; --keys selects only the keys`,
+    infos.some(info => fieldOf(info, 'role') === 'slave') &&
+      'any writes that the source has not received, because it is a replica; use its master, or promote it',
+  ]
+  const note = `${amount(scripts, 'cached script')}, which Redis cannot list; clients resend them after NOSCRIPT`
+  return { notes: scripts > 0 ? [note] : [], failures: failures.filter(each => each !== false) }
 }
 
 /**

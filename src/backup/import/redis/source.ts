@@ -10,8 +10,6 @@
  */
 import { databaseCount } from '../../../base/api/databases.ts'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
-import { pause } from '../../../base/lib/clock.ts'
-import { amount } from '../../../base/lib/plural.ts'
 import type { Changes, KeyReader, KeySink, Retry, Source, Subscription } from '../source.ts'
 import { addressOf, type RedisEndpoint } from './connection.ts'
 import { RedisKeys } from './keys.ts'
@@ -23,15 +21,13 @@ import {
   nameOf,
   ownersAt,
   ownersOf,
+  remarksOn,
   requireClosedSlots,
   type Server,
   slotsOf,
 } from './servers.ts'
 import { track } from './tracker.ts'
 
-/** A master sends its replicas something every 10 s by default. */
-const replicaWaitMsMax = 15_000
-const replicaPollMs = 250
 /** Without CLUSTER NODES, a check for open slots takes a command per slot. */
 const slotCheckMs = 2_000
 /** The names of streams are remembered up to this size. Beyond it, finding the streams takes a scan. */
@@ -94,7 +90,7 @@ export class RedisSource implements Source {
   /** Throws unless the source can be followed. It changes nothing. */
   async check(): Promise<void> {
     const controller = new AbortController()
-    const ignored = { key() {}, async keys() {}, everything() {}, copied() {}, fail() {} }
+    const ignored = { key() {}, async keys() {}, everything() {}, fail() {} }
     await this.track(ignored, controller.signal).finally(() => controller.abort())
   }
 
@@ -125,17 +121,9 @@ export class RedisSource implements Source {
     return `database ${this.seed.database} of the URL has no keys: the source has keys in database ${[...used].join(', ')}`
   }
 
-  remarks() {
-    const most = (field: string) => Math.max(0, ...this.infos.map(info => Number(fieldOf(info, field) ?? 0)))
-    const [scripts, functions] = [most('number_of_cached_scripts'), most('number_of_functions')]
+  remarks(isAllSelected: boolean) {
+    const { notes, failures: others } = remarksOn(this.infos, isAllSelected)
     const beyond = new Set(this.infos.flatMap(info => [...keyCountsIn(info).keys()]))
-    const notes = [
-      scripts > 0 &&
-        `${amount(scripts, 'cached script')}, which Redis cannot list; clients resend them after NOSCRIPT`,
-      functions > 0 && `${amount(functions, 'function')}, because FCALL is not supported`,
-      this.infos.some(info => fieldOf(info, 'role') === 'slave') &&
-        'writes that the source, which is a replica, has not received from its master',
-    ]
     const failures = [...beyond]
       .filter(
         number =>
@@ -145,7 +133,7 @@ export class RedisSource implements Source {
         number =>
           `database ${number}; add it to the URL, and choose a database with --database, or add --exclude-database ${number}`,
       )
-    return { notes: notes.filter(note => note !== false), failures }
+    return { notes, failures: [...failures, ...others] }
   }
 
   private sourceOf(database: number, used: ReadonlySet<number>): number | null {
@@ -174,7 +162,10 @@ export class RedisSource implements Source {
     return masters
   }
 
-  private async track(changes: Changes, signal: AbortSignal): Promise<Subscription> {
+  private async track(
+    changes: Omit<Changes, 'copied' | 'retry'>,
+    signal: AbortSignal,
+  ): Promise<Subscription> {
     const masters = await this.discover(signal)
     const used = new Set<number>()
     const keys = new RedisKeys(masters, database => this.sourceOf(database, used), signal)
@@ -211,11 +202,9 @@ export class RedisSource implements Source {
       close: () => keys.close(),
       sync: async isDraining => {
         const hasCounters = before.every(info => info.includes('cmdstat_'))
-        if (isDraining && !isDrainPrepared) {
-          await this.awaitMaster(() => this.poll(keys, masters, false), signal)
-          if (!hasCounters) changes.everything(this.databases, 'INFO does not show whether SWAPDB was run')
-          isDrainPrepared = true
-        }
+        if (isDraining && !isDrainPrepared && !hasCounters)
+          changes.everything(this.databases, 'INFO does not show whether SWAPDB was run')
+        isDrainPrepared ||= isDraining
         const checksSlots = isDraining || performance.now() >= slotsCheckedMs + slotCheckMs
         const infos = await confirm(checksSlots)
         if (checksSlots) slotsCheckedMs = performance.now()
@@ -266,30 +255,6 @@ export class RedisSource implements Source {
     )
     this.infos = infos
     return infos
-  }
-
-  /**
-   * A replica reports its link as up for a minute after its master has stopped responding. It is current only if it receives
-   * something after the drain has started. The wait then continues for as long as it is working through a backlog.
-   */
-  private async awaitMaster(poll: () => Promise<string[]>, signal: AbortSignal): Promise<void> {
-    const offset = async () => {
-      const [info, ...others] = await poll()
-      return others.length === 0 ? fieldOf(info!, 'slave_repl_offset') : undefined
-    }
-    const first = await offset()
-    let last = first
-    for (
-      const untilMs = performance.now() + replicaWaitMsMax;
-      last !== undefined && performance.now() < untilMs;
-    ) {
-      await pause(replicaPollMs, signal)
-      const previous = last
-      last = await offset()
-      if (last !== first && last === previous) return
-    }
-    if (last !== undefined && last === first)
-      throw new RemoteError('NOT_READY', `${this.name} is a replica that receives nothing from its master`)
   }
 
   private rejection(why: string): RoundhouseError {

@@ -2,6 +2,7 @@
 import { hasCode, isTransient } from '../../../base/errors.ts'
 import { Stream, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { Failures } from '../failures.ts'
 import type { ChangeSource, Changes, KeyReader, Subscription } from '../source.ts'
 import type { Sides } from './ports.ts'
@@ -27,7 +28,7 @@ export class Mirror implements ChangeSource {
   readonly failures: Failures
   /** The names of all streams of the source, or null until they are known. */
   available: readonly string[] | null = null
-  private changes: Changes | null = null
+  private onCopied: Changes['copied'] = () => {}
   private readonly options: MirrorOptions
 
   constructor(options: MirrorOptions) {
@@ -35,8 +36,25 @@ export class Mirror implements ChangeSource {
     this.failures = new Failures(options.log)
   }
 
+  get parts() {
+    return [...this.streams.values()].flatMap(({ parts }) => parts)
+  }
+
+  records() {
+    const all = this.parts.map(({ progress }) => progress)
+    const waiting = sum(all.map(({ next, end }) => Math.max(0, end - next)))
+    return { written: sum(all.map(({ copied }) => copied)), waiting, compared: 0 }
+  }
+
+  remarks() {
+    const waiting = this.parts.flatMap(({ name, heldBack }) =>
+      heldBack === null ? [] : [`${name}: ${heldBack}`],
+    )
+    return { notes: [], failures: [...this.failures.texts, ...waiting] }
+  }
+
   async subscribe(changes: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
-    this.changes = changes
+    this.onCopied = changes.copied
     await this.discover()
     return Object.assign(this.options.keysOf(signal), {
       sync: (isDraining: boolean) => this.sync(isDraining),
@@ -86,8 +104,13 @@ export class Mirror implements ChangeSource {
     this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
     for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
       await this.failures.attempt(`stream ${stream.name}`, async () => {
-        const onCopied = (item: string) => this.changes?.copied(item)
-        const options = { skipGaps, signal, onCopied, isPlainLog: listed === null, checksGaps: true }
+        const options = {
+          skipGaps,
+          signal,
+          onCopied: this.onCopied,
+          isPlainLog: listed === null,
+          checksGaps: true,
+        }
         const mirror = await StreamMirror.open(stream, { from: readerOf(source), target }, options)
         const { partitions } = mirror.copy
         if (partitions > stream.partitions)

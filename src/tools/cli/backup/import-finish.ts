@@ -6,9 +6,12 @@
 import type { Ledger } from '../../../backup/import/follow/ledger.ts'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { pause } from '../../../base/lib/clock.ts'
+import { formatDuration } from '../../../base/lib/units.ts'
 import { interrupted } from '../core/shell.ts'
 
 const pollMs = 250
+/** A running import has responded by then, unless it is overloaded or cannot reach the destination. */
+const silenceMs = 2_000
 
 /** Runs in the import until `until` aborts. Clearing the request shows that the import is alive. */
 export async function serveFinish(ledger: Ledger, onRequest: () => void, until: AbortSignal): Promise<void> {
@@ -28,6 +31,7 @@ export async function requestFinish(
   source: string,
   timeoutMs: number,
   signal: AbortSignal,
+  log: (line: string) => void,
 ): Promise<string> {
   const reject = (why: string) => new RoundhouseError('IMPORT', { source, why })
   const [owner, drained] = [await ledger.get('owner'), await ledger.get('drained')]
@@ -37,10 +41,17 @@ export async function requestFinish(
   if (drained !== null) throw reject(`no import of it is running; the last one ended its drain at ${drained}`)
   if ((await ledger.get('result')) !== null)
     throw reject('no import of it is running; the last one has failed')
+  let hasWarned = false
   for (let aliveMs = performance.now(); ; await pause(pollMs, signal)) {
     const result = await ledger.get('result')
     if (result !== null) return result
     if (signal.aborted || performance.now() > aliveMs + timeoutMs) break
+    if (!hasWarned && performance.now() > aliveMs + silenceMs) {
+      hasWarned = true
+      log(
+        `no import of ${source} seems to be running; waiting up to ${formatDuration(timeoutMs)} for a response`,
+      )
+    }
     if ((await ledger.get('finish')) !== null) continue
     aliveMs = performance.now()
     await ledger.set('finish', 'requested')

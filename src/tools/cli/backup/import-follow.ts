@@ -11,30 +11,38 @@ import {
   urlOf,
 } from '../../../backup/import/follow/continuation.ts'
 import type { Destination } from '../../../backup/import/follow/copy-keys.ts'
-import { Follower, type LeftOut } from '../../../backup/import/follow/follower.ts'
 import { isReserved, Ledger, ledgerDatabase } from '../../../backup/import/follow/ledger.ts'
 import type { VanishedRule } from '../../../backup/import/follow/vanished.ts'
 import { RedisKeys } from '../../../backup/import/redis/keys.ts'
-import { selectedKeys, selectedSource } from '../../../backup/import/selected.ts'
-import type { Difference, KeyReader, Retry, Source } from '../../../backup/import/source.ts'
+import { selectedKeys } from '../../../backup/import/selected.ts'
+import type { Difference, KeyReader, Source } from '../../../backup/import/source.ts'
 import { type Choice, Filter } from '../../../backup/restore/filter.ts'
 import type { Existing } from '../../../backup/restore/key-writer.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { slotCount } from '../../../base/api/slot.ts'
-import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
-import { pause } from '../../../base/lib/clock.ts'
+import { hasCode, isTransient, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { amount, listText } from '../../../base/lib/plural.ts'
 import { splitAddress } from '../../../base/net/address.ts'
 import type { Page } from '../../../client/commands/reply.ts'
-import { CallError } from '../../../client/core/call-error.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { type Nodes, withNodes } from '../core/connection.ts'
-import { countText, isJson, printJson, printResult, quoted } from '../core/print.ts'
+import { isJson, printJson, printResult, quoted } from '../core/print.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
+import {
+  abortOf,
+  Driver,
+  isComplete,
+  leftOutJson,
+  logTo,
+  type Omissions,
+  omissionsText,
+  retryOf,
+  statusEveryMs,
+} from './copy-driver.ts'
 import { evictionGuardOf, guardedTarget } from './evictions.ts'
 import { requestFinish, serveFinish } from './import-finish.ts'
-import { Lag, statusText } from './import-status.ts'
 import { type Unmatched, unmatchedText } from './matches.ts'
 import { choiceOf } from './selection.ts'
 import { keepHeapSmall } from './small-heap.ts'
@@ -42,23 +50,6 @@ import { targetOf } from './write-target.ts'
 
 /** The default of --timeout. */
 export const stepMs = 60_000
-const statusEveryMs = { terminal: 250, pipe: 5_000 }
-const retryPauseMs = 500
-/** The errors, besides denials, with which the destination rejects some keys and accepts others. */
-const rejections: Readonly<Record<string, string>> = {
-  LEVEL_TOO_LOW: "that the destination's feature level does not support",
-  TOO_LARGE: 'that exceed a limit of the destination',
-}
-
-export const mayNotWrite = "that the destination's user may not write"
-
-/** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
-export function rejectionOf(error: unknown): string | null {
-  // The errors of a source are not those of a call.
-  if (error instanceof CallError) return isDenied(error) ? mayNotWrite : (rejections[error.code] ?? null)
-  if (hasCode(error, 'REPLY_TOO_LARGE')) return 'that do not fit in one reply of the source'
-  return hasCode(error, 'DAMAGED_KEY') ? 'that are damaged in the source' : null
-}
 
 export interface SourceContext {
   /** The destination. */
@@ -95,11 +86,10 @@ export async function followOrCompare(
     throw new UsageError([`--${flag} does not apply to ${mode}`])
   const choice = choiceOf(input)
   const filter = new Filter(choice)
-  const signal =
-    input.options.follow === true ? (shell.abandoned ?? new AbortController().signal) : shell.signal
+  const signal = abortOf(shell, input.options.follow === true)
   // The connection to each database listens.
   setMaxListeners(0, signal)
-  const log = (line: string) => shell.stderr.write(`${shell.stderr.isTerminal ? '\r\x1b[K' : ''}${line}\n`)
+  const log = logTo(shell)
   const work = async (nodes: Nodes) => {
     // A comparison needs no ledger.
     const client = await (isComparing ? nodes : await nodes.inDatabase(ledgerDatabase)).connected()
@@ -122,7 +112,7 @@ export async function followOrCompare(
       return text === null ? choice.matches.unmatched(source.records && 'topic') : [{ text, isError: false }]
     }
     const selection = { filter, unmatched, skipKeys: () => choice.matches.skipKeys() }
-    if (isComparing) return await compare(source, selection, nodes, input, shell, log)
+    if (isComparing) return await compare(source, selection, nodes, input, shell)
     const reject = (why: string) => new RoundhouseError('IMPORT', { source: source.name, why })
     const own = ledgerOf(continued ?? source.name)
     const isStarted = await own.get('owner').then(Boolean, error => {
@@ -136,24 +126,32 @@ export async function followOrCompare(
     if (isFinishing) {
       // This needs no access to the source if the URL is that of the first run.
       const ledger = isStarted ? own : await ledgerFor(source, own).catch(() => own)
-      const result = await requestFinish(ledger, source.name, nodes.timeoutMs, signal)
+      const result = await requestFinish(ledger, source.name, nodes.timeoutMs, signal, log)
       return printOutcome(JSON.parse(result), input, shell)
     }
     const ledger = continued === null ? await ledgerFor(source, own) : own
     const isSame = continued !== null || (await isSameSource(source, ledger))
     if (!isSame && input.options.vanished === undefined && (await ledger.state()) === 'interrupted')
       throw otherServerError(source, ledger)
+    if (source.databases.length > 0)
+      await client.run('KEY.MARKED', 'roundhouse:import:none').catch(error => {
+        if (isTransient(error)) throw error
+        throw reject(
+          `the destination needs feature level ${featureLevels.markedCopies}, to protect the keys that its clients write (${error.message})`,
+        )
+      })
     if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
     if (input.options['dry-run'] === true) {
-      const { json, text } = await source.preview!(work => work())
+      const { json, text } = await source.preview!(retryOf(nodes, signal, shell))
+      const omissions = { leftOut: new Map(), ...source.remarks!(filter.isAll) }
       return printOutcome(
-        outcomeWith(json, () => text, new Map(), source, await unmatched()),
+        outcomeWith(json, () => text, omissions, await unmatched()),
         input,
         shell,
       )
     }
     if (ledger !== own) log(`continuing the import of ${urlOf(ledger)}, which has read the same processes`)
-    return await follow(source, isSame, selection, ledger, nodes, input, shell, log)
+    return await follow(source, isSame, selection, ledger, nodes, input, shell)
   }
   return await withNodes(input, { ...shell, signal }, work, stepMs)
 }
@@ -229,14 +227,6 @@ async function requireUnused(source: Source, filter: Filter, ledger: Ledger, nod
   throw new RoundhouseError('IMPORT', { source: source.name, why })
 }
 
-/** Returns the message of a temporary error, and null for any other. */
-function temporaryOf(thrown: unknown, signal: AbortSignal, hasWorked = false): string | null {
-  const error = shellError(thrown, signal)
-  // Passwords, rules and certificates that have worked are probably being changed.
-  const isChanging = hasWorked && hasCode(error, 'DENIED', 'UNAUTHENTICATED', 'TLS')
-  return hasCode(error) && (isChanging || exitCodeOf(error) === exitCodes.tryAgain) ? error.message : null
-}
-
 async function follow(
   source: Source,
   isSame: boolean,
@@ -245,8 +235,8 @@ async function follow(
   nodes: Nodes,
   input: Input,
   shell: Shell,
-  log: (line: string) => void,
 ): Promise<number> {
+  const log = logTo(shell)
   // The data of a completed import belongs to the application. Deleting it takes proof that this is the same source, and
   // also the flag, since the source may have been emptied and reused.
   const { vanished } = input.options
@@ -260,66 +250,38 @@ async function follow(
   if (position !== null) skipKeys()
   if (isReleased) log('the data of the completed import stays, also what the source no longer has')
   const [finish, ended] = [new AbortController(), new AbortController()]
-  const stop = AbortSignal.any([shell.signal, finish.signal])
-  const destination = destinationOf(nodes, ledger, 'replace')
-  const follower = new Follower(selectedSource(source, filter), destination, {
-    stop: input.options.follow === true ? stop : AbortSignal.abort(),
-    abort: nodes.signal,
-    retryMs: nodes.timeoutMs,
+  const copy = {
+    subcommand: 'import',
+    source,
+    filter,
+    destination: destinationOf(nodes, ledger, 'marked'),
+    followsUntil: input.options.follow === true ? AbortSignal.any([shell.signal, finish.signal]) : undefined,
     vanished: (vanished ?? 'stop') as VanishedRule,
-    temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
-    rejection: rejectionOf,
-    log,
-  })
-  // A call would otherwise be retried for --timeout, and could be applied long after the import seems to have ended.
-  nodes.signal.addEventListener('abort', () => nodes.close())
-  const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
-  const lag = new Lag()
-  let shown = { phase: '', atMs: 0 }
-  let isWarningDue = input.options.follow === true
-  const timer = setInterval(() => {
-    keepHeapSmall()
-    if (nodes.signal.aborted) return
+    overwrites: input.options.overwrite === true,
     // The operator must learn this before the switch.
-    if (isWarningDue && follower.progress.behindMs !== null && !stop.aborted) {
-      isWarningDue = false
-      void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd()))
-    }
-    const phase = stop.aborted ? 'draining' : lag.phaseAt(performance.now(), follower.progress.behindMs)
-    const status = () => statusText(phase, follower, source.records?.())
-    if (phase !== shown.phase && phase === 'draining') log('copying the rest; a second signal aborts')
-    // A line that wraps could not be redrawn.
-    if (shell.stderr.isTerminal) shell.stderr.write(`\r\x1b[K\x1b[?7l${status()}\x1b[?7h`)
-    else if (phase !== shown.phase || performance.now() >= shown.atMs + statusEveryMs.pipe) log(status())
-    else return
-    shown = { phase, atMs: performance.now() }
-  }, statusEveryMs.terminal)
+    onFollowing: () => void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd())),
+  } as const
+  const driver = new Driver(copy, nodes, shell)
+  const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
   // If this fails, `--finish` fails too, which is safe.
   const publish = (outcome: Outcome) =>
     ledger
       .requireOwner()
       .then(() => ledger.set('result', JSON.stringify(outcome)))
       .catch(() => {})
+  let omissions: Omissions
   try {
-    await follower.run(position).finally(async () => {
-      clearInterval(timer)
+    omissions = await driver.run(position).finally(async () => {
       ended.abort()
-      destination.keys.close()
-      if (shell.stderr.isTerminal) shell.stderr.write('\r\x1b[K')
       await serving
     })
   } catch (thrown) {
-    if (nodes.signal.aborted) {
-      const cause = shell.abandoned?.aborted ? 'has lost its terminal or launcher' : 'was interrupted'
-      log(`the import ${cause}, and is NOT complete; run the same command to resume`)
-      throw nodes.signal.reason
-    }
     const error = shellError(thrown, nodes.signal)
-    if (finish.signal.aborted)
+    if (finish.signal.aborted && !nodes.signal.aborted)
       await publish({ failure: String((error as Error).message), status: exitCodeOf(error) })
     throw thrown
   }
-  const outcome = outcomeOf(follower, source, await unmatched())
+  const outcome = outcomeOf(driver, source, omissions, await unmatched())
   if (finish.signal.aborted) await publish(outcome)
   else if (shell.env.npm_lifecycle_event === 'npx' && shell.signal.aborted)
     log('npx may now exit with status 130, whatever the result; use --finish for a reliable status')
@@ -330,17 +292,12 @@ type Outcome =
   | { readonly failure: string; readonly status: number }
   | { readonly json: { readonly complete: boolean }; readonly text: string; readonly notes: string }
 
-export const leftOutJson = (leftOut: ReadonlyMap<string, LeftOut>) =>
-  Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) }))
-
-export const leftOutText = (leftOut: ReadonlyMap<string, LeftOut>, indent = '') =>
-  Array.from(
-    leftOut,
-    ([why, { keys, example }]) =>
-      `${indent}not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
-  ).join('')
-
-function outcomeOf(follower: Follower, source: Source, unmatched: readonly Unmatched[]): Outcome {
+function outcomeOf(
+  { follower }: Driver,
+  source: Source,
+  omissions: Omissions,
+  unmatched: readonly Unmatched[],
+): Outcome {
   const { written, deleted } = follower.progress
   const records = source.records?.().written
   const [json, counts] =
@@ -348,34 +305,25 @@ function outcomeOf(follower: Follower, source: Source, unmatched: readonly Unmat
       ? [{ written, deleted }, `${amount(written, 'write')} and ${amount(deleted, 'deletion')} of keys`]
       : [{ records }, amount(records, 'record')]
   const textOf = (complete: boolean) => `${complete ? 'up to date' : 'incomplete'} after ${counts}`
-  return outcomeWith(json, textOf, follower.leftOutByReason(), source, unmatched)
+  return outcomeWith(json, textOf, omissions, unmatched)
 }
 
 /** Adds what was not copied to the counts of an import or a dry run. */
 function outcomeWith(
   counts: object,
   textOf: (complete: boolean) => string,
-  leftOut: ReadonlyMap<string, LeftOut>,
-  source: Source,
+  omissions: Omissions,
   unmatched: readonly Unmatched[],
 ): Outcome {
-  const { notes = [], failures = [] } = source.remarks?.() ?? {}
-  const complete = leftOut.size + failures.length === 0 && !unmatched.some(({ isError }) => isError)
+  const complete = isComplete(omissions) && !unmatched.some(({ isError }) => isError)
   const json = {
     complete,
     ...counts,
-    left_out: leftOutJson(leftOut),
-    not_imported: [...failures, ...notes],
+    left_out: leftOutJson(omissions),
+    not_imported: [...omissions.failures, ...omissions.notes],
     ...(unmatched.length > 0 && { unmatched: unmatched.map(({ text }) => text) }),
   }
-  return {
-    json,
-    text: textOf(complete),
-    notes:
-      leftOutText(leftOut) +
-      json.not_imported.map(each => `not imported: ${each}\n`).join('') +
-      unmatchedText(unmatched),
-  }
+  return { json, text: textOf(complete), notes: omissionsText(omissions) + unmatchedText(unmatched) }
 }
 
 function printOutcome(outcome: Outcome, input: Input, shell: Shell): number {
@@ -396,7 +344,6 @@ async function compare(
   nodes: Nodes,
   input: Input,
   shell: Shell,
-  log: (line: string) => void,
 ): Promise<number> {
   const closed = new AbortController()
   const signal = AbortSignal.any([shell.signal, closed.signal])
@@ -412,17 +359,7 @@ async function compare(
       await shell.stdout.drained?.()
     }
   }
-  const retry: Retry = async work => {
-    for (let untilMs: number | undefined; ; await pause(retryPauseMs, signal))
-      try {
-        return await work()
-      } catch (error) {
-        const message = signal.aborted ? null : temporaryOf(error, signal)
-        if (message === null || performance.now() > (untilMs ?? Number.POSITIVE_INFINITY)) throw error
-        if (untilMs === undefined) log(`retrying: ${message}`)
-        untilMs ??= performance.now() + nodes.timeoutMs
-      }
-  }
+  const retry = retryOf(nodes, signal, shell)
   try {
     await nodes.connected()
     // Only a wrong address is reported at once.
@@ -441,8 +378,8 @@ async function compare(
     clearInterval(timer)
     closed.abort()
   }
-  const failures = source.remarks?.().failures ?? []
-  for (const text of failures) shell.stderr.write(`not compared: ${text}\n`)
+  const failures = source.remarks?.(filter.isAll).failures ?? []
+  shell.stderr.write(omissionsText({ failures }, 'not compared'))
   const misses = await unmatched()
   shell.stderr.write(unmatchedText(misses))
   const hasStreams =

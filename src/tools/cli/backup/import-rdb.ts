@@ -3,6 +3,7 @@ import { realpath, stat } from 'node:fs/promises'
 import { RedisConnection, type RedisEndpoint } from '../../../backup/import/redis/connection.ts'
 import type { RecognizedFile } from '../../../backup/import/redis/rdb-file.ts'
 import { withRdbServer } from '../../../backup/import/redis/rdb-server.ts'
+import { fieldOf } from '../../../backup/import/redis/servers.ts'
 import type { Nodes } from '../core/connection.ts'
 import { countText } from '../core/print.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'
@@ -39,16 +40,10 @@ async function regularFileAt(source: string): Promise<string | null> {
   return path !== null && (await stat(path)).isFile() ? path : null
 }
 
-/** Describes what the file holds besides live keys. Servers before Redis 7 report neither expired keys nor functions. */
+/** Counts the expired keys of the file. Servers before Redis 7 do not report them. */
 async function notesOn(endpoint: RedisEndpoint, signal: AbortSignal): Promise<string> {
   const connection = await RedisConnection.open(endpoint, signal)
   const info = String(await connection.sendOne('INFO').finally(() => connection.close()))
-  const countOf = (field: string) => Number(new RegExp(`^${field}:(\\d+)`, 'm').exec(info)?.[1] ?? 0)
-  const [expired, functions] = [countOf('rdb_last_load_keys_expired'), countOf('number_of_functions')]
-  return (
-    (expired > 0 ? `${countText(expired, 'key')} in the file had expired\n` : '') +
-    (functions > 0
-      ? `not imported: ${countText(functions, 'function')}, because FCALL is not supported\n`
-      : '')
-  )
+  const expired = Number(fieldOf(info, 'rdb_last_load_keys_expired') ?? 0)
+  return expired > 0 ? `${countText(expired, 'key')} in the file had expired\n` : ''
 }

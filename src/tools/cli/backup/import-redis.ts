@@ -1,51 +1,35 @@
 /** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
 
-import { Follower, type LeftOut } from '../../../backup/import/follow/follower.ts'
 import type { RedisEndpoint } from '../../../backup/import/redis/connection.ts'
 import { ScanOnce } from '../../../backup/import/redis/scan-once.ts'
-import { doubtIn } from '../../../backup/import/redis/servers.ts'
 import { RedisSource } from '../../../backup/import/redis/source.ts'
-import { selectedSource } from '../../../backup/import/selected.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
 import type { KeyOutcome } from '../../../backup/restore/key-writer.ts'
 import { databaseCount } from '../../../base/api/databases.ts'
 import { hasCode } from '../../../base/errors.ts'
-import { secondsText } from '../../../base/lib/units.ts'
 import { type Nodes, parseDatabase } from '../core/connection.ts'
 import { countText, printResult } from '../core/print.ts'
-import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
-import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
+import { exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
-import {
-  destinationOf,
-  followOrCompare,
-  leftOutJson,
-  leftOutText,
-  mayNotWrite,
-  rejectionOf,
-} from './import-follow.ts'
+import { Driver, isComplete, leftOutJson, mayNotWrite, type Omissions, omissionsText } from './copy-driver.ts'
+import { destinationOf, followOrCompare, type SourceContext } from './import-follow.ts'
 import { reportMatches } from './matches.ts'
 import { choiceOf, type Selected } from './selection.ts'
 
 const scheme = /^(redis|valkey)(s?):\/\//i
 const portDefault = 6379
-/** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
-const rejectionsMax = 2_000
 
 export const isRedisUrl = (source: string | undefined): source is string =>
   source !== undefined && scheme.test(source)
 
 type Counts = Record<KeyOutcome, number>
 
-interface RedisImport {
+interface RedisImport extends Omissions {
   readonly counts: Counts
-  readonly leftOut: ReadonlyMap<string, LeftOut>
   /** Key counts of the source's other databases. */
   readonly others: ReadonlyMap<number, number>
-  /** Why the source may lack some of its data, or null. */
-  readonly doubt: string | null
 }
 
 /** The import of one database of the source. */
@@ -104,8 +88,10 @@ export function followOrCompareRedis(url: string, input: Input, shell: Shell): P
   if (named !== undefined && !isRedisUrl(String(named)))
     throw new UsageError(['--continue: expected the URL of the earlier import, such as redis://HOST:6379'])
   const continued = named === undefined ? null : source.nameAt(endpointOf(String(named), input, shell))
-  const checked = async () => {
-    if (input.options.follow === true) await source.check()
+  const checked = async ({ filter, log }: SourceContext) => {
+    if (input.options.follow !== true) return source
+    await source.check()
+    for (const text of source.remarks(filter.isAll).failures) log(`warning: the import will lack ${text}`)
     return source
   }
   return followOrCompare(input, shell, checked, continued)
@@ -188,13 +174,13 @@ export async function importServer(
     shell.stderr.write(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
-  const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
+  const all = [first, ...more.map(({ source }) => source)]
   for (const database of skipped.keys())
     shell.stderr.write(`To accept leaving out database ${database}, add --exclude-database ${database}.\n`)
-  // It may be the last copy of a lost master's data, so it is copied before it is reported.
-  if (first.doubt !== null)
-    shell.stderr.write(`The keys may be outdated or incomplete, because the source ${first.doubt}.\n`)
-  const status = isComplete && skipped.size === 0 && first.doubt === null ? exitCodes.done : exitCodes.failed
+  // The databases share their server, and so what is said about it.
+  const failures = [...new Set(all.flatMap(each => each.failures))]
+  shell.stderr.write(omissionsText({ failures, notes: first.notes }))
+  const status = all.every(isComplete) && skipped.size === 0 ? exitCodes.done : exitCodes.failed
   return reportMatches(choice.matches, shell.stderr, status)
 }
 
@@ -211,32 +197,10 @@ async function importDatabase(
 ): Promise<RedisImport> {
   const destination = destinationOf(nodes, null, input.options.overwrite === true ? 'replace' : 'new')
   await destination.targetOf(into)
-  const progress = new ProgressBar(shell.stderr, 'import', 'keys')
-  const startedMs = performance.now()
-  let first: number | null = null
-  const source = new ScanOnce(endpoint, into, (done, total) => {
-    first ??= done
-    if (!shell.stderr.isTerminal) return
-    const perSecond = ((done - first) * 1_000) / (performance.now() - startedMs)
-    const left = perSecond > 0 ? `, ${secondsText((total - done) / perSecond)} left` : ''
-    progress.show({ done, total, detail: `${Math.round(perSecond)}/s${left}` })
-  })
-  let rejections = 0
-  // After any other error, the caller resumes with the cursor.
-  const follower: Follower = new Follower(selectedSource(source, filter), destination, {
-    stop: source.ended.signal,
-    abort: shell.signal,
-    retryMs: 0,
-    temporary: () => null,
-    rejection: error => {
-      const { written, kept } = follower.progress
-      return written + kept === 0 && ++rejections > rejectionsMax ? null : rejectionOf(error)
-    },
-  })
-  try {
-    await follower.run(from)
-  } catch (error) {
-    progress.stop()
+  const source = new ScanOnce(endpoint, into)
+  const driver = new Driver({ subcommand: 'import', source, scan: source, filter, destination }, nodes, shell)
+  const { follower } = driver
+  const omissions = await driver.run(from).catch(error => {
     const next = source.isResumable ? (follower.backlog.complete?.position ?? null) : null
     const cursor = cursorPrefix === '' ? next : cursorPrefix + (next ?? 'start')
     // A cursor is valid only for one process, and the temporary server of an RDB file exits with this command.
@@ -244,18 +208,10 @@ async function importDatabase(
       shell.stderr.write(
         `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
       )
-    throw shell.signal.aborted ? interrupted(shell.signal) : error
-  } finally {
-    destination.keys.close()
-  }
-  progress.stop()
+    throw error
+  })
   const { written: keys, kept, expired } = follower.progress
-  return {
-    counts: { keys, kept, expired },
-    leftOut: follower.leftOutByReason(),
-    others: source.servers[0]!.others,
-    doubt: doubtIn(source.servers[0]!.info),
-  }
+  return { ...omissions, counts: { keys, kept, expired }, others: source.servers[0]!.others }
 }
 
 /** The first line has the total. In JSON that is `total`, because the released top-level counts cover only the first database. */
@@ -281,20 +237,20 @@ function report(
   printResult(input, shell, json, `imported: ${countsText(total)}`)
   if (more.length > 0)
     shell.stderr.write(`  imported into database ${firstDatabase}: ${countsText(first.counts)}\n`)
-  shell.stderr.write(leftOutText(first.leftOut))
+  shell.stderr.write(omissionsText({ leftOut: first.leftOut }))
   for (const [database, keys] of first.others) {
     const url = endpoint.local === undefined ? `: redis://${endpoint.host}:${endpoint.port}/${database}` : ''
     shell.stderr.write(`database ${database} has ${countText(keys, 'key')}${url}\n`)
     const source = more.find(each => each.database === database)?.source
     if (source !== undefined)
       shell.stderr.write(
-        `  imported into database ${database}: ${countsText(source.counts)}\n${leftOutText(source.leftOut, '  ')}`,
+        `  imported into database ${database}: ${countsText(source.counts)}\n${omissionsText({ leftOut: source.leftOut }, '  not imported')}`,
       )
     if (skipped.has(database)) shell.stderr.write(`  not imported: ${skipped.get(database)}\n`)
   }
 }
 
-const jsonOfImport = ({ counts, leftOut }: RedisImport) => ({ ...counts, left_out: leftOutJson(leftOut) })
+const jsonOfImport = (each: RedisImport) => ({ ...each.counts, left_out: leftOutJson(each) })
 
 function countsText({ keys, kept: retained, expired }: Counts): string {
   const existed = retained === 1 ? 'already existed and was kept' : 'already existed and were kept'

@@ -30,7 +30,7 @@ export class Lag {
 
 export function statusText(phase: string, { progress, backlog }: Follower, records?: RecordCounts): string {
   const { behindMs, written, deleted, waiting } = progress
-  const behind = behindMs === null ? '' : `${(behindMs / 1_000).toFixed(1)} s behind, `
+  const behind = behindMs === null || phase === 'copying' ? '' : `${(behindMs / 1_000).toFixed(1)} s behind, `
   if (records !== undefined)
     return `${phase}: ${behind}${records.waiting} records waiting, ${records.written} written`
   const text = `${phase}: ${behind}${waiting} keys waiting, ${written} written, ${deleted} deleted`

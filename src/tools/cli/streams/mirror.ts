@@ -1,22 +1,18 @@
 /** `mirror`: copies streams from another cluster with the same offsets and timestamps, and follows them as they grow. */
 
-import { Follower } from '../../../backup/import/follow/follower.ts'
+import { setMaxListeners } from 'node:events'
 import { Mirror } from '../../../backup/import/streams/mirror.ts'
-import { isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import { fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sum } from '../../../base/lib/lists.ts'
-import { bytesText } from '../../../base/lib/units.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
+import { abortOf, Driver, isComplete, logTo, omissionsText } from '../backup/copy-driver.ts'
 import { destinationOf, keysOf } from '../backup/import-follow.ts'
 import { similarTo } from '../backup/matches.ts'
-import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
+import { connectionOptions, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
-import { ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
-
-const progressMs = 500
-const endingMsMax = 3_000
 
 export const mirrorSubcommand: Subcommand = {
   path: ['mirror'],
@@ -61,10 +57,12 @@ export const mirrorSubcommand: Subcommand = {
   run: async (input, shell) => {
     const { from } = input.options
     if (from === undefined) throw new UsageError(['--from is missing: nodes of the cluster to copy from'])
-    // Pending calls get some time to finish after an interrupt.
-    const target = Nodes.from(input, { ...shell, signal: delayedSignal(shell.signal, endingMsMax) }).bound()
+    const signal = abortOf(shell, input.options.once !== true)
+    // Each call in flight has a listener.
+    setMaxListeners(0, signal)
+    const target = Nodes.from(input, { ...shell, signal }).bound()
     const addresses = parseNodes([from].flat().join(','), '--from')
-    const source = Nodes.ofSource(addresses, input, shell, target.timeoutMs)
+    const source = Nodes.ofSource(addresses, input, { ...shell, signal }, target.timeoutMs)
     try {
       return await runMirror(source, target, input, shell)
     } finally {
@@ -85,72 +83,36 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
     skipGaps: input.options['skip-gaps'] === true,
     isWanted: name => globs.some(glob => glob.matches(toLatin1(fromUtf8(name)))),
     keysOf: signal => keysOf(source, signal),
-    signal: shell.signal,
-    log: line => shell.stderr.write(`${line}\n`),
+    signal: target.signal,
+    log: logTo(shell),
   })
-  const startedMs = Date.now()
-  let advanced = { copied: 0, atMs: startedMs }
-  // With --once an unavailable source ends the mirror; without it the mirror waits for its return.
-  const temporary = (error: unknown) => {
-    const copied = sum(partsOf(mirror).map(each => each.progress.copied))
-    if (copied > advanced.copied) advanced = { copied, atMs: Date.now() }
-    return isTransient(error) && !(once && Date.now() > advanced.atMs + source.timeoutMs) ? '' : null
-  }
-  const follower = new Follower(mirror, destinationOf(target, null, 'new'), {
-    stop: once ? AbortSignal.abort() : new AbortController().signal,
-    abort: shell.signal,
-    retryMs: Number.POSITIVE_INFINITY,
-    temporary,
-  })
-  const progress = new ProgressBar(shell.stderr, 'mirror', 'records')
   let hasWarned = false
   const warn = () => {
-    const { available } = mirror
-    if (hasWarned || available === null) return
-    hasWarned = true
-    for (const [i, pattern] of patterns.entries())
+    const available = mirror.available ?? []
+    for (const [i, pattern] of hasWarned ? [] : patterns.entries())
       if (!available.some(name => globs[i]!.matches(toLatin1(fromUtf8(name)))))
-        shell.stderr.write(
-          `warning: --streams ${JSON.stringify(pattern)} matches no stream: ${similarTo(pattern, available)}\n`,
+        logTo(shell)(
+          `warning: --streams ${JSON.stringify(pattern)} matches no stream: ${similarTo(pattern, available)}`,
         )
+    hasWarned = true
   }
-  const timer = setInterval(() => {
-    warn()
-    show(mirror, progress, startedMs)
-  }, progressMs)
-  try {
-    await follower.run(null).catch(error => shell.signal.aborted || Promise.reject(error))
-    warn()
-    if (once && mirror.streams.size === 0 && !shell.signal.aborted)
-      throw new RoundhouseError('NO_SUCH_STREAM', { stream: `${given.join(', ')} (at the source)` })
-    show(mirror, progress, startedMs)
-  } finally {
-    clearInterval(timer)
-    progress.stop()
-  }
+  const destination = destinationOf(target, null, 'new')
+  const followsUntil = once ? undefined : shell.signal
+  const copy = { subcommand: 'mirror', source: mirror, destination, followsUntil, onFollowing: warn } as const
+  const omissions = await new Driver(copy, target, shell).run(null)
+  warn()
+  if (once && mirror.streams.size === 0)
+    throw new RoundhouseError('NO_SUCH_STREAM', { stream: `${given.join(', ')} (at the source)` })
   report(mirror, input, shell)
-  const waiting = partsOf(mirror).filter(({ heldBack }) => heldBack !== null)
-  for (const { name, heldBack } of waiting) shell.stderr.write(`not mirrored yet: ${name}: ${heldBack}\n`)
-  for (const text of mirror.failures.texts) shell.stderr.write(`not mirrored: ${text}\n`)
-  if (mirror.failures.current.size > 0) return exitCodes.failed
-  // Committed records can be behind an open transaction, so the copy is not complete.
-  return once && waiting.length > 0 ? exitCodes.tryAgain : exitCodes.done
-}
-
-const partsOf = ({ streams }: Mirror) => [...streams.values()].flatMap(({ parts }) => parts)
-
-function show(mirror: Mirror, progress: ProgressBar, startedMs: number): void {
-  const all = partsOf(mirror).map(each => each.progress)
-  const copied = sum(all.map(each => each.copied))
-  const left = sum(all.map(each => Math.max(0, each.end - each.next)))
-  const seconds = Math.max(0.001, (Date.now() - startedMs) / 1_000)
-  const rate = `${Math.round(copied / seconds)}/s, ${bytesText(sum(all.map(each => each.bytes)))}`
-  if (all.length > 0)
-    progress.show({ done: copied, total: copied + left, detail: `${rate}, ${all.length} partitions` })
+  shell.stderr.write(omissionsText(omissions, 'not mirrored'))
+  if (isComplete(omissions)) return exitCodes.done
+  // An open transaction ends by itself.
+  const waiting = mirror.parts.filter(({ heldBack }) => heldBack !== null)
+  return waiting.length === omissions.failures.length ? exitCodes.tryAgain : exitCodes.failed
 }
 
 function report(mirror: Mirror, input: Input, { stdout }: Shell): void {
-  const all = partsOf(mirror).map(({ name, progress: { copied, bytes, next, skipped } }) => ({
+  const all = mirror.parts.map(({ name, progress: { copied, bytes, next, skipped } }) => ({
     partition: name,
     copied,
     bytes,

@@ -56,7 +56,14 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
   } as const
   const entries = [{ id: idOf(0, key), wave: new Backlog().wave, isScanned: false }]
   const patches = new Patches(destination)
-  const batch = { database: 0, entries, lane: 'large', patches, beforeDeleting: () => assert.fail() } as const
+  const batch = {
+    database: 0,
+    entries,
+    lane: 'large',
+    patches,
+    overwrites: false,
+    beforeDeleting: () => assert.fail(),
+  } as const
   await copyKeys(keys, destination, batch).catch(({ code }) => steps.push(code))
   return steps
 }

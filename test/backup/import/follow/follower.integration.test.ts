@@ -18,6 +18,8 @@ class Rejected extends Error {}
 class World {
   readonly source = new Map<string, string>()
   readonly destination = new Map<string, string>()
+  /** The keys of the destination that a client has written. */
+  readonly unmarked = new Set<string>()
   readonly stop = new AbortController()
   readonly lines: string[] = []
   readonly positions: string[] = []
@@ -28,6 +30,7 @@ class World {
   beforeLoad: (key: string) => unknown = () => {}
   beforeRead: (key: string) => void = () => {}
   beforeMissing: () => void = () => {}
+  beforeSync: (isDraining: boolean) => unknown = () => {}
   changes: Changes | null = null
 
   constructor(backlog?: Backlog, retryMs = 60_000) {
@@ -37,6 +40,8 @@ class World {
       stop: this.stop.signal,
       abort: new AbortController().signal,
       retryMs,
+      follows: true,
+      quietMs: 0,
       vanished: 'stop' as const,
       rejection: (error: unknown) => (error instanceof Rejected ? 'that is rejected' : null),
       temporary,
@@ -95,7 +100,10 @@ class World {
             else if (value !== undefined) await sink.add({ ...part, elements: [Buffer.from(value)] })
           }
         },
-        sync: async () => String(this.version),
+        sync: async isDraining => {
+          await this.beforeSync(isDraining)
+          return String(this.version)
+        },
         close: () => {},
       }
     }
@@ -106,7 +114,6 @@ class World {
     const copied = new Set<string>()
     const ledger: Partial<Ledger> = {
       get: async () => null,
-      sizeOf: async () => copied.size,
       requireOwner: async () => {},
       set: async (_, position) => void this.positions.push(position!),
       markDrained: async () => {
@@ -124,10 +131,11 @@ class World {
         for (const [key, value] of keys) {
           await this.beforeLoad(String(key))
           const { expiresAtMs, elements } = decodeWhole(value)
+          if (this.unmarked.has(String(key))) continue
           if (expiresAtMs !== null) this.destination.delete(String(key))
           else this.destination.set(String(key), String(Buffer.from(elements[0]!)))
         }
-        return keys.map(() => 'keys')
+        return keys.map(([key]) => (this.unmarked.has(String(key)) ? 'kept' : 'keys'))
       },
       client: {
         run: async (_, ...names) => names.filter(name => this.destination.has(String(name))).length,
@@ -151,7 +159,7 @@ class World {
     }
     return {
       ledger: ledger as Ledger,
-      existing: 'replace',
+      existing: 'marked',
       keys: { read } as KeyReader,
       targetOf: async () => target,
     }
@@ -166,8 +174,8 @@ describe('an import that follows its source', () => {
     world.beforeLoad = key => key.startsWith('large') && gate.promise
     for (const key of ['large1', 'large2', 'large3', 'large4', 'small']) world.set(key, '1')
     await eventually('the small key', 30_000, () => world.destination.has('small'))
-    const draining = drain()
     world.set('small', '2')
+    const draining = drain()
     await eventually('its change', 30_000, () => world.destination.get('small') === '2')
     assert.deepEqual([world.isDrained, world.positions.filter(each => each !== '0')], [false, []])
     gate.resolve()
@@ -175,13 +183,47 @@ describe('an import that follows its source', () => {
     assert.deepEqual([world.destination, world.positions.at(-1)], [world.source, '6'])
   })
 
-  it('drains although a key changes whenever it is read', async () => {
+  it('ends its drain although a key changes whenever it is read, and names that key', async () => {
     const world = new World()
     const drain = await world.start()
-    world.beforeRead = key => world.set(key, `${world.version}`)
+    let reads = 0
+    // The change follows the read, as that of a busy writer does.
+    world.beforeRead = key => setImmediate(() => world.set(key, `${reads++}`))
     world.set('large', 'first')
     await drain()
-    assert.ok(world.isDrained && world.destination.has('large'))
+    world.beforeRead = () => {}
+    assert.deepEqual([world.follower.lateChange, world.isDrained], ['key "large"', false])
+  })
+
+  for (const [what, change, expected] of [
+    ['a write', world => world.set('a', '2'), 'key "a"'],
+    ['a deletion', world => world.set('a', null), 'key "a"'],
+    ['a copy that the source reports', world => world.changes!.copied('partition p/0'), 'partition p/0'],
+    ['a key that is only named', world => world.set('a', '1'), null],
+  ] as [string, (world: World) => void, string | null][])
+    it(`${expected === null ? 'is' : 'is not'} complete after ${what} in the second wave of the drain`, async () => {
+      const world = new World()
+      world.set('a', '1')
+      const drain = await world.start()
+      let syncs = 0
+      world.beforeSync = isDraining => isDraining && ++syncs === 2 && change(world)
+      await drain()
+      assert.deepEqual([world.follower.lateChange, world.isDrained], [expected, expected === null])
+    })
+
+  it('keeps the keys that a client has written, and reports those for which the source has other contents', async () => {
+    const world = new World()
+    const keys = ['changed', 'deleted', 'same']
+    for (const key of keys) world.set(key, '1')
+    const drain = await world.start()
+    for (const key of keys) world.destination.set(key, 'own') && world.unmarked.add(key)
+    for (const [i, value] of ['2', null, 'own'].entries()) world.set(keys[i]!, value)
+    await drain()
+    assert.deepEqual([...world.destination.values()], ['own', 'own', 'own'])
+    assert.deepEqual(
+      [...world.follower.leftOutByReason().values()],
+      [{ keys: 1, example: Buffer.from('changed') }],
+    )
   })
 
   it('copies a database again instead of queuing too many keys', async () => {
@@ -211,13 +253,13 @@ describe('an import that follows its source', () => {
     assert.deepEqual(world.destination, world.source)
   })
 
-  it('stops if most keys are deleted, although it has dropped most of those changes', async () => {
+  it('follows any number of deletions, although it has dropped most of those changes', async () => {
     const world = new World(new Backlog(20_000))
     for (let i = 0; i < 1_000; i++) world.set(`key${i}`, '1')
     const drain = await world.start()
     for (let i = 0; i < 900; i++) world.set(`key${i}`, null)
-    await assert.rejects(drain(), /lacks 900 of the 1,000 keys/)
-    assert.equal(world.destination.size, 1_000)
+    await drain()
+    assert.deepEqual(world.destination, world.source)
   })
 
   it('repeats a write that has failed temporarily', async () => {
@@ -246,6 +288,19 @@ describe('an import that follows its source', () => {
     await drain()
     assert.deepEqual([[...world.destination], world.subscriptions], [[['a', '1']], 1])
     assert.deepEqual(new Set(world.lines), new Set(['retrying: late']))
+  })
+
+  it('retries for longer than its time limit while it makes progress', async () => {
+    const world = new World(undefined, 100)
+    const drain = await world.start()
+    let failures = 3
+    world.beforeSync = isDraining => {
+      if (!isDraining || failures-- <= 0) return
+      world.changes!.copied('partition p/0')
+      throw new Temporary('closed')
+    }
+    await drain()
+    assert.equal(world.isDrained, true)
   })
 
   it('fails a drain that cannot write', async () => {
@@ -290,17 +345,4 @@ describe('an import that follows its source', () => {
     await drain()
     assert.deepEqual([written, world.destination], [['b'], world.source])
   })
-
-  for (const [deleted, stops] of [
-    [140, false],
-    [160, true],
-  ] as const)
-    it(`${stops ? 'stops' : 'continues'} if ${deleted} of 300 keys are deleted at once`, async () => {
-      const world = new World()
-      for (let i = 0; i < 300; i++) world.set(`key${i}`, '1')
-      const drain = await world.start()
-      for (let i = 0; i < deleted; i++) world.set(`key${i}`, null)
-      await (stops ? assert.rejects(drain(), /lacks 160 of the 300 keys.*--vanished/) : drain())
-      assert.equal(world.destination.size, stops ? 300 : 160)
-    })
 })

@@ -82,7 +82,7 @@ describe('an import from a Redis in trouble', { skip }, () => {
     random: Prng,
     port: number,
     servers: () => readonly Server[],
-    faults: Record<string, (writes: () => Promise<void>) => Promise<unknown>>,
+    faults: Record<string, (writes: () => Promise<void>, hasEnded: () => boolean) => Promise<unknown>>,
   ) {
     await target.call(['FLUSHALL'])
     const run = (...more: string[]) =>
@@ -104,7 +104,10 @@ describe('an import from a Redis in trouble', { skip }, () => {
     while (names.length > 0) {
       const name = names.splice(random.below(names.length), 1)[0]!
       await write(servers(), random, 200)
-      await faults[name]!(() => write(servers(), random, 200))
+      await faults[name]!(
+        () => write(servers(), random, 200),
+        () => hasEnded,
+      )
       // The import gets to see each state, unless it has stopped.
       const mark = `${++marks}`
       await eventually(`a write after "${name}"`, deadlineMs, async () => {
@@ -136,7 +139,10 @@ describe('an import from a Redis in trouble', { skip }, () => {
     const url = `redis://127.0.0.1:${replica.redis.port}`
     const args = ['import', url, '--prefix', 'stale:', '--node', cluster.addresses[0]!]
     const { exit, err } = await start(t, {}, ...args).ended
-    assert.match(`${exit} ${err}`, /^1 .*may be outdated or incomplete.*replica without a link/s)
+    assert.match(
+      `${exit} ${err}`,
+      /^1 .*any writes that the source has not received, because it is a replica/s,
+    )
     assert.equal(String(await target.call(['GETDEL', 'stale:k'])), '1')
   })
 
@@ -191,7 +197,7 @@ describe('an import from a Redis in trouble', { skip }, () => {
           await write([master], random, 20)
           await replace(next)
         },
-        'failover through an empty replica': async writes => {
+        'failover through an empty replica': async (writes, hasEnded) => {
           const next = await replica()
           await next.call('REPLICAOF NO ONE')
           const empty = await fresh('--replicaof', '127.0.0.1', `${await freePort()}`)
@@ -201,14 +207,19 @@ describe('an import from a Redis in trouble', { skip }, () => {
           await old.redis.stop('SIGKILL')
           await writes()
           // An import that has stopped never connects.
-          if (!losesAll) await empty.until('INFO commandstats', /cmdstat_client\|tracking/)
+          await eventually(
+            'the import connects',
+            deadlineMs,
+            async () => hasEnded() || /cmdstat_client\|tracking/.test(await empty.call('INFO commandstats')),
+          )
           behindAddress = next
           await empty.redis.stop('SIGKILL')
         },
         'rejected commands': writes => reject(master, random, writes),
         'closed connections': () => master.call('CLIENT KILL TYPE normal'),
       })
-      assert.equal(exit, losesAll ? 1 : 0)
+      // A snapshot lacks copied keys only if the last writes have created some.
+      if (losesAll) assert.equal(exit, 1)
     })
   }
 

@@ -466,33 +466,103 @@ describe('an import that follows Redis', () => {
     assert.deepEqual(await keysIn(2), ['c', 'e'])
   })
 
-  test('stops when the source loses its keys, until a flag says what to do', async t => {
+  test('stops when the source restarts without its keys, until a flag says what to do', async t => {
     for (const [rule, left] of [
-      ['keep', 21],
+      ['keep', 2],
       ['delete', 1],
     ] as const) {
       await target('FLUSHALL')
-      await source(
-        `MSET ${numbers(20)
-          .map(i => `${i} ${i}`)
-          .join(' ')}`,
+      await source('SET lost 1')
+      const other = (await RealRedis.start())!
+      t.after(() => other.stop())
+      const connection = await RedisConnection.open(other.port)
+      await connection.call(['SET', 'new', '1'])
+      const tunnel = await tunnelTo(t, redis!.port)
+      const running = start(t, tunnel.url, '--follow')
+      await running.following()
+      tunnel.port = other.port
+      await source('CLIENT KILL TYPE pubsub')
+      const { exit, err } = await running.ended
+      assert.match(
+        `${exit} ${err}`,
+        /^1 .*lacks keys .* such as "lost".*--vanished keep or --vanished delete/s,
       )
-      const running = await follow(t)
-      await source('FLUSHALL')
-      for (const { exit, err } of [
-        await running.ended,
-        await start(t, urlOf(redis!), '--follow', '--overwrite').ended,
-      ])
-        assert.match(`${exit} ${err}`, /^1 .*lacks 20 of the 20 keys.*--vanished keep or --vanished delete/s)
-      await source('SET new 1')
-      await start(t, urlOf(redis!), '--follow', '--vanished', rule).drain()
+      await start(t, tunnel.url, '--follow', '--vanished', rule).drain()
       assert.equal(await target('DBSIZE'), left)
-      await source('DEL new')
+      await connection.call(['DEL', 'new'])
+      // The flag also resumes a completed import of the same server.
+      await start(t, tunnel.url, '--follow', '--overwrite', '--vanished', 'delete').drain()
+      assert.equal(await target('DBSIZE'), left - 1)
     }
-    // The flag also resumes a completed import of the same server.
-    await start(t, urlOf(redis!), '--follow', '--overwrite', '--vanished', 'delete').drain()
-    assert.equal(await target('DBSIZE'), 0)
   })
+
+  test('keeps what a client has written in the destination, also after kill -9 and a flush', async t => {
+    await source('MSET changed 1 deleted 1 untouched 1')
+    for (const key of ['patched', 'replaced']) await source(`RPUSH ${key} ${numbers(2_000).join(' ')}`)
+    const first = spawn(t, urlOf(redis!))
+    await first.prints(/^following/m)
+    await first.kill()
+    for (const line of ['MSET changed own deleted own new own', 'RPUSH patched own', 'SET replaced own'])
+      await target(line)
+    for (const line of ['MSET changed 2 new 2 untouched 2', 'DEL deleted', 'LPOP patched']) await source(line)
+    const own = async () => [
+      await target('MGET changed deleted new replaced'),
+      await target('LINDEX patched -1'),
+    ]
+    const expected = [['own', 'own', 'own', 'own'], 'own']
+    const { exit, err } = await (await follow(t)).stop()
+    assert.match(
+      `${exit} ${err}`,
+      /^1 .*not imported: 4 keys written in the destination with other contents/s,
+    )
+    assert.deepEqual([await own(), await target('GET untouched')], [expected, '2'])
+
+    const again = await follow(t, '--overwrite')
+    assert.deepEqual(await target('MGET changed deleted new'), ['2', 'own', '2'])
+    await target('SET changed again')
+    await source('FLUSHALL')
+    await again.drain()
+    assert.deepEqual(((await target('KEYS *')) as string[]).sort(), ['changed', 'deleted'])
+  })
+
+  test('fails while the source is being written, and resumes with the same command', async t => {
+    const timer = setInterval(() => void source('INCR busy'), 5)
+    t.after(() => clearInterval(timer))
+    const running = await follow(t)
+    const finished = await start(t, urlOf(redis!), '--finish').ended
+    assert.match(`${finished.exit} ${finished.err}`, /^1 .*the source is still changing, such as key "busy"/s)
+    assert.equal((await running.ended).exit, 1)
+    const once = await start(t, urlOf(redis!), '--prefix', 'busy', '--as', 'other').ended
+    assert.match(`${once.exit} ${once.err}`, /^1 .*the source is still changing/s)
+    clearInterval(timer)
+    // Expiries are no writes.
+    for (const i of numbers(100)) await source(`SET brief:${i} 1 PX ${30 * Number(i) + 1}`)
+    await (await follow(t)).drain()
+    assert.equal(await target('GET busy'), await source('GET busy'))
+  })
+
+  test('fails if the source is a replica, or has functions that are selected', async t => {
+    const other = await replica(t)
+    const { exit, err } = await start(t, urlOf(other), '--follow').stop()
+    assert.match(`${exit} ${err}`, /^1 warning: .*it is a replica.*not imported: .*it is a replica/s)
+    const library = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
+    if ((await sources[0]!.call(['FUNCTION', 'LOAD', library])) !== 'lib') return
+    t.after(() => source('FUNCTION FLUSH'))
+    const all = await start(t, urlOf(redis!)).ended
+    assert.match(`${all.exit} ${all.err}`, /^1 not imported: 1 function/)
+    assert.equal((await start(t, urlOf(redis!), '--keys').ended).exit, 0)
+  })
+
+  /** One address that leads to whichever port is current. */
+  async function tunnelTo(t: TestContext, port: number) {
+    const server = createServer(client => {
+      pipeline(client, createConnection(tunnel.port, '127.0.0.1'), client, () => {})
+    }).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    t.after(() => void server.close())
+    const tunnel = { port, url: urlOf(server.address() as AddressInfo) }
+    return tunnel
+  }
 
   async function replica(t: TestContext) {
     await source('CONFIG SET repl-diskless-sync-delay 0')
@@ -544,18 +614,12 @@ describe('an import that follows Redis', () => {
     await source('SET shared 1')
     const other = await split(t)
     await source('SET first 1')
-    let { port } = redis!
-    const tunnel = createServer(client => {
-      const server = createConnection(port, '127.0.0.1')
-      pipeline(client, server, client, () => {})
-    }).listen(0, '127.0.0.1')
-    await once(tunnel, 'listening')
-    t.after(() => void tunnel.close())
-    const url = urlOf(tunnel.address() as AddressInfo)
+    const tunnel = await tunnelTo(t, redis!.port)
+    const { url } = tunnel
     const first = spawn(t, url)
     await first.prints(/^following/m)
     await first.kill()
-    port = other.port
+    tunnel.port = other.port
     for (const [args, expected] of [
       [[url, '--overwrite'], `another server process.*--continue ${url}`],
       [[urlOf(other)], `the destination has 2 keys.*--continue ${url}`],
@@ -602,8 +666,8 @@ describe('an import that follows Redis', () => {
     await importer.prints(/^following/m)
     assert.equal((await importer.kill('SIGHUP')).code, 129)
     assert.match(importer.output, /NOT complete/)
-    const { exit, err } = await start(t, urlOf(redis!), '--finish', '--timeout', '1s').ended
-    assert.equal(exit, 75, err)
+    const { exit, err } = await start(t, urlOf(redis!), '--finish', '--timeout', '3s').ended
+    assert.match(`${exit} ${err}`, /^75 no import of .* seems to be running.*does not respond/s)
     await (await follow(t)).drain()
   })
 
@@ -681,7 +745,7 @@ describe('an import that follows Redis', () => {
     await source('DEL other')
     for (const line of ['SELECT 16', 'SET beyond 1', 'SELECT 2']) await source(line, 2)
     const once = await start(t, urlOf(redis!), ...node).ended
-    assert.match(`${once.exit} ${once.err}`, /^1 database 2 .*not imported.*database 16 .*not imported/s)
+    assert.match(`${once.exit} ${once.err}`, /^1 .*database 2 .*not imported.*database 16 .*not imported/s)
     const excluded = [urlOf(redis!), ...node, '--exclude-database', '2', '--exclude-database', '16']
     assert.equal((await start(t, ...excluded).ended).exit, 0)
     assert.equal((await start(t, ...excluded, '--compare').ended).exit, 0)
@@ -723,8 +787,7 @@ describe('an import that follows Redis', () => {
     const on = async (node: number, line: string) => String(await all[node]!.call(line.split(' ')))
     const until = (node: number, line: string, pattern: RegExp) =>
       eventually(line, deadlineMs, async () => assert.match(await on(node, line), pattern) ?? true)
-    // The random commands can delete most of the few keys.
-    const importer = spawn(t, urlOf(nodes[0]!), '--vanished', 'delete')
+    const importer = spawn(t, urlOf(nodes[0]!))
     t.after(() => Promise.all(nodes.map(node => node.stop('SIGKILL'))))
     const ids = await Promise.all(nodes.map((_, node) => on(node, 'CLUSTER MYID')))
     for (const node of [0, 1, 2]) await on(node, `CLUSTER MEET 127.0.0.1 ${nodes[3]!.port} ${bus}`)

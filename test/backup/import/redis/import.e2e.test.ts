@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
@@ -9,6 +11,7 @@ import { CertificateDirectory } from '../../../base/net/tls/certificates.ts'
 import { RealRedis, RedisConnection } from '../../../core/commands/redis/real-redis.ts'
 import { freePort } from '../../../support/cluster-node.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
+import { start } from '../cluster/pair.ts'
 
 const laterMs = 4_000_000_000_123
 const long = Array.from({ length: 2_500 }, (_, i) => `${i}`)
@@ -172,6 +175,20 @@ describe('an import from Redis', () => {
   )
 
   it(
+    'can be reversed with the script in the guide',
+    withRedis(async t => {
+      const fill = `SET a \xff PXAT ${laterMs}; RPUSH l ${long.join(' ')}; PEXPIREAT l ${laterMs}; SADD s a; HSET h f v; ZADD z 0.1 m; XADD x 1-1 f v; SELECT 2; SET a 2; SELECT 0`
+      await Promise.all(fill.split('; ').map(line => target.call(line.split(' '))))
+      const guide = readFileSync(`${import.meta.dirname}/../../../../docs/guides/migrating.md`, 'utf8')
+      const script = /```js\n(.*?)```/s.exec(guide)![1]!
+      const { out } = await start(t, { ROUNDHOUSE_NODE: cluster.addresses[0]! }, 'export').ended
+      const input = execFileSync(process.execPath, ['--input-type=module', '-e', script], { input: out })
+      execFileSync('redis-cli', ['-p', `${redis!.port}`, '--pipe'], { input })
+      assert.equal(await run('--compare', '--keys'), 'compared 7 keys: no differences\n')
+    }),
+  )
+
+  it(
     'keeps existing keys, and replaces them on request',
     withRedis(async () => {
       await all([
@@ -181,10 +198,12 @@ describe('an import from Redis', () => {
       ])
       await target.call(['SET', 'a', 'old'])
       await target.call(['SET', 'l', 'old'])
-      assert.equal(await run(), 'imported: 1 key; 2 keys already existed and were kept\n')
+      const { exit, out, err } = await attempt([url()])
+      assert.deepEqual([exit, out], [1, 'imported: 1 key; 2 keys already existed and were kept\n'])
+      assert.match(err, /^not imported: 2 keys written in the destination with other contents/m)
       assert.equal(await target.call(['GET', 'l']), 'old')
-      assert.equal(await run(), 'imported: 0 keys; 3 keys already existed and were kept\n')
       assert.equal(await run('--overwrite'), 'imported: 3 keys\n')
+      assert.equal(await run(), 'imported: 0 keys; 3 keys already existed and were kept\n')
       assert.deepEqual(await contentsOf(target), await contentsOf(source))
     }),
   )
@@ -279,12 +298,9 @@ describe('an import from Redis', () => {
       const names = Array.from({ length: 24_000 }, (_, i) => `key:${i}`)
       await source.call(['MSET', ...names.flatMap(name => [name, name.padEnd(300)])])
       const relay = await Relay.start(redis!.port, 7_800_000)
-      const { exit, err } = await attempt([`redis://127.0.0.1:${relay.port}`])
+      const { exit, err } = await attempt([`redis://127.0.0.1:${relay.port}`, '--timeout', '2s'])
       assert.equal(exit, 75)
-      assert.match(
-        err,
-        /^error: cannot reach 127\.0\.0\.1:\d+: (it closed the connection|(ECONNRESET|EPIPE).*)$/m,
-      )
+      assert.match(err, /^error: cannot reach 127\.0\.0\.1:\d+: ECONNREFUSED/m)
       const cursor = /^Everything before cursor (\S+) is written\. Resume with --from-cursor \1$/m.exec(
         err,
       )![1]!
@@ -313,14 +329,15 @@ describe('an import from Redis', () => {
   it(
     'stops when interrupted and prints the position to resume from',
     withRedis(async () => {
-      await all(Array.from({ length: 5_000 }, (_, i) => ['SET', `key:${i}`, 'x']))
+      const names = Array.from({ length: 100_000 }, (_, i) => `key:${i}`)
+      await source.call(['MSET', ...names.flatMap(name => [name, 'x'])])
       const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, true)
       shell.stderr.write = text => {
         // The progress bar has been drawn.
         if (String(text).includes('import')) shell.controller.abort()
       }
       assert.equal(await runCli(['import', url()], shell, [importSubcommand]), 130)
-      assert.ok(Number(await target.call(['DBSIZE'])) < 5_000)
+      assert.ok(Number(await target.call(['DBSIZE'])) < names.length)
     }),
   )
 
@@ -346,9 +363,11 @@ describe('an import from Redis', () => {
       assert.match(await errorOf(`redis://p%40ss%20%C3%BC@${at}`), /^0 $/)
       await all([
         ['CONFIG', 'SET', 'requirepass', ''],
-        ['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read'],
+        ['ACL', 'SETUSER', 'blind', 'on', '>secret', '~*', '+@read'],
+        ['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read', '+info'],
         ['ACL', 'SETUSER', 'writer', 'on', '>secret', '~*', '+@write'],
       ])
+      assert.match(await errorOf(`redis://blind:secret@${at}`), /^1 not imported: .*denies INFO/)
       assert.match(await errorOf(`redis://reader:secret@${at}`), /^0 $/)
       assert.match(await errorOf(`redis://reader@${at}`, { REDISCLI_AUTH: 'secret' }), /^0 $/)
       assert.match(await errorOf(`redis://writer:secret@${at}`), /^1 error: .* denied a command: NOPERM/)

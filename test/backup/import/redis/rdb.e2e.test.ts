@@ -71,12 +71,12 @@ describe('an import from an RDB file', { skip }, () => {
   it('copies all databases with types and expiry times, and leaves the file unchanged', async () => {
     const file = fileOf(dump)
     assert.deepEqual(await attempt([file]), {
-      exit: 0,
+      exit: 1,
       out: 'imported: 4 keys\n',
       err:
         '  imported into database 0: 3 keys\n' +
         'database 3 has 1 key\n  imported into database 3: 1 key\n' +
-        'not imported: 1 function, because FCALL is not supported\n',
+        'not imported: 1 function, because FCALL is not supported; --keys selects only the keys\n',
     })
     const reads = ['GET text\xff', 'PEXPIRETIME text\xff', 'HGETALL hash', 'XRANGE events - +']
     const inOther = ['SELECT 3', 'LRANGE list 0 -1', 'SELECT 0']
@@ -126,7 +126,7 @@ describe('an import from an RDB file', { skip }, () => {
       [join(directory, 'missing'), /^1 .*set TMPDIR to a writable directory/],
     ] as const) {
       env.TMPDIR = path
-      const { exit, err } = await attempt([fileOf(dump)]).finally(() => {
+      const { exit, err } = await attempt([fileOf(dump), '--keys']).finally(() => {
         env.TMPDIR = scratch
       })
       assert.match(`${exit} ${err}`, expected)

@@ -181,7 +181,10 @@ describe('adding partitions', () => {
     const events = openEvents(Number(from.split(':')[1]), '/streams/followed/records')
     t.after(() => events.close())
     const mirror = start(to, `mirror --from ${from} --streams followed`)
-    t.after(() => mirror.shell.controller.abort())
+    t.after(() => {
+      mirror.shell.controller.abort()
+      return mirror.ended
+    })
     await until(
       'all have started',
       async () => events.events.length === 1 && (await target.streams.list()).length === 1,

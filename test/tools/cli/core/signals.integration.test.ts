@@ -65,7 +65,6 @@ const finite: readonly Row[] = [
   ['replace node2 node2', 1],
 ]
 const endless: readonly Row[] = [
-  ['mirror --from HERE', 4],
   ['consume orders --follow --node HERE', /./],
   ['watch tick --node HERE', /./],
   ['subscribe ticks --node HERE', /./],
@@ -73,7 +72,7 @@ const endless: readonly Row[] = [
   ['events --follow', 2],
   ['status --watch', /./],
 ]
-/** These shut down on a signal, and `import --follow` and `backup --follow` drain, which the tests of each check. */
+/** These shut down on a signal, and `mirror`, `import --follow` and `backup --follow` drain, which the tests of each check. */
 const stopping = ['serve', 'dev start']
 /** These make a few calls, or run without a cluster. No status of theirs is 0 after a signal either. */
 const short =

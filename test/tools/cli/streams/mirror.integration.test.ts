@@ -122,6 +122,21 @@ describe('mirror', () => {
     assert.deepEqual(JSON.parse(out), [{ partition: 'orders/0', copied: 2, bytes: 2, end: 2, skipped: 0 }])
   })
 
+  it('fails if the source is still written when the mirror ends', async () => {
+    await create(existing, 'orders', 1)
+    const { streams } = existing.service
+    streams.describe = async name => {
+      await produce(existing, 'orders', 0, 'a')
+      return await FakeStreams.prototype.describe.call(streams, name)
+    }
+    for (const line of ['--once', '']) {
+      const { shell, ended } = start(line)
+      if (line === '') shell.controller.abort()
+      const { exit, err } = await ended
+      assert.match(`${exit} ${err}`, /^1 .*not mirrored: .*still changing, such as partition orders\/0/s)
+    }
+  })
+
   it('starts at the first offset of the source, and rejects a later gap or skips it on request', async () => {
     await create(existing, 'orders', 1)
     await produce(existing, 'orders', 0, 'a', 'b', 'c')
@@ -240,6 +255,8 @@ describe('mirror', () => {
         async () => (await held(here, 'orders', 39).catch(() => null))?.end === i + 1,
       )
     }
+    // The drain needs every partition.
+    streams.describe = FakeStreams.prototype.describe
     shell.controller.abort()
     const { exit, out, err } = await ended
     assert.deepEqual([exit, out], [0, '2 records copied, 1 stream, 40 partitions\n'], err)
