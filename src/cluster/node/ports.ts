@@ -6,6 +6,7 @@ import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
 import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls.ts'
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
+import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { Replica } from '../shard/replica/replica.ts'
@@ -68,6 +69,8 @@ export interface Call {
   readonly hops: number
   /** This node built the call from validated input, so the command's `check` can be skipped. */
   readonly isChecked?: true
+  /** This node has already parsed the call, and the router uses this instead of `args`. */
+  readonly parsed?: ResolvedCall | undefined
   /** The target shard of a forwarded call or of one part of a multi-shard call. Null in calls from clients. */
   readonly shard: number | null
   /** Limits a keyless read to these shards, as if the others were empty. */
@@ -108,6 +111,9 @@ export interface Call {
 /** A protocol may define `signal` as a getter, which spreading alone does not copy. */
 export function changedCall(call: Call, changes: Partial<Call>): Call {
   const { signal } = call
+  // The parsed form would take precedence over the new arguments.
+  if (call.parsed !== undefined && changes.args !== undefined && !('parsed' in changes))
+    return changedCall(call, { parsed: undefined, ...changes })
   return extended(call, signal === undefined ? changes : { signal, ...changes })
 }
 

@@ -23,8 +23,8 @@ import {
 } from './ports.ts'
 import { isPatient } from './routing/busy-shards.ts'
 import { failureOf, mayResend, partlyFailed, stoppedEarly } from './routing/call-outcome.ts'
-import { type Cohort, HeldCalls } from './routing/held-calls.ts'
-import type { Part } from './routing/located-call.ts'
+import { HeldCalls } from './routing/held-calls.ts'
+import { type LocatedCall, locate, type Part, severalShards } from './routing/located-call.ts'
 import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
 import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
 import { ShardCalls } from './routing/shard-calls.ts'
@@ -56,17 +56,6 @@ const restoreSteps: ReadonlySet<string> = new Set(['IMAGE.OPEN', 'IMAGE.CLOSE', 
 
 const empty = new Keyspace(new MemoryRows())
 
-interface AdmittedCall {
-  readonly command: Command
-  readonly call: Call
-  readonly bytes: number
-  readonly startedMs: number
-  readonly receiver: CallReceiver
-  /** Null unless another node has forwarded the call. */
-  readonly cohort: Cohort | null
-  outcome: CallResult | Error | null
-}
-
 /**
  * Whether this is a Redis command that the node passes to the shard of its first argument, whatever the other
  * arguments are. Scripts and the commands that only a node may send need the checks in front of the router.
@@ -95,7 +84,7 @@ export class Router implements CallTarget {
   private inFlight = 0
   private inFlightBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
-  private finished: AdmittedCall[] = []
+  private finished: LocatedCall[] = []
   readonly held: HeldCalls
   readonly shards: ShardCalls
   readonly transactions: Transactions
@@ -138,15 +127,20 @@ export class Router implements CallTarget {
   ): void {
     const parsed = known ?? (run === undefined ? this.parse(call) : null)
     const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
-    const admitted = this.admit(command, call, receiver)
+    const isDirect = parsed !== null && this.isDirect(command, call)
+    const shard = isDirect ? (call.shard ?? this.locateKey(parsed.keys[0]!)) : severalShards
+    const located = this.admit({ shard, command, args: parsed?.args ?? call.args }, call, receiver)
     const { evictor } = this.options
     if (evictor?.isActive === true && parsed !== null && call.hops === 0)
       for (const each of parsed.statements) evictor.noteUse(call, each.command, each.keys)
     try {
-      if (parsed !== null && this.isDirect(command, call)) this.startDirect(parsed, admitted)
-      else this.finishAfter(admitted, run?.() ?? this.run(parsed!, call))
+      if (isDirect)
+        this.shards.start(located, outcome =>
+          this.finish(located, outcome.status === 'applied' ? outcome.result : outcome.error),
+        )
+      else this.finishAfter(located, run?.() ?? this.run(parsed!, call))
     } catch (error) {
-      this.finish(admitted, error as Error)
+      this.finish(located, error as Error)
     }
   }
 
@@ -156,30 +150,24 @@ export class Router implements CallTarget {
     return (shard ?? 0) < (this.options.shardCount() ?? 0)
   }
 
-  private startDirect({ command, args, keys }: ResolvedCall, admitted: AdmittedCall): void {
-    const { call } = admitted
-    let { shard } = call
-    if (shard === null) {
-      const slot = slotOf(keys[0]!)
-      this.slotCalls[slot]!++
-      shard = shardOfSlot(slot, this.options.shardCount()!)
-    }
-    this.shards.start({ shard, command, args }, call, outcome =>
-      this.finish(admitted, outcome.status === 'applied' ? outcome.result : outcome.error),
-    )
+  /** Counts an access to the key's slot, and returns its shard. */
+  private locateKey(key: Bytes): number {
+    const slot = slotOf(key)
+    this.slotCalls[slot]!++
+    return shardOfSlot(slot, this.options.shardCount()!)
   }
 
-  private finishAfter(admitted: AdmittedCall, running: Promise<CallResult> | CallResult): void {
-    const finish = (outcome: CallResult | Error) => this.finish(admitted, outcome)
+  private finishAfter(located: LocatedCall, running: Promise<CallResult> | CallResult): void {
+    const finish = (outcome: CallResult | Error) => this.finish(located, outcome)
     Promise.resolve(running).then(finish, finish)
   }
 
   /** The calls that finish in one turn of the loop are delivered together after it. */
-  private finish(admitted: AdmittedCall, outcome: CallResult | Error): void {
-    if (admitted.outcome !== null) return
-    admitted.outcome = outcome
+  private finish(located: LocatedCall, outcome: CallResult | Error): void {
+    if (located.result !== null) return
+    located.result = outcome
     // A receiver must not run inside the replica that settled its call.
-    this.finished = appended(this.finished, admitted)
+    this.finished = appended(this.finished, located)
     if (this.finished.length === 1) void Promise.resolve().then(() => this.deliver())
   }
 
@@ -187,38 +175,42 @@ export class Router implements CallTarget {
     const { finished } = this
     this.finished = []
     const nowMs = this.options.clock.now()
-    for (const admitted of finished) {
-      const { command, call, outcome, receiver, startedMs } = admitted
-      if (outcome instanceof Error) this.countFailure(command, call, outcome)
-      this.release(admitted, nowMs)
-      receiver.receive(this.options.slowLog.end(call, outcome!, startedMs, nowMs))
+    for (const located of finished) {
+      const { command, call, result, receiver, startedMs } = located
+      if (result instanceof Error) this.countFailure(command, call, result)
+      this.release(located, nowMs)
+      receiver!.receive(this.options.slowLog.end(call, result!, startedMs, nowMs))
     }
   }
 
-  private parse({ command, args, isChecked, database }: Call): ResolvedCall {
-    return parseSpanningCall(command, args, this.options.commands, isChecked, database)
+  private parse({ command, args, isChecked, database, parsed }: Call): ResolvedCall {
+    return parsed ?? parseSpanningCall(command, args, this.options.commands, isChecked, database)
   }
 
   /** Counts a call as in flight until `release`. */
-  private admit(command: Command, call: Call, receiver: CallReceiver): AdmittedCall {
+  private admit(part: Part, call: Call, receiver: CallReceiver): LocatedCall {
+    const { command } = part
     checkSession(call)
     // A node does not cancel the calls that it has given up. If it is still waiting, it sends this one again.
     if (call.hops > 0 && call.session === null && command.access === 'write' && this.options.pauses?.isWaking)
       throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
     let bytes = 0
-    for (const { length } of call.args) bytes += length
+    if (call.parsed === undefined) for (const { length } of call.args) bytes += length
+    else for (const { args } of call.parsed.statements) for (const { length } of args) bytes += length
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
     if (!isBatchOfConnection(call)) this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
-    const startedMs = this.options.clock.now()
-    const cohort = call.hops > 0 ? this.held.add(startedMs) : null
-    return { command, call, bytes, startedMs, receiver, cohort, outcome: null }
+    const located = locate(part, call, this.options)
+    located.receiver = receiver
+    located.bytes = bytes
+    if (call.hops > 0) located.cohort = this.held.add(located.startedMs)
+    return located
   }
 
-  private release({ command, call, bytes, startedMs, cohort }: AdmittedCall, nowMs: number): void {
+  private release({ command, call, bytes, startedMs, cohort }: LocatedCall, nowMs: number): void {
     this.inFlight--
     this.inFlightBytes -= bytes
     if (cohort !== null) cohort.count--

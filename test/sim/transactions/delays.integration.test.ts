@@ -1,4 +1,5 @@
 /** What a slow or stuck transaction may delay, and what it may not. */
+
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { sessionId } from '../../../src/base/api/sessions.ts'
@@ -6,6 +7,7 @@ import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
+import { locate } from '../../../src/cluster/node/routing/located-call.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { commit, prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
@@ -23,12 +25,15 @@ afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
 function delayCommits({ router }: Node, ms: number): void {
   const { shards, transactions } = router
   const start = shards.start.bind(shards)
-  shards.start = (part, call, done) => {
+  shards.start = (part, done) => {
+    const { call } = part
     const isPrimary =
       part.command === commit || (part.command === prepare && decodePrepare(part.args).shards!.length > 0)
-    if (!isPrimary || call.hops > 0) return start(part, call, done)
+    if (!isPrimary || call.hops > 0) return start(part, done)
     const late = { ...call, timeoutMs: Math.max(1, call.timeoutMs - ms) }
-    void sleep(transactions.steps.options.clock, ms).then(() => start(part, late, done))
+    void sleep(transactions.steps.options.clock, ms).then(() =>
+      start(locate(part, late, transactions.steps.options), done),
+    )
   }
 }
 

@@ -1,4 +1,5 @@
 /** Large calls across shards handle little data between two pauses, and do not time out while they make progress. */
+
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { RoundhouseError } from '../../../src/base/errors.ts'
@@ -7,6 +8,7 @@ import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { notSent } from '../../../src/cluster/node/routing/call-outcome.ts'
+import { locate } from '../../../src/cluster/node/routing/located-call.ts'
 import { trialLimits } from '../../../src/cluster/node/transactions/trial/limits.ts'
 import { LocalShard } from '../../../src/cluster/node/transactions/trial/local-shard.ts'
 import type { Cost } from '../../../src/cluster/node/transactions/trial/ports.ts'
@@ -117,11 +119,12 @@ describe('a call whose pieces are sent one at a time', () => {
   /** Every piece takes this long, or fails if its time is up before. */
   function delayPieces({ router: { shards, transactions } }: Node, ms: number): void {
     const send = shards.start.bind(shards)
-    shards.start = (part, call, done) => {
-      if (![readPiece, prepare, commit].includes(part.command) || call.hops > 0) return send(part, call, done)
+    shards.start = (part, done) => {
+      const { call } = part
+      if (![readPiece, prepare, commit].includes(part.command) || call.hops > 0) return send(part, done)
       void sleep(transactions.steps.options.clock, Math.min(ms, call.timeoutMs)).then(() =>
         ms < call.timeoutMs
-          ? send(part, { ...call, timeoutMs: call.timeoutMs - ms }, done)
+          ? send(locate(part, { ...call, timeoutMs: call.timeoutMs - ms }, transactions.steps.options), done)
           : done(notSent(new RoundhouseError('NOT_READY', { why: 'the piece timed out' }))),
       )
     }

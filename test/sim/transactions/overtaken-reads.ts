@@ -56,8 +56,8 @@ async function isReordered({ cluster, leader, key, run }: Scene): Promise<boolea
   const { shards } = node.router
   const { start } = shards
   const release = deferred<void>()
-  shards.start = (part, call, done) => {
-    const proceed = () => start.call(shards, part, call, done)
+  shards.start = (part, done) => {
+    const proceed = () => start.call(shards, part, done)
     if (part.command.name === 'GET' && toUtf8(part.args[0]!) === late) void release.promise.then(proceed)
     else proceed()
   }

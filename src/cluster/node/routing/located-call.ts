@@ -4,10 +4,11 @@ import type { Command } from '../../../core/commands/command.ts'
 import { asFurtherCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import type { SessionUse } from '../../../core/keyspace/sessions.ts'
-import type { Call } from '../ports.ts'
+import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
+import type { Cohort } from './held-calls.ts'
 
 /** The part of a call that runs in one shard. */
 export interface Part {
@@ -16,7 +17,10 @@ export interface Part {
   readonly args: readonly Bytes[]
 }
 
-/** A call routed to one shard, with its deadline and the results of its attempts. */
+/** The `shard` of a call that the router runs as several parts or steps, each of which has a record of its own. */
+export const severalShards = -1
+
+/** The node's record of a call, from its admission to its outcome. A call on one key needs no other. */
 export interface LocatedCall extends Part {
   args: readonly Bytes[]
   readonly call: Call
@@ -44,6 +48,15 @@ export interface LocatedCall extends Part {
   /** See `Write.successor`. */
   successor: SessionUse | null
   trace: Trace | undefined
+  /** On the node's monotonic clock. */
+  readonly startedMs: number
+  /** Takes `result`. It is null in a part or step, which the router does not count as a call. */
+  receiver: CallReceiver | null
+  /** The bytes that the call counts toward `callBytesMax`. */
+  bytes: number
+  /** Null unless another node has forwarded the call. */
+  cohort: Cohort | null
+  result: CallResult | Error | null
 }
 
 export function locate(
@@ -53,14 +66,15 @@ export function locate(
 ): LocatedCall {
   const timeoutMs = Math.min(call.timeoutMs, timeoutMsMax)
   const { trace } = call
-  trace?.visit(shard)
+  if (shard !== severalShards) trace?.visit(shard)
+  const startedMs = clock.now()
   return {
     shard,
     command,
     args,
     call,
     timeoutMs,
-    deadline: clock.now() + timeoutMs,
+    deadline: startedMs + timeoutMs,
     startLeftMs: startLimitOf(call, clock),
     isAtFollower: false,
     outcome: null,
@@ -72,6 +86,11 @@ export function locate(
     replyBytes: 0,
     successor: null,
     trace,
+    startedMs,
+    receiver: null,
+    bytes: 0,
+    cohort: null,
+    result: null,
   }
 }
 

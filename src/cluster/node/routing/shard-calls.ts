@@ -139,29 +139,29 @@ export class ShardCalls {
 
   /** Runs a command whose keys all live in one shard. */
   call(part: Part, call: Call): Promise<CallOutcome> {
-    return new Promise(resolve => this.start(part, call, resolve))
+    return new Promise(resolve => this.start(locate(part, call, this.options), resolve))
   }
 
   /** Like `call`, for a caller that only passes the result or the error on. */
   run(part: Part, call: Call): Promise<CallResult> {
     return new Promise((resolve, reject) =>
-      this.start(part, call, outcome =>
+      this.start(locate(part, call, this.options), outcome =>
         outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error),
       ),
     )
   }
 
   /** Like `call`. `done` may be called at once, or while a replica applies entries. */
-  start(part: Part, call: Call, done: (outcome: CallOutcome) => void): void {
-    const located = locate(part, call, this.options)
-    const replica = this.options.host.group(part.shard)
+  start(located: LocatedCall, done: (outcome: CallOutcome) => void): void {
+    const { shard, command, call } = located
+    const replica = this.options.host.group(shard)
     const isLeader = replica?.isLeader === true
-    const isReading = part.command.access === 'read'
-    const isAtFollower = !isLeader && this.readsAtFollower(part, call)
+    const isReading = command.access === 'read'
+    const isAtFollower = !isLeader && this.readsAtFollower(located)
     located.isAtFollower = isAtFollower
     const { kept } = call
-    const term = isLeader && !isReading && mayBePipelined(part, call) ? replica.raft.term : null
-    const ticket = kept?.ticket ?? call.order?.enter(part.shard, term, isReading, isAtFollower) ?? null
+    const term = isLeader && !isReading && mayBePipelined(located) ? replica.raft.term : null
+    const ticket = kept?.ticket ?? call.order?.enter(shard, term, isReading, isAtFollower) ?? null
     if (kept !== undefined) kept.ticket = ticket
     if (call.isStationary === true && replica !== undefined) {
       // A read behind a write is forwarded in that write's batch.
@@ -198,7 +198,7 @@ export class ShardCalls {
   }
 
   /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
-  private readsAtFollower({ shard, command, args }: Part, call: Call): boolean {
+  private readsAtFollower({ shard, command, args, call }: LocatedCall): boolean {
     if (command.access !== 'read' || call.read !== 'linearizable' || !call.forward || call.hops > 0)
       return false
     return (
@@ -670,9 +670,10 @@ function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
 }
 
 /** Whether a write may be proposed behind earlier ones. Only a batch stops at a further attempt, or at too much data. */
-function mayBePipelined(part: Part, { kept, order }: Call): boolean {
+function mayBePipelined(located: LocatedCall): boolean {
+  const { kept, order } = located.call
   if (kept !== undefined) return false
-  return (order?.writesInFlight(part.shard) ?? 0) < callBatchLimits.blindWritesMax || !returnsData(part)
+  return (order?.writesInFlight(located.shard) ?? 0) < callBatchLimits.blindWritesMax || !returnsData(located)
 }
 
 function isRepeatable({ command, call }: LocatedCall): boolean {

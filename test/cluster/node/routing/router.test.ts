@@ -45,7 +45,7 @@ import {
   scanEnd,
   writeElementCursor,
 } from '../../../../src/core/commands/shared/cursor.ts'
-import { commands } from '../../../../src/core/commands/table.ts'
+import { commands, parseCall } from '../../../../src/core/commands/table.ts'
 import { limits } from '../../../../src/core/keyspace/limits.ts'
 import type { NodeRecord } from '../../../../src/core/metadata/metadata.ts'
 import { setLimits } from '../../../support/limits/shrink.ts'
@@ -368,6 +368,14 @@ describe('a submitted call', () => {
     assert.deepEqual(outcomes.sort(), ['WRONG_TYPE', 'here', 'there'])
     const { callsInFlight, callBytes, failuresByCommand } = bench.router
     assert.deepEqual([callsInFlight, callBytes, [...failuresByCommand]], [0, 0, [['APPEND', 1]]])
+  })
+
+  it('is not parsed again, and counts the bytes of its statements', async () => {
+    const bench = new Bench().lead(0, () => responded('here'))
+    const parsed = parseCall('APPEND', [keyOn(0), 'value'].map(fromUtf8), commands)
+    const running = execute(bench.router, { ...plainCall('APPEND', [], 1_000), parsed })
+    assert.equal(bench.router.callBytes, keyOn(0).length + 'value'.length)
+    assert.equal(text(await running), 'here')
   })
 
   it('does not start if it is invalid', () => {
