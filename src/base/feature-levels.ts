@@ -194,4 +194,8 @@ export const featureLevels = {
   subscriptionTimes: 15,
   /** KEY.MARK, KEY.MARKED, and the loads that replace only marked keys. */
   markedCopies: 15,
+  /** Each call of a batch has a revision of its own, also a script or MULTI, and precedes later writes in the log (TXN.PLACED). */
+  stepRevisions: 15,
+  /** The coordinator of a parallel commit can abort it without the primary shard. */
+  withdrawals: 15,
 } as const

@@ -5,6 +5,7 @@ const calls = 'src/cluster/node/routing/shard-calls.ts'
 const local = 'src/cluster/node/routing/replica-calls.ts'
 const computed = 'src/cluster/shard/jobs/computed-batch.ts'
 const order = 'src/cluster/node/total-order/total-order.ts'
+const gate = 'src/cluster/node/transactions/lock-gate.ts'
 const batch = 'src/cluster/node/total-order/batch.ts'
 
 export const pipelineMutations: readonly Mutation[] = [
@@ -102,5 +103,61 @@ export const pipelineMutations: readonly Mutation[] = [
     file: batch,
     find: 'if (mayBeApplied || !hasCode(error)) return null',
     replace: 'if (!hasCode(error)) return null',
+  },
+  {
+    name: 'steps-share-a-revision',
+    reason: 'The calls of a batch share a revision, so a compare-and-set overwrites a newer value.',
+    file: 'src/core/commands/machine/key-events.ts',
+    find: 'keyspace.nextRevision()',
+    replace: 'void keyspace',
+    needsTransactions: true,
+  },
+  {
+    name: 'batch-replies-before-its-notice',
+    reason: 'A batch is acknowledged before its leaders know that, so a later write passes it in the log.',
+    file: 'src/cluster/node/transactions/jobs.ts',
+    find: 'if (awaited.length === 0)',
+    replace: 'if (awaited.length >= 0)',
+    needsTransactions: true,
+  },
+  {
+    name: 'write-passes-held-finish',
+    reason: 'A leader proposes a write ahead of the FINISH of an acknowledged batch.',
+    file: gate,
+    find: 'else if (changesKeys(command)) this.hurry()',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'write-passes-inherited-piece',
+    reason: 'A new leader proposes a write ahead of a batch that was acknowledged under its predecessor.',
+    file: gate,
+    find: 'if (this.inherited.isDeferring(replica) && this.defer(replica, call)) return',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'crashed-coordinator-keeps-its-lease',
+    reason: 'The locks of a node that refuses connections stay for their whole lease.',
+    file: 'src/cluster/node/transactions/resolver.ts',
+    find: 'return this.crashed.some(node => isCoordinatedBy(id, node))',
+    replace: 'return false',
+    needsTransactions: true,
+  },
+  {
+    name: 'abort-needs-primary-shard',
+    reason: 'A batch keeps the keys of healthy shards locked while its primary shard has no quorum.',
+    file: 'src/cluster/node/transactions/attempt.ts',
+    find: 'this.mayBeWithdrawn ? [...this.responsive] : []',
+    replace: '[] as number[]',
+    needsTransactions: true,
+  },
+  {
+    name: 'withdrawal-ignores-recovery',
+    reason: 'A coordinator withdraws a piece that recovery has counted, so half of a transaction is applied.',
+    file: 'src/core/commands/transactions/participant.ts',
+    find: 'if (held.withdrawal === withdrawals.open) this.closeWithdrawal(id)',
+    replace: '',
+    needsTransactions: true,
   },
 ]

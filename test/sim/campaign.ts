@@ -56,6 +56,7 @@ import {
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
 import { runOutage } from './transactions/outage.ts'
+import { runPipelineRules } from './transactions/pipeline-rules.ts'
 import { checkRaces } from './transactions/races.ts'
 import { retryGuarded } from './transactions/retried-guard.ts'
 import { timeLimits } from './transactions/transactions.ts'
@@ -231,6 +232,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
 }
 
 const seedsPerAddresses = 16
+const seedsPerPipelineRules = 8
+const firstPipelineRulesSeed = 1
 
 /** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
@@ -240,6 +243,10 @@ async function runWithUsualLimits(seed: number): Promise<string | null> {
   }
   if (seed % seedsPerAddresses === seedsPerAddresses - 1) {
     const wrong = await runAddresses(Math.floor(seed / seedsPerAddresses))
+    if (wrong !== null) return wrong
+  }
+  if (seed % seedsPerPipelineRules === firstPipelineRulesSeed) {
+    const wrong = await runPipelineRules(Math.floor(seed / seedsPerPipelineRules))
     if (wrong !== null) return wrong
   }
   if (seed % seedsPerCache === firstCacheSeed) {

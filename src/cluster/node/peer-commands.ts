@@ -11,7 +11,7 @@ import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
 import type { Router } from './router.ts'
 import { batchCommand } from './routing/batch-codec.ts'
-import { noticeCommand, recordedCommand } from './transactions/finisher.ts'
+import { noticeCommand, placedCommand, recordedCommand } from './transactions/finisher.ts'
 
 type Handler = (call: Call) => Promise<CallResult>
 
@@ -22,6 +22,7 @@ export function peerCommands(router: Router, channels: Channels, archives: Archi
   const { finisher } = router.transactions
   return new Map<string, Handler>([
     [noticeCommand, call => finisher.serveNotice(call)],
+    [placedCommand, call => finisher.servePlaced(call)],
     [recordedCommand, call => finisher.serveRecorded(call)],
     [deliverCommand, call => channels.received(call)],
     [readLogsCommand, call => archives.serve(call)],

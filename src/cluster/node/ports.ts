@@ -37,15 +37,46 @@ export interface OrderHost extends CallTarget {
   mayPublish(command: Command, args: readonly Bytes[]): boolean
 }
 
-/** What the transaction of a batch has found out, so that the batch can fail only the calls concerned. */
-export interface BatchReport {
+export interface BatchForm {
   /** Its pieces are stepwise (commands/server/stepwise.ts). */
   readonly isStepwise: boolean
+  /** The step of each statement, unless each is a step of its own. */
+  readonly steps?: readonly number[] | undefined
   /** Committing it together with another batch hides no change from a watch. */
   readonly mayBeMerged: boolean
+}
+
+/** What the transaction of a batch has found out, so that a failure or a wait affects only the calls concerned. */
+export interface BatchReport extends BatchForm {
+  /** The shards that had no leader, did not respond in time, had a key locked, or found their piece too large. */
   readonly unavailable: Set<number>
+  readonly late: Set<number>
+  readonly locked: Set<number>
+  readonly oversized: Set<number>
+  /** After the commit: a later write can pass the batch in these shards until `placed` resolves (transactions/finisher.ts). */
+  readonly placing: { readonly shards: readonly number[]; readonly placed: Promise<unknown> }[]
   /** Null unless the transaction has reached the scheduler, which commits it. */
   mayBeApplied: boolean | null
+}
+
+export function newBatchReport({ isStepwise, steps, mayBeMerged }: BatchForm): BatchReport {
+  const [unavailable, late, locked, oversized] = [
+    new Set<number>(),
+    new Set<number>(),
+    new Set<number>(),
+    new Set<number>(),
+  ]
+  return {
+    isStepwise,
+    steps,
+    mayBeMerged,
+    unavailable,
+    late,
+    locked,
+    oversized,
+    placing: [],
+    mayBeApplied: null,
+  }
 }
 
 export interface Call {

@@ -201,6 +201,13 @@ export class Keyspace {
     this.root.keys.raiseRevision(revision)
   }
 
+  /** Gives the remaining writes of the entry the next revision. */
+  nextRevision(): void {
+    const revision = this.revision + 1
+    this.raiseRevision(revision)
+    this.keys.revision = this.root.keys.revision = revision
+  }
+
   /** The feature level recorded in the entry being applied, or `readLevel` (feature-levels.ts). */
   get level(): number {
     return this.keys.level

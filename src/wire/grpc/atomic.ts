@@ -10,11 +10,11 @@ import { groupBy } from '../../base/lib/lists.ts'
 import type { TurnBudget } from '../../base/lib/turn-budget.ts'
 import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import {
-  type BatchReport,
   type Call,
   type CallResult,
   changedCall,
   execute,
+  newBatchReport,
   type Session,
 } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
@@ -22,7 +22,7 @@ import { unappliedOf } from '../../cluster/node/total-order/batch.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
 import { requireRedisForm } from '../../core/commands/redis/call.ts'
 import { atomicArgs, operationsOf } from '../../core/commands/server/atomic.ts'
-import { isStepwise, notStepwise, writesKeyTwice } from '../../core/commands/server/stepwise.ts'
+import { isStepwise } from '../../core/commands/server/stepwise.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../core/commands/table.ts'
@@ -124,15 +124,7 @@ export async function readAtomic(
 
 /** Runs a batch of a client's pipeline. Returns the encoded response if shards are unavailable, which the client needs to know. */
 export async function executeBatch(service: Service, call: Call): Promise<CallResult | Buffer> {
-  const operations = operationsOf(call.args)
-  const isMarked = isStepwise(operations)
-  if (isMarked && operations.some(mayNeedTrial) && writesKeyTwice(operations, commands)) throw notStepwise()
-  const report: BatchReport = {
-    isStepwise: isMarked,
-    mayBeMerged: false,
-    unavailable: new Set(),
-    mayBeApplied: null,
-  }
+  const report = newBatchReport({ isStepwise: isStepwise(operationsOf(call.args)), mayBeMerged: false })
   try {
     return await execute(service, changedCall(call, { batch: report }))
   } catch (error) {
@@ -143,12 +135,6 @@ export async function executeBatch(service: Service, call: Call): Promise<CallRe
     const unavailable = { shards: [...unapplied.shards] }
     return encodeMessage(AtomicResponse, { responses: [], revision: 0n, unavailable })
   }
-}
-
-/** A script, or a command that can carry data between shards. */
-function mayNeedTrial({ command: name }: Operation): boolean {
-  const command = commands.get(name.toUpperCase())
-  return command?.keys !== 'first' && (command?.gather === undefined || command.preconditions !== undefined)
 }
 
 /** Returns one operation per partition, starting with that of the first record. */

@@ -18,10 +18,10 @@ import { sessionOf } from './key-histories.ts'
 import { type History, type Log, words } from './log.ts'
 
 /** Prepares a piece of a transaction across shards, and returns the function that commits it. */
-function preparePiece(log: Log, text: string, timeMs = log.nowMs): () => void {
+function preparePiece(log: Log, text: string, timeMs = log.nowMs, isStepwise = false): () => void {
   const id = toLatin1(sessionId(log.nowMs + 30_000, log.entries.length))
   const operations = log.operations(text).map((operation, position) => ({ ...operation, position }))
-  const piece = { timeMs, seed: 7, level: log.level, isIndependent: true, operations }
+  const piece = { timeMs, seed: 7, level: log.level, isIndependent: true, isStepwise, operations }
   const flags = { mayWait: false, isDry: false, frees: false, takes: false }
   const args = encodePrepare({ ...flags, id, piece, primaryShard: 1, step: 1, locks: new Map() })
   const applied = log.call(prepare.name, ...args)
@@ -116,6 +116,10 @@ export const transactionHistories: Record<string, History> = {
       log.run(`MSET ${words(300, i => `{k}${i} v`)}`)
       runScript(log, `redis.call('SET', 'k', 1) return redis.pcall('FLUSHDB')`)
     },
+  },
+  stepRevisions: {
+    levels: [14, 14],
+    write: log => preparePiece(log, 'SET k 1; INCR k; SADD s a; DEL k; SADD t b', log.nowMs, true)(),
   },
   lazyEncoding: {
     levels: [4, 4],

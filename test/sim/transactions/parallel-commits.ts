@@ -26,7 +26,8 @@ interface Controls {
 
 interface Play {
   readonly limits: keyof typeof timeLimits
-  /** Replaces the PREPARE of the participant. */
+  /** The shard whose PREPARE is replaced. Absent: the participant. */
+  readonly shard?: number
   readonly prepare: (send: () => Promise<CallOutcome>, controls: Controls) => Promise<CallOutcome>
 }
 
@@ -55,6 +56,18 @@ const plays: Record<string, Play> = {
       await pass(100)
       await unlocked(primary)
       unfinished.clear()
+      return lost
+    },
+  },
+  'a withdrawal after the commit': {
+    limits: 'early resolver',
+    shard: primary,
+    async prepare(send, { pass, unlocked, unfinished }) {
+      unfinished.add(participant)
+      await send()
+      await pass(100)
+      await unlocked(primary)
+      void pass(200).then(() => unfinished.clear())
       return lost
     },
   },
@@ -118,7 +131,7 @@ async function disturb(
     steps.call = async (shard, command, args, ...rest) => {
       const proceed = () => call.call(steps, shard, command, args, ...rest)
       if (command === finish && controls.unfinished.has(shard)) return unsent
-      const isOwn = command === prepare && Buffer.from(args[0]!).includes(keys[participant]!)
+      const isOwn = command === prepare && Buffer.from(args[0]!).includes(keys[play.shard ?? participant]!)
       if (!isOwn || !isFirst || decodePrepare(args).step !== pieceSteps.parallel) return await proceed()
       isFirst = false
       cluster.coverage.see('parallelCommitDisturbed')

@@ -9,6 +9,8 @@ import { decodePrepared } from '../../../src/core/keyspace/transactions/rows.ts'
 export function wrongPreparedRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
   const old = key[0] === prefixes.prepared ? before() : undefined
   if (old === undefined) return null
-  const [held, { step }] = [decodePrepared(old).step, decodePrepared(value)]
-  return step > held ? null : `step ${step} of a transaction takes effect after step ${held}`
+  const [held, { step, revision, withdrawal }] = [decodePrepared(old), decodePrepared(value)]
+  // RESOLVE only closes the withdrawal of the same piece.
+  if (step > held.step || (revision === held.revision && withdrawal > held.withdrawal)) return null
+  return `step ${step} of a transaction takes effect after step ${held.step}`
 }

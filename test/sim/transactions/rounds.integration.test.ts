@@ -71,7 +71,7 @@ describe('a transaction across shards', () => {
     ['committed', 'new'],
   ] as const)
     it(`that was ${step} at the previous level is finished after an upgrade`, async () => {
-      const { cluster, read, strand } = await start(3, false, previousRelease)
+      const { cluster, read, strand } = await start(3, step === 'prepared', previousRelease)
       const { world, machines } = cluster
       await strand(step)
       for (const machine of machines) machine.crash()

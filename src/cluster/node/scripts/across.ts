@@ -10,14 +10,14 @@ import type { ScriptSource } from '../../../core/commands/scripts/source.ts'
 import { rejectedReply } from '../../../core/commands/server/exec.ts'
 import { type SizeCheckOptions, withSizeCheck } from '../eviction/size-check.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { runStatements } from '../transactions/transactions.ts'
+import { runStatements, startStep } from '../transactions/transactions.ts'
 import type { Procedure, Trial } from '../transactions/trial/ports.ts'
 import { reportsReads, type ScriptCall } from './script-call.ts'
 import { runInTrial, TrialBudget, type TrialContext } from './trial-run.ts'
 
 /**
- * The scripts of a trial share one budget, also those of a batch. That bounds how long the trial blocks this node and the
- * work in each shard's entry. If a batch exceeds the budget, its members run again alone.
+ * The scripts of a trial share one budget, also those of a shared commit. That bounds how long the trial blocks this node and the
+ * work in each shard's entry. If a shared commit exceeds the budget, its transactions run again alone.
  */
 const budgets = new WeakMap<Trial, TrialBudget>()
 
@@ -69,9 +69,10 @@ export function procedureOf(
     return finishedReply({ ...outcome, isNew: false, caller })
   }
   return withSizeCheck(options, statements, (trial, isDatabaseFull) =>
-    runStatements(transaction, statements, ({ command, args, script }) =>
-      script === null ? trial.callWithPauses(command, args) : evaluate(trial, script, isDatabaseFull),
-    ),
+    runStatements(transaction, statements, ({ command, args, script }, position) => {
+      startStep(trial, call, position)
+      return script === null ? trial.callWithPauses(command, args) : evaluate(trial, script, isDatabaseFull)
+    }),
   )
 }
 

@@ -5,7 +5,15 @@ import { type ParsedOperation, parsedAtomicArgs, replyAt } from '../../../core/c
 import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { isWriting } from '../../../core/commands/transactions/piece.ts'
-import { type BatchReport, type Call, type CallResult, execute, type OrderHost } from '../ports.ts'
+import {
+  type BatchForm,
+  type BatchReport,
+  type Call,
+  type CallResult,
+  execute,
+  newBatchReport,
+  type OrderHost,
+} from '../ports.ts'
 import { failureOf } from '../routing/call-outcome.ts'
 import { Trace } from '../slow-log/trace.ts'
 
@@ -23,19 +31,19 @@ type Unapplied =
   | { readonly kind: 'unavailable'; readonly shards: ReadonlySet<number> }
   | { readonly kind: 'timed out' }
   /** For example by a limit or a full cache, which may concern only some of the calls. */
-  | { readonly kind: 'rejected' }
+  | { readonly kind: 'rejected'; readonly oversized: ReadonlySet<number> }
 
 /** The keys of the calls must be in several shards. Never rejects. */
 export async function runBatch(
   host: OrderHost,
   takeSequence: () => SequenceNumber | null,
   calls: readonly BatchedCall[],
-  form: Pick<BatchReport, 'isStepwise' | 'mayBeMerged'>,
+  form: Omit<BatchForm, 'steps'>,
 ): Promise<BatchOutcome> {
   const writer = calls.find(({ parsed }) => parsed.statements.some(({ command }) => isWriting(command)))
   // A session stores rejections too, so the calls keep their own sequences for a later run.
   const sequence = writer === undefined ? null : takeSequence()
-  const report: BatchReport = { unavailable: new Set(), mayBeApplied: null, ...form }
+  const report = newBatchReport({ ...form, steps: form.isStepwise ? stepsOf(calls) : undefined })
   const trace = new Trace()
   // The signal of a read also aborts when its reply is no longer wanted, which must not drop a write.
   const { isStationary = false, isNoTouch = false, timeoutMs, signal } = (writer ?? calls[0]!).call
@@ -83,7 +91,19 @@ export function unappliedOf(error: Error, report: BatchReport, mayWrite: boolean
   // Running the calls again could apply a write twice, or let a read see the writes behind it.
   if (mayBeApplied || !hasCode(error)) return null
   if (report.unavailable.size > 0) return { kind: 'unavailable', shards: report.unavailable }
-  return { kind: error.code === 'NOT_READY' || error.kind === 'outcome_unknown' ? 'timed out' : 'rejected' }
+  const isLate = error.kind === 'outcome_unknown' || hasCode(error, 'NOT_READY', 'STALLED')
+  return isLate ? { kind: 'timed out' } : { kind: 'rejected', oversized: report.oversized }
+}
+
+/** The commands of a MULTI are one step, which is numbered after the first of them. */
+function stepsOf(calls: readonly BatchedCall[]): number[] | undefined {
+  if (calls.every(({ parsed }) => parsed.command !== exec)) return undefined
+  const steps: number[] = []
+  for (const { parsed } of calls) {
+    const step = steps.length
+    for (const _ of parsed.statements) steps.push(step)
+  }
+  return steps
 }
 
 function operationsOf(calls: readonly BatchedCall[]): ParsedOperation[] {

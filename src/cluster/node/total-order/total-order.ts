@@ -39,6 +39,9 @@ export const orderedBatchLimits = { callsMax: 1_024, bytesMax: 1024 * 1024 } as 
 /** After a rejection, the size of batches grows by this factor each time that calls have started. */
 const growth = 1.25
 
+/** The most reads that are taken out of a batch whose replies were too large. */
+const suspectsMax = 3
+
 /** The position of a PUBLISH. */
 interface Message {
   readonly kind: 'message'
@@ -171,7 +174,7 @@ export class TotalOrder implements CallQueue {
 
   /** Whether watches can see the changes of each call in this batch (commands/server/stepwise.ts). */
   private isStepwise(members: readonly Member[]): boolean {
-    return members.every(({ shape }) => shape!.isPlain) && this.host!.level() >= featureLevels.stepwiseChanges
+    return this.host!.level() >= featureLevels.stepRevisions || members.every(({ shape }) => shape!.isPlain)
   }
 
   private areInOneShard(members: readonly Member[]): boolean {
@@ -268,8 +271,14 @@ export class TotalOrder implements CallQueue {
       case 'timed out':
         this.isolate(members)
         return
-      case 'rejected':
-        this.callsMax = members.length / 2
+      case 'rejected': {
+        // Each halving would repeat the attempt in all shards, although usually one large read is the cause.
+        const suspects = members.filter(
+          ({ shape }) => shape!.readKeys !== null && outcome.oversized.has(shape!.onlyShard!),
+        )
+        if (suspects.length > 0 && suspects.length <= suspectsMax) this.isolate(suspects)
+        else this.callsMax = members.length / 2
+      }
     }
   }
 

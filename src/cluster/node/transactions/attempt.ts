@@ -1,7 +1,7 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { type Bytes, emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { commit, prepare } from '../../../core/commands/transactions/commands.ts'
 import {
@@ -25,7 +25,7 @@ import {
   pieceSteps,
 } from '../../../core/keyspace/transactions/rows.ts'
 import type { CallResult, Session } from '../ports.ts'
-import { applied, type CallOutcome } from '../routing/call-outcome.ts'
+import { applied, type CallOutcome, failureOf } from '../routing/call-outcome.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import type { Finisher } from './finisher.ts'
 import type { Lease } from './leases.ts'
@@ -42,6 +42,7 @@ import {
   type Verdict,
 } from './next-steps.ts'
 import { Rejected, type Resolution, type StepScope, type Steps } from './steps.ts'
+import { newTransactionId } from './transaction-ids.ts'
 import { argumentsOf, extendDeadline, widthOf } from './width.ts'
 
 /** The points between the steps of the protocol. `prepared` is before COMMIT, and `committed` before any FINISH. */
@@ -110,6 +111,12 @@ export class Attempt {
   private readonly lease: Lease
   /** When its ID expires, on the monotonic clock. */
   private readonly expiresMs: number
+  private readonly mayBeWithdrawn: boolean
+  /** The shards whose PREPARE is in flight, and those that have responded to one of a parallel commit. */
+  private readonly preparing = new Set<number>()
+  private readonly responsive = new Set<number>()
+  /** The pieces are being dropped, and so must be any that is prepared later. */
+  private isDropped = false
   private state: State = { name: 'open' }
   /** The most shards that prepare or finish at a time. */
   private width = Number.POSITIVE_INFINITY
@@ -130,13 +137,12 @@ export class Attempt {
     this.finisher = finisher
     this.transactionState = state
     this.primary = primary
-    const id = Buffer.alloc(16)
-    const { clock, timeoutMsMax } = steps.options
-    // A large transaction has more time than a call, and its attempts must last as long.
-    const addedMs = Math.max(0, Math.floor(state.deadline - clock.now() - timeoutMsMax))
-    id.writeUIntBE(Math.max(steps.timeMs, state.primaryClockMs) + transactionLimits.attemptMs + addedMs, 0, 6)
-    id.set(steps.options.random.bytes(10), 6)
-    this.id = toLatin1(id)
+    const { clock, timeoutMsMax, nodeId, random } = steps.options
+    // A large transaction has more time than a call, and its attempts must last as long. Whole seconds keep the rank of the others.
+    const addedMs = 1_000 * Math.max(0, Math.floor((state.deadline - clock.now() - timeoutMsMax) / 1_000))
+    const startMs = Math.max(steps.timeMs, state.primaryClockMs)
+    this.id = newTransactionId(startMs + transactionLimits.attemptMs + addedMs, nodeId, random)
+    this.mayBeWithdrawn = steps.level >= featureLevels.withdrawals
     this.expiresMs = clock.now() + transactionLimits.attemptMs + addedMs
     this.lease = {
       id: this.id,
@@ -167,7 +173,7 @@ export class Attempt {
 
   /**
    * Commits the pieces by preparing them all, and returns their encoded replies. Returns null if the attempt was aborted and
-   * another may succeed. No piece waits for a lock, so there is no order to keep. Throws like `prepare`.
+   * another may succeed. A piece waits only for earlier parallel commits (lock-gate.ts), so there is no order to keep. Throws like `prepare`.
    */
   async commitInParallel(
     pieces: readonly ShardPiece[],
@@ -266,7 +272,7 @@ export class Attempt {
     assert(this.state.name === 'open', 'an attempt that has ended sends nothing')
     const { hasSession, needsReplies } = facts
     for (this.state = first; isPending(this.state); ) {
-      const outcomes = await Promise.all(send(this.state))
+      const outcomes = await this.outcomesOf(send(this.state))
       const hasTime = this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
       const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
       const isParallel = this.state.name === 'completing'
@@ -283,6 +289,28 @@ export class Attempt {
     return this.state
   }
 
+  /** A PREPARE that outlasts the transaction's patience counts as one with an unknown outcome, which aborts the attempt. */
+  private outcomesOf(sent: readonly Promise<CallOutcome<Verdict>>[]): Promise<CallOutcome<Verdict>[]> {
+    const { patienceMs, batch } = this.transactionState
+    const isPreparing = this.state.name === 'preparing' || this.state.name === 'completing'
+    if (patienceMs === undefined || !isPreparing) return Promise.all(sent)
+    return new Promise((resolve, reject) => {
+      const outcomes = sent.map((): CallOutcome<Verdict> => tooLate)
+      let left = sent.length
+      const cancel = this.steps.options.clock.after(patienceMs, () => {
+        for (const shard of this.preparing) batch?.late.add(shard)
+        resolve([...outcomes])
+      })
+      for (const [i, each] of sent.entries())
+        each.then(outcome => {
+          outcomes[i] = outcome
+          if (--left > 0) return
+          cancel()
+          resolve(outcomes)
+        }, reject)
+    })
+  }
+
   private async prepareOne(
     given: ShardPiece,
     { step, isDry, frees, checkReplies }: PrepareOptions,
@@ -291,6 +319,7 @@ export class Attempt {
   ): Promise<CallOutcome<Verdict>> {
     const { shard, piece, locks = noLocks, expected = emptyBytes } = given
     const { id, primary: primaryShard, transactionState } = this
+    this.preparing.add(shard)
     if (this.isLarge) await this.steps.pause()
     const args = encodePrepare({
       id,
@@ -304,9 +333,13 @@ export class Attempt {
       locks,
       shards: (shard === primaryShard && this.parallelShards) || noShards,
       expected,
+      mayBeWithdrawn: this.mayBeWithdrawn && step === pieceSteps.parallel && shard !== primaryShard,
     })
     this.contacted.add(shard)
     const outcome = await this.steps.call(shard, prepare, args, transactionState)
+    this.preparing.delete(shard)
+    if (this.isDropped) void this.steps.finish(shard, { id, verdict: 'abort', revision: 0 })
+    if (outcome.status === 'applied' && step === pieceSteps.parallel) this.responsive.add(shard)
     if (outcome.status === 'rejected' && step === pieceSteps.parallel && hasCode(outcome.error, 'CONFLICT'))
       this.conflicting.push(given)
     if (outcome.status !== 'applied') return outcome
@@ -371,7 +404,14 @@ export class Attempt {
   private async abortUnlessCommitted(trace?: Trace): Promise<CallOutcome<Resolution>> {
     const { id, primary, steps } = this
     if (this.parallelShards === null) return await steps.resolve(primary, id, trace)
-    const outcome = await steps.decide(primary, id, aborted, trace)
+    // The primary shard may be the one that has failed. A leader on this node is the least likely to.
+    const shards = this.mayBeWithdrawn ? [...this.responsive] : []
+    const shard =
+      shards.find(each => steps.leaderOf(each) === steps.options.nodeId) ?? shards.at(-1) ?? primary
+    let outcome = await steps.decide(shard, id, aborted, trace)
+    // Recovery has counted that piece, or the response was lost. An abort there leaves no way to commit, so both shards agree.
+    if (shard !== primary && (outcome.status !== 'applied' || outcome.result.prepared !== null))
+      outcome = await steps.decide(primary, id, aborted, trace)
     if (outcome.status === 'applied') this.participants = outcome.result.participants
     return outcome
   }
@@ -387,18 +427,16 @@ export class Attempt {
 
   private async finishAll(isCommitted: boolean, isRecorded: boolean): Promise<void> {
     const { id, primary, participants, steps, contacted } = this
+    this.isDropped = !isCommitted
     const finishOne = (shard: number) => {
       const revision = (isCommitted && participants.get(shard)) || 0
       return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
     }
     // Only this way of finishing can record the outcome.
-    const isHeld =
-      isCommitted &&
-      (!isRecorded ||
-        (steps.level >= featureLevels.parallelCommits && isSmall(this.transactionState, this.isLarge)))
-    const isAwaited = (shard: number) => this.hasRecords || steps.options.isWatched?.(shard) === true
+    const isHeld = isCommitted && (!isRecorded || isSmall(this.transactionState, this.isLarge))
+    const committed = { id, primary, participants, isRecorded }
     const holding = isHeld
-      ? this.finisher.finishAll({ id, primary, participants, isRecorded }, isAwaited)
+      ? this.finisher.finishAll(committed, this.hasRecords, this.transactionState.batch)
       : true
     const rest = [...contacted].filter(shard => !isHeld || !participants.has(shard))
     // Dropping a piece takes no time.
@@ -435,4 +473,5 @@ export const isSmall = ({ batch }: StepScope, isLarge: boolean): boolean => batc
 
 const withoutSession = { hasSession: false, needsReplies: false }
 const ok = applied<Verdict>('ok')
+const tooLate = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a shard did not respond in time' }))
 const abandoned = new Error('the attempt was abandoned')

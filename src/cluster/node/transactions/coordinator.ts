@@ -1,6 +1,5 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { incrementItems, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
@@ -24,6 +23,7 @@ import { Split } from '../../../core/commands/transactions/split.ts'
 import { limits, readLimits } from '../../../core/keyspace/limits.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
+import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
@@ -50,6 +50,8 @@ export interface SplitRun extends StepScope {
   readonly isRetried: boolean
   /** The session stores the replies in full. */
   readonly takes: boolean
+  /** See `BatchForm`. */
+  readonly steps?: readonly number[] | undefined
 }
 
 export interface SplitResult {
@@ -82,6 +84,8 @@ const optimisticArgumentsMax = 16_384
 const firstKeyAttemptsMax = 2
 /** The attempts that commit in the shard of a hot key. They cannot wait for a lock there, and so could starve. */
 const hotKeyAttemptsMax = 3
+/** The attempts of a connection's batch before it locks its keys first. Until then, it fails at the lock of a later transaction. */
+const parallelAttemptsMax = 3
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
 export class Coordinator {
@@ -134,13 +138,20 @@ export class Coordinator {
     const { split } = run
     // A retry needs the same primary shard, whose session must store the others' replies. A read is here only if its keys keep changing.
     const isFree = !run.isRetried && split.statements.some(({ command }) => isWriting(command))
-    const mayChoose = isFree && split.statements.length <= transactionLimits.unpausedArgumentsMax
+    // Such a batch never sends COMMIT, which would keep its keys locked for as long as the primary shard is down.
+    const staysParallel = isFree && run.batch !== undefined
+    const mayChoose =
+      isFree && !staysParallel && split.statements.length <= transactionLimits.unpausedArgumentsMax
     return this.repeat(state, async count => {
+      const locksFirst = staysParallel && count >= parallelAttemptsMax
+      if (locksFirst && run.isNodeWide === true)
+        throw new RoundhouseError('NOT_READY', { why: 'a key is locked' })
       const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
       const primary = hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.shardCount()!)
       const attempt = new Attempt(this.steps, this.finisher, state, primary)
       try {
-        return await this.attemptSplit(run, attempt, isFree && count === 0 && hot === null)
+        if (locksFirst) await this.lock(attempt, this.footprintOf(split))
+        return await this.attemptSplit(run, attempt, staysParallel || (isFree && count === 0 && hot === null))
       } catch (error) {
         if (!(error instanceof Rejected)) throw error
         attempt.abandon()
@@ -150,10 +161,16 @@ export class Coordinator {
         return stored && storedResultOf(split, stored)
       } finally {
         attempt.abandon()
-        for (const { piece } of attempt.conflicting)
-          this.hotKeys.note(addLocksOf(piece.operations, this.steps.options.commands).keys())
+        for (const { shard, piece } of attempt.conflicting)
+          if (staysParallel) run.batch?.locked.add(shard)
+          else this.hotKeys.note(addLocksOf(piece.operations, this.steps.options.commands).keys())
       }
     })
+  }
+
+  private footprintOf({ pieces }: Split): Footprint {
+    const { commands } = this.steps.options
+    return new Map([...pieces].map(([shard, operations]) => [shard, addLocksOf(operations, commands)]))
   }
 
   private async attemptSplit(
@@ -164,14 +181,15 @@ export class Coordinator {
     const { split, session, takes } = run
     // Claiming its keys in the queue was a pass of its own.
     if (split.statements.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
-    const planned = this.piecesOf(split, run.isIndependent, run.batch?.isStepwise)
+    const planned = this.piecesOf(split, run.isIndependent, run.batch?.isStepwise, run.steps)
     const drawing = withDraws(this.steps, planned, attempt.transactionState)
     const pieces = drawing === null ? planned : await drawing
     const others = pieces.filter(({ shard }) => shard !== attempt.primary)
     const frees = this.frees(pieces)
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
-    const isChecked =
-      split.mayOverflow && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
+    // In a batch without MULTI, they fail only their own command.
+    const mayFail = split.mayOverflow && (run.isRetried || run.batch === undefined || run.steps !== undefined)
+    const isChecked = mayFail && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
     if (mayBeParallel && !isChecked && this.fitsParallel(run, pieces)) {
       const replies = await attempt.commitInParallel(pieces, { frees, checkReplies: tooLargeError })
       if (replies === null) return null
@@ -220,10 +238,15 @@ export class Coordinator {
 
   private fitsParallel(scope: StepScope, pieces: readonly ShardPiece[]): boolean {
     const isLarge = argumentsOf(pieces) > transactionLimits.unpausedArgumentsMax
-    return this.steps.level >= featureLevels.parallelCommits && pieces.length > 1 && isSmall(scope, isLarge)
+    return pieces.length > 1 && isSmall(scope, isLarge)
   }
 
-  private piecesOf(split: Split, isIndependent: boolean, isStepwise = false): ShardPiece[] {
+  private piecesOf(
+    split: Split,
+    isIndependent: boolean,
+    isStepwise = false,
+    steps?: readonly number[],
+  ): ShardPiece[] {
     const seed = this.steps.options.random.below(2 ** 32)
     const { level, writeMebibytes } = this.steps
     return [...split.pieces].map(([shard, operations]) => ({
@@ -236,7 +259,7 @@ export class Coordinator {
         isIndependent,
         isTried: false,
         isStepwise,
-        operations,
+        operations: steps ? operations.map(each => ({ ...each, step: steps[each.position] })) : operations,
       },
     }))
   }
@@ -439,6 +462,8 @@ export class Coordinator {
         if (state.mayBeApplied || !hasCode(error, 'CONFLICT'))
           return failureOf(error as Error, !state.mayBeApplied)
       }
+      const [late] = state.batch?.late ?? []
+      if (late !== undefined) return notSent(stalledError(late))
       this.counters.conflicts++
       const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
       // The whole attempt was lost to another transaction.
@@ -453,13 +478,14 @@ export class Coordinator {
     }
   }
 
-  private progressOf({ deadline, renewedDeadline, trace, batch }: StepScope): TransactionState {
+  private progressOf({ deadline, renewedDeadline, trace, batch, patienceMs }: StepScope): TransactionState {
     return {
       deadline,
       renewedDeadline,
       preparedCount: 0,
       trace,
       batch,
+      patienceMs,
       primaryClockMs: 0,
       mayBeApplied: false,
       revisions: new Map(),

@@ -6,8 +6,13 @@
  * A participant of a parallel commit must keep its piece, or record the outcome, until the primary shard has recorded it. That record
  * would cost a row in every shard, so the FINISH first waits for a message from the primary shard's leader.
  *
+ * The calls of a batch must precede, in each shard's log, all writes that are sent after their replies. A leader therefore proposes
+ * what it holds in order and ahead of any later write, and a batch is acknowledged only when every leader has its notice.
+ * inherited-pieces.ts covers a change of leader.
+ *
  * Safety depends only on the truth of these messages. If one is lost, the coordinator or the resolver sends FINISH itself.
  */
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -24,13 +29,15 @@ import {
   writeParticipants,
   writeShards,
 } from '../../../core/keyspace/transactions/rows.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { type BatchReport, type Call, type CallResult, plainCall } from '../ports.ts'
 import type { HeldFinishes, LockGate } from './lock-gate.ts'
 import type { Steps } from './steps.ts'
 
 /** Their arguments are a notice, and the IDs of transactions whose primary shard has recorded the commit. */
 export const noticeCommand = 'TXN.COMMITTED'
 export const recordedCommand = 'TXN.RECORDED'
+/** Follows a notice, and succeeds if no later write can pass the transaction with this ID in the receiver's shards. */
+export const placedCommand = 'TXN.PLACED'
 
 export const finishLimits = {
   delayMs: 5,
@@ -55,6 +62,8 @@ interface Notice extends Committed {
   /** Its shards whose FINISH has not ended. */
   left: number
   isApplied: boolean
+  /** This node led all its shards when it arrived. */
+  readonly isPlaced: boolean
   readonly end: (isApplied: boolean) => void
 }
 
@@ -66,10 +75,14 @@ export class Finisher implements HeldFinishes {
   private readonly gate: Pick<LockGate, 'hasWaiters'>
   /** By shard, oldest first. */
   private readonly held = new Map<number, Notice[]>()
-  private readonly unrecorded = new ChurnMap<string, Notice>()
+  private readonly notices = new ChurnMap<string, Notice>()
   /** The IDs to report as recorded, by node. */
   private recorded = new Map<string, string[]>()
+  /** The node of each message that awaits its response, by the function that ends the wait. */
+  private readonly unanswered = new ChurnMap<() => void, string>()
   private isTimerSet = false
+  /** A FINISH that this object sends must not release those behind it. */
+  private isSending = false
 
   constructor(steps: Steps, gate: Finisher['gate']) {
     this.steps = steps
@@ -78,29 +91,55 @@ export class Finisher implements HeldFinishes {
 
   // --- At the coordinator -------------------------------------------------------------------------------------------
 
-  /** Resolves with whether all pieces are applied. Somebody waits for those in the shards for which `isAwaited` is true. */
-  async finishAll(committed: Committed, isAwaited: (shard: number) => boolean): Promise<boolean> {
+  /** Resolves with whether all pieces are applied. With `isAwaited`, no leader holds one back. */
+  async finishAll(committed: Committed, isAwaited: boolean, batch?: BatchReport): Promise<boolean> {
     const { nodeId } = this.steps.options
-    const nodeOf = (shard: number) => (isAwaited(shard) ? undefined : this.steps.leaderOf(shard))
-    const sent = [...groupBy(committed.participants.keys(), nodeOf)].map(async ([node, shards]) => {
-      if (node === nodeId) return await this.hold(committed, shards)
-      if (node !== undefined && (await this.notify(node, committed, shards))) return true
-      return (await Promise.all(shards.map(shard => this.finish(committed, shard)))).every(Boolean)
-    })
+    const placing = this.steps.level >= featureLevels.stepRevisions ? batch?.placing : undefined
+    const nodeOf = (shard: number) => (isAwaited ? undefined : this.steps.leaderOf(shard))
+    const sent: Promise<boolean>[] = []
+    for (const [node, shards] of groupBy(committed.participants.keys(), nodeOf))
+      if (node === undefined)
+        for (const shard of shards) {
+          sent.push(this.finish(committed, shard))
+          placing?.push({ shards: [shard], placed: sent.at(-1)! })
+        }
+      else {
+        const applying = node === nodeId ? this.hold(committed, shards) : this.notify(node, committed, shards)
+        sent.push(applying)
+        if (node !== nodeId) placing?.push({ shards, placed: this.awaitPlaced(node, committed, applying) })
+        else if (!this.isPlaced(committed.id)) placing?.push({ shards, placed: applying })
+      }
     return (await this.steps.during(Promise.all(sent))).every(Boolean)
   }
 
   private async notify(node: string, committed: Committed, shards: readonly number[]): Promise<boolean> {
-    const result = await this.send(node, noticeCommand, encodeNotice(committed, shards))
-    return result?.reply.kind === 'success'
+    if (await this.send(node, noticeCommand, encodeNotice(committed, shards))) return true
+    return (await Promise.all(shards.map(shard => this.finish(committed, shard)))).every(Boolean)
   }
 
-  private async send(node: string, command: string, args: readonly Bytes[]): Promise<CallResult | null> {
+  private async awaitPlaced(node: string, { id }: Committed, applying: Promise<boolean>): Promise<void> {
+    if (!(await this.send(node, placedCommand, encodeIds([id])))) await applying
+  }
+
+  /** Resolves with whether the node has reported a success. */
+  private send(node: string, command: string, args: readonly Bytes[]): Promise<boolean> {
     const { peers, addressOf } = this.steps.options
     const address = addressOf(node)
-    if (address === null) return null
+    if (address === null) return Promise.resolve(false)
     const call = { ...plainCall(command, args, finishLimits.noticeMs), forward: false, hops: 1 }
-    return await peers.execute(address, call).catch(() => null)
+    return new Promise(resolve => {
+      const end = (result?: CallResult) => {
+        this.unanswered.delete(end)
+        resolve(result?.reply.kind === 'success')
+      }
+      this.unanswered.set(end, node)
+      peers.execute(address, call).then(end, () => end())
+    })
+  }
+
+  /** Stops waiting for a node that is known to be down. */
+  noteRefused(node: string): void {
+    for (const [end, each] of this.unanswered.entries()) if (each === node) end()
   }
 
   // --- At the leaders -----------------------------------------------------------------------------------------------
@@ -116,6 +155,14 @@ export class Finisher implements HeldFinishes {
     return accepted
   }
 
+  async servePlaced({ args }: Call): Promise<CallResult> {
+    return decodeIds(args).every(id => this.isPlaced(id)) ? accepted : failed
+  }
+
+  private isPlaced(id: string): boolean {
+    return this.notices.get(id)?.isPlaced === true
+  }
+
   private hold(
     { id, primary, participants, isRecorded }: Committed,
     shards: readonly number[],
@@ -123,21 +170,34 @@ export class Finisher implements HeldFinishes {
     return new Promise(end => {
       const receivedMs = this.steps.options.clock.now()
       const left = shards.length
-      const notice: Notice = { id, primary, participants, isRecorded, receivedMs, left, isApplied: true, end }
-      if (!isRecorded) this.unrecorded.set(id, notice)
+      const { host, isWatched } = this.steps.options
+      const isPlaced = shards.every(shard => host.group(shard)?.isLeader === true)
+      const notice: Notice = {
+        id,
+        primary,
+        participants,
+        isRecorded,
+        receivedMs,
+        left,
+        isApplied: true,
+        isPlaced,
+        end,
+      }
+      this.notices.set(id, notice)
       for (const shard of shards) {
         const notices = this.held.get(shard)
-        const replica = this.steps.options.host.group(shard)
-        if (replica?.isLeader !== true || this.gate.hasWaiters(replica)) this.release(notice, shard)
-        else if (notices === undefined) this.held.set(shard, [notice])
+        if (notices === undefined) this.held.set(shard, [notice])
         else notices.push(notice)
+        const replica = host.group(shard)
+        if (replica?.isLeader !== true || this.gate.hasWaiters(replica) || isWatched?.(shard) === true)
+          this.releaseAll(shard)
       }
       this.setTimer()
     })
   }
 
   private noteRecorded(id: string): void {
-    const notice = this.unrecorded.get(id)
+    const notice = this.notices.get(id)
     if (notice !== undefined) notice.isRecorded = true
   }
 
@@ -149,14 +209,16 @@ export class Finisher implements HeldFinishes {
     return this.releaseIf(shard, () => true)
   }
 
+  /** Releases the notices that are due, and all before them. */
   private releaseIf(shard: number, isDue: (notice: Notice) => boolean): boolean {
     const notices = this.held.get(shard)
-    if (notices === undefined || !notices.some(isDue)) return false
-    const left = notices.filter(notice => !isDue(notice))
-    if (left.length === 0) this.held.delete(shard)
-    else this.held.set(shard, left)
-    for (const notice of notices.filter(isDue)) this.release(notice, shard)
-    return true
+    if (notices === undefined || this.isSending) return false
+    const due = notices.splice(0, notices.findLastIndex(isDue) + 1)
+    if (notices.length === 0) this.held.delete(shard)
+    this.isSending = true
+    for (const notice of due) this.release(notice, shard)
+    this.isSending = false
+    return due.length > 0
   }
 
   private setTimer(): void {
@@ -176,7 +238,7 @@ export class Finisher implements HeldFinishes {
     void this.finish(notice, shard).then(isApplied => {
       notice.isApplied &&= isApplied
       if (--notice.left > 0) return
-      this.unrecorded.delete(notice.id)
+      this.notices.delete(notice.id)
       notice.end(notice.isApplied)
     })
   }

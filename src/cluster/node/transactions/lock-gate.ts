@@ -16,10 +16,12 @@ import {
   decodeFinish,
   decodePrepare,
   decodeRead,
+  hasFlag,
 } from '../../../core/commands/transactions/messages.ts'
 import { conflict } from '../../../core/commands/transactions/participant.ts'
 import { addLock, addLocksOf } from '../../../core/commands/transactions/piece.ts'
 import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
+import { pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
 import { holdsLocks, stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
@@ -27,6 +29,7 @@ import type { ReadClaim } from '../../shard/writes/proposal.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
 import { awaitedBy, isOnAllKeys } from './all-keys.ts'
+import { InheritedPieces, isCaughtUp } from './inherited-pieces.ts'
 
 /** A request at the leader, from its arrival until it is settled. */
 export interface GatedCall {
@@ -52,7 +55,14 @@ interface Needs {
   readonly id: string
   readonly mayWait: boolean
   readonly touchesAnyKey: boolean
+  /** What those behind it wait for, besides what it waits for itself (`ShardQueue.latestBlocker`). */
+  readonly rank: string
+  /** It is a piece of a parallel commit that waits only for those of a lower rank. */
+  readonly waitsForEarlier: boolean
 }
+
+/** The rank of a parallel commit is its ID. Any other PREPARE has the highest, and a request that takes no locks the lowest. */
+const ranks = { lowest: '', highest: '\uffff' } as const
 
 interface Waiter extends GatedCall, Needs {
   readonly arrival: number
@@ -62,8 +72,12 @@ interface Waiter extends GatedCall, Needs {
   awaited: readonly string[] | null
   /** A packed write has met a lock. Its keys are unknown here, and finding each locked one would take a whole run. */
   wantsAllKeys: boolean
+  /** It is a PREPARE whose coordinator has given up. */
+  isAborted: boolean
   /** Since when it has been in the queue, or null while it is not. */
   sinceMs: number | null
+  /** The highest rank that it waits for, directly or through the requests in front of it. */
+  awaitedRank: string
 }
 
 /**
@@ -78,12 +92,14 @@ export class LockGate {
   private readonly table: CommandTable
   /** Only shards with requests in the gate have a queue. */
   private readonly queues = new Map<Replica, ShardQueue>()
+  private readonly inherited: InheritedPieces
   readonly counters = { waits: 0 }
   finishes: HeldFinishes | null = null
 
   constructor(clock: Clock, table: CommandTable) {
     this.clock = clock
     this.table = table
+    this.inherited = new InheritedPieces(clock)
   }
 
   /** True if the request can go straight to the replica. If it meets a lock all the same, pass it to `enter`. */
@@ -91,17 +107,30 @@ export class LockGate {
     // A follower serves only reads that meet no lock.
     if (!replica.isLeader) return true
     if (stepsByName.has(command.name) || replica.locks.size > 0 || !isCaughtUp(replica)) return false
-    return this.queues.size === 0 || !this.queues.has(replica)
+    return !this.inherited.isDeferring(replica) && (this.queues.size === 0 || !this.queues.has(replica))
   }
 
   enter(replica: Replica, call: GatedCall): void {
+    if (this.inherited.isDeferring(replica) && this.defer(replica, call)) return
     const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this)
     this.queues.set(replica, queue)
     queue.enter(call)
   }
 
+  private defer(replica: Replica, call: GatedCall): boolean {
+    const { command, args, readSession } = call.located
+    const request = command === finish ? decodeFinish(args) : command === commit ? decodeCommit(args) : null
+    // A read that is sent with writes has its place among them.
+    const isChange =
+      request !== null && 'verdict' in request
+        ? request.verdict === 'commit'
+        : changesKeys(command) || readSession !== null
+    return isChange && this.inherited.defer(replica, request?.id ?? '', () => this.enter(replica, call))
+  }
+
   /** Called when the replica has applied entries. */
   progressed(replica: Replica): void {
+    this.inherited.progressed(replica)
     if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
   }
 
@@ -125,8 +154,9 @@ export class LockGate {
 
 const lockConflict = (): Failure => ({ status: 'rejected', error: conflict('a key is locked') })
 
-/** A new leader may have prepared pieces in its log that it has not applied yet. */
-const isCaughtUp = (replica: Replica) => replica.appliedTerm === replica.raft.term
+/** PREPARE changes no key yet. FINISH does unless it drops its piece. */
+const changesKeys = (command: Command) =>
+  command.access === 'write' && (command === commit || !stepsByName.has(command.name))
 
 class ShardQueue {
   readonly delayedPrepares = new Set<Waiter>()
@@ -195,15 +225,21 @@ class ShardQueue {
       id: needs.id,
       mayWait: needs.mayWait,
       touchesAnyKey: needs.touchesAnyKey,
+      rank: needs.rank,
+      waitsForEarlier: needs.waitsForEarlier,
+      awaitedRank: ranks.lowest,
       orderKey: isRead ? undefined : call.orderKey,
       arrival: ++this.arrivals,
       term: this.replica.raft.term,
       isRead,
       awaited: null,
       wantsAllKeys: false,
+      isAborted: false,
       sinceMs: null,
     }
-    if (!isRead) this.gate.finishes?.releaseReady(this.replica.group)
+    // A write follows the transactions that were acknowledged before it (finisher.ts).
+    if (command === prepare) this.gate.finishes?.releaseReady(this.replica.group)
+    else if (changesKeys(command)) this.hurry()
     const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (queue !== undefined) {
       queue.behind++
@@ -215,7 +251,33 @@ class ShardQueue {
     else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
       this.gate.counters.waits++
       this.wait(waiter)
+    } else if (this.mayWaitInRank(waiter)) {
+      this.gate.counters.waits++
+      this.wait(waiter)
     } else waiter.done(lockConflict())
+  }
+
+  /** Along any chain of such waits the ranks fall, so there is no deadlock. Each pass over the queue checks this again. */
+  private mayWaitInRank(waiter: Waiter): boolean {
+    return waiter.waitsForEarlier && this.latestBlocker(waiter) < waiter.rank
+  }
+
+  private latestBlocker(waiter: Waiter): string {
+    const { keys, holders } = this.replica.locks
+    if (this.areAllKeysWanted || waiter.wantsAllKeys || isOnAllKeys(waiter.located.command))
+      return ranks.highest
+    let latest: string = ranks.lowest
+    const note = (rank: string) => {
+      if (rank > latest) latest = rank
+      return true
+    }
+    keys.excludesAny(waiter.locks, id => {
+      if (id === waiter.id || this.finishing.has(id)) return true
+      return note(holders.get(id)?.step === pieceSteps.parallel ? id : ranks.highest)
+    })
+    this.claimed.excludesAny(waiter.locks, ({ rank }) => note(rank))
+    this.wanted.excludesAny(waiter.locks, ({ rank, awaitedRank }) => note(rank) && note(awaitedRank))
+    return latest
   }
 
   /** No request waits for a FINISH that is only held back. Returns whether there was one. */
@@ -224,7 +286,9 @@ class ShardQueue {
   }
 
   private finish({ located, submit, done }: GatedCall): void {
-    const { id } = decodeFinish(located.args)
+    const { id, verdict } = decodeFinish(located.args)
+    if (verdict === 'commit') this.hurry()
+    if (verdict === 'abort') for (const each of this.delayedPrepares) each.isAborted ||= each.id === id
     this.finishing.set(id, true)
     this.inFlight++
     submit(outcome => {
@@ -265,6 +329,7 @@ class ShardQueue {
 
   private wait(waiter: Waiter): void {
     waiter.sinceMs ??= this.clock.now()
+    waiter.awaitedRank = this.latestBlocker(waiter)
     this.waiting.push(waiter)
     this.wanted.add(waiter, waiter.locks)
     if (waiter.located.command === prepare) this.delayedPrepares.add(waiter)
@@ -318,7 +383,7 @@ class ShardQueue {
       if (isPrepare && outcome.status === 'unknown') this.doubtfulIndex = this.replica.raft.lastIndex
       release()
       if (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')) this.settle(waiter, outcome)
-      else if (waiter.mayWait) this.requeue(waiter, outcome.error.facts)
+      else if (waiter.mayWait || waiter.waitsForEarlier) this.requeue(waiter, outcome.error.facts)
       else this.settle(waiter, lockConflict())
     }
     waiter.submit(
@@ -406,8 +471,11 @@ class ShardQueue {
         this.endWait(waiter)
         this.releaseNext(waiter)
         waiter.done(notSent(failure))
-      } else if (this.isBlocked(waiter)) this.wait(waiter)
-      else this.submit(waiter, true)
+      } else if (!waiter.isAborted && !this.isBlocked(waiter)) this.submit(waiter, true)
+      else if (waiter.isAborted || (waiter.waitsForEarlier && !this.mayWaitInRank(waiter))) {
+        this.endWait(waiter)
+        this.settle(waiter, lockConflict())
+      } else this.wait(waiter)
     }
   }
 
@@ -432,7 +500,14 @@ export function needsGate(command: Command): boolean {
 
 export const isOnStream = ({ name }: Pick<Command, 'name'>) => name.startsWith('STREAM.')
 
-const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
+const noNeeds = (): Needs => ({
+  locks: new Map(),
+  id: '',
+  mayWait: true,
+  touchesAnyKey: false,
+  rank: ranks.lowest,
+  waitsForEarlier: false,
+})
 
 function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, isRead: boolean): Needs {
   const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
@@ -445,8 +520,13 @@ function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, 
     for (const key of locks.keys()) locks.set(key, request === null && !isRead)
   if (request !== null && 'locks' in request)
     for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
+  const isParallel = request !== null && 'step' in request && request.step === pieceSteps.parallel
+  const rank = command !== prepare ? ranks.lowest : isParallel ? request.id : ranks.highest
   return {
     locks,
+    rank,
+    // After a wait, a trial's piece would probably give other replies.
+    waitsForEarlier: isParallel && hasFlag(args, 'isOfBatch') && request.piece.isTried !== true,
     id: request?.id ?? '',
     mayWait: request?.mayWait ?? true,
     touchesAnyKey: operations.some(each => mayTouchAnyKey(table.get(each.command)!, each.args)),

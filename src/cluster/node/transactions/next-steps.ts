@@ -2,8 +2,8 @@
  * The coordinator's side of the commit protocol, as a pure function from a state and the outcomes of its requests to the next
  * steps. attempt.ts sends the requests, and docs/internals/transactions.md explains the protocol.
  *
- * Invariant: a piece is dropped only if the transaction cannot commit, because some piece was never sent or because the primary
- * shard has recorded the outcome. A piece that is still on its way can therefore never commit a transaction that has lost another.
+ * Invariant: a piece is dropped only if the transaction cannot commit, because some piece was never sent or because a shard
+ * has recorded its abort. A piece that is still on its way can therefore never commit a transaction that has lost another.
  */
 
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
@@ -28,7 +28,7 @@ export type Pending =
   | { readonly name: 'committing' }
   /** PREPARE at the remaining shards of a parallel commit, of which the primary shard is the last. */
   | { readonly name: 'completing' }
-  /** RESOLVE at the primary shard, or DECIDE in a parallel commit, after the last step has ended with `cause`. */
+  /** RESOLVE at the primary shard, or DECIDE at any shard of a parallel commit, after the last step has ended with `cause`. */
   | { readonly name: 'resolving'; readonly cause: Failure }
   /** COMMIT again, to get the replies that the session has stored. */
   | { readonly name: 'fetching' }

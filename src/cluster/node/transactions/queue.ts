@@ -10,39 +10,53 @@ export interface Queued {
    * for the seconds that it takes, and meet its locks in the shards.
    */
   readonly isSolitary?: boolean
-  /** Transactions of the same kind may be committed as one. Null for a transaction that must run alone. */
-  readonly batchKind: string | null
+  /** Transactions of the same kind may share a commit. Null for a transaction that must run alone. */
+  readonly commitKind: string | null
   /** The number of operations, or an estimate. */
   readonly operations: number
   readonly bytes: number
 }
 
-const transactionBatchLimits = { operationsMax: 1_000, bytesMax: 1024 * 1024 }
+/** Transactions of this kind wait for each other even without a common key, so that more of them share a commit. */
+export const nodeWideKind = 'node-wide'
 
-interface Batch<Job> {
+const sharedCommitLimits = { operationsMax: 1_024, bytesMax: 1024 * 1024 }
+
+interface SharedCommit<Job> {
   readonly jobs: Job[]
   operations: number
   bytes: number
 }
 
+export interface QueueOwner<Job> {
+  /** Resolves with whether the transactions were applied. It must not reject. */
+  run(jobs: readonly Job[]): Promise<boolean>
+  /** Called for a waiting transaction when one that it has waited for is applied. */
+  noteProgress(job: Job): void
+  /** The most node-wide commits that run at a time. */
+  nodeWideMax(): number
+}
+
 /**
  * Runs the transactions of one node that share a key one after another, so that they do not abort each other. Those that
- * had to wait start together as a batch, so the throughput of a hot key grows with the number of its clients.
+ * had to wait then *share a commit,* so the throughput of a hot key grows with the number of its clients.
  *
  * It also bounds the damage of a crash: a node has at most one transaction that holds or awaits an exclusive lock on a key.
  */
 export class TransactionQueue<Job extends Queued> {
-  private readonly run: (jobs: readonly Job[]) => Promise<void>
+  private readonly owner: QueueOwner<Job>
   private readonly running = new KeyClaims<Job>()
   private wanted = new KeyClaims<Job>()
   private waiting: Job[] = []
+  /** The waiting transactions that later ones have passed. That happens to each only once, so none starves. */
+  private readonly passed = new WeakSet<Job>()
   /** A transaction waits because too many keys are in use. Later ones wait behind it, or it could starve. */
   private isFull = false
   private isSolitaryRunning = false
+  private nodeWideRunning = 0
 
-  /** `run` must not reject. */
-  constructor(run: (jobs: readonly Job[]) => Promise<void>) {
-    this.run = run
+  constructor(owner: QueueOwner<Job>) {
+    this.owner = owner
   }
 
   get size(): number {
@@ -50,7 +64,7 @@ export class TransactionQueue<Job extends Queued> {
   }
 
   add(job: Job): void {
-    if (this.isBlocked(job)) this.wait(job)
+    if (this.isBlocked(job) || this.wanted.excludesAny(job.locks) || !this.mayOpen(job)) this.wait(job)
     else this.start([job])
   }
 
@@ -63,15 +77,19 @@ export class TransactionQueue<Job extends Queued> {
   }
 
   private isBlocked({ locks, isSolitary }: Job, startingKeys = 0): boolean {
-    if (isSolitary === true) {
-      // One that is not blocked starts at once, because it conflicts with no batch.
-      const isBlocked = this.isSolitaryRunning
-      this.isSolitaryRunning = true
-      return isBlocked
-    }
+    if (isSolitary === true) return this.isSolitaryRunning
     const keys = this.running.size + startingKeys
     this.isFull ||= keys > 0 && keys + locks.size > transactionLimits.runningKeysMax
-    return this.isFull || this.running.excludesAny(locks) || this.wanted.excludesAny(locks)
+    return this.isFull || this.running.excludesAny(locks)
+  }
+
+  /** Whether a further commit may start with this transaction. If so, it is counted as running. */
+  private mayOpen({ commitKind, isSolitary }: Job): boolean {
+    if (isSolitary === true) this.isSolitaryRunning = true
+    if (commitKind !== nodeWideKind) return true
+    if (this.nodeWideRunning >= this.owner.nodeWideMax()) return false
+    this.nodeWideRunning++
+    return true
   }
 
   private wait(job: Job): void {
@@ -81,57 +99,67 @@ export class TransactionQueue<Job extends Queued> {
 
   private start(jobs: readonly Job[]): void {
     for (const job of jobs) this.running.add(job, job.locks)
-    void this.run(jobs).then(() => {
-      for (const job of jobs) this.running.remove(job, job.locks)
-      const isSolitary = jobs[0]!.isSolitary === true
-      if (isSolitary) this.isSolitaryRunning = false
-      if (isSolitary || this.isFull || jobs.some(({ locks }) => this.wanted.excludesAny(locks)))
-        this.advance()
-    })
+    void this.owner.run(jobs).then(isApplied => this.finish(jobs, isApplied))
   }
 
+  private finish(jobs: readonly Job[], isApplied: boolean): void {
+    const isSolitary = jobs[0]!.isSolitary === true
+    const isNodeWide = jobs[0]!.commitKind === nodeWideKind
+    if (isSolitary) this.isSolitaryRunning = false
+    if (isNodeWide) this.nodeWideRunning--
+    const successors = new Set<Job>()
+    for (const job of jobs) {
+      this.running.remove(job, job.locks)
+      this.wanted.excludesAny(job.locks, each => Boolean(successors.add(each)))
+    }
+    if (isNodeWide)
+      for (const job of this.waiting)
+        if (job.commitKind === nodeWideKind && !this.running.excludesAny(job.locks)) successors.add(job)
+    if (isApplied) for (const job of successors) this.owner.noteProgress(job)
+    if (isSolitary || this.isFull || successors.size > 0) this.advance()
+  }
+
+  /** Starts what may start, with one commit for each kind as far as it fits. */
   private advance(): void {
     const { waiting } = this
-    const batches = new Map<Job, Batch<Job>>()
+    const commitOf = new Map<Job, SharedCommit<Job>>()
+    const open = new Map<string | null, SharedCommit<Job>>()
     const starting = new KeyClaims<Job>()
+    const passing = new Set<Job>()
+    const mayJoin = (job: Job, commit: SharedCommit<Job>) =>
+      fits(job, commit) &&
+      !starting.excludesAny(job.locks, other => commitOf.get(other) === commit) &&
+      // Otherwise two kinds that take turns on a key would never share a commit.
+      !this.wanted.excludesAny(job.locks, other => !this.passed.has(other) && Boolean(passing.add(other)))
+    const mayBeFirst = (job: Job) =>
+      !starting.excludesAny(job.locks) && !this.wanted.excludesAny(job.locks) && this.mayOpen(job)
     this.isFull = false
     this.waiting = []
     this.wanted = new KeyClaims()
     for (const job of waiting) {
-      const batch = this.isBlocked(job, starting.size) ? null : batchFor(job, starting, batches)
-      if (batch === null) {
+      let commit = open.get(job.commitKind)
+      if (this.isBlocked(job, starting.size)) commit = undefined
+      else if (commit === undefined || !mayJoin(job, commit))
+        commit = mayBeFirst(job) ? { jobs: [], operations: 0, bytes: 0 } : undefined
+      if (commit === undefined) {
         this.wait(job)
         continue
       }
-      batch.jobs.push(job)
-      batch.operations += job.operations
-      batch.bytes += job.bytes
-      batches.set(job, batch)
+      commit.jobs.push(job)
+      commit.operations += job.operations
+      commit.bytes += job.bytes
+      if (job.commitKind !== null) open.set(job.commitKind, commit)
+      commitOf.set(job, commit)
       starting.add(job, job.locks)
     }
-    for (const { jobs } of new Set(batches.values())) this.start(jobs)
+    for (const job of passing) this.passed.add(job)
+    for (const { jobs } of new Set(commitOf.values())) this.start(jobs)
   }
 }
 
-/** Returns a new batch if the job conflicts with none, the only batch that it conflicts with if it fits, or null. */
-function batchFor<Job extends Queued>(
-  job: Job,
-  starting: KeyClaims<Job>,
-  batches: ReadonlyMap<Job, Batch<Job>>,
-): Batch<Job> | null {
-  let found: Batch<Job> | undefined
-  const isBlocked = starting.excludesAny(job.locks, other => {
-    const batch = batches.get(other)!
-    found ??= batch
-    return batch === found && fits(job, batch)
-  })
-  return isBlocked ? null : (found ?? { jobs: [], operations: 0, bytes: 0 })
-}
-
-function fits(job: Queued, { jobs, operations, bytes }: Batch<Queued>): boolean {
-  if (job.batchKind === null || job.batchKind !== jobs[0]!.batchKind) return false
+function fits(job: Queued, { operations, bytes }: SharedCommit<Queued>): boolean {
   return (
-    operations + job.operations <= transactionBatchLimits.operationsMax &&
-    bytes + job.bytes <= transactionBatchLimits.bytesMax
+    operations + job.operations <= sharedCommitLimits.operationsMax &&
+    bytes + job.bytes <= sharedCommitLimits.bytesMax
   )
 }

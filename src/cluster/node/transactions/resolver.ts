@@ -4,13 +4,19 @@ import { decodeIds, encodeIds } from '../../../core/commands/transactions/messag
 import type { OverdueLocks } from '../../../core/gossip/member.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import type { Holder } from '../../../core/keyspace/transactions/locks.ts'
-import { deadlineOf, outcomesIn, pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
+import {
+  deadlineOf,
+  type KeyLocks,
+  outcomesIn,
+  pieceSteps,
+} from '../../../core/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { renewalMs } from './leases.ts'
 import type { LockGate } from './lock-gate.ts'
 import { recover } from './recovery.ts'
 import type { Steps } from './steps.ts'
+import { isCoordinatedBy } from './transaction-ids.ts'
 
 /** The outcomes that one entry removes. */
 const outcomesPerEntryMax = 1_000
@@ -23,10 +29,12 @@ interface PieceAge {
   readonly seenMs: number
   /** The time since its PREPARE was first seen, or since its lease was renewed. */
   silentMs: number
+  /** At the last review, this node was the leader and tried to resolve it. */
+  isDue?: boolean
 }
 
 /**
- * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose lease has run out (leases.ts),
+ * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose coordinator has crashed or whose lease has run out (leases.ts),
  * and removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
  */
 export class Resolver {
@@ -44,6 +52,11 @@ export class Resolver {
   private readonly renewed = new Set<string>()
   /** Whether a replica may hold a piece that is not in `pieces`. */
   private hasNewPieces = true
+  /** The replicas that have held a piece at two reviews. */
+  private readonly withOldPieces = new Set<Replica>()
+  /** The nodes whose process is known to have ended. */
+  private crashed: readonly string[] = []
+  private isReviewDue = false
   private reviewedMs = 0
   private readonly resolving = new Set<string>()
   /** By ID. The pieces of a transaction share one, because it may ask all their shards. */
@@ -84,7 +97,36 @@ export class Resolver {
 
   /** Called when the replica has applied entries or a snapshot, or its role has changed. */
   progressed(replica: Replica): void {
-    this.hasNewPieces ||= replica.locks.size > 0
+    if (replica.locks.size === 0) return
+    this.hasNewPieces = true
+    if (this.crashed.length === 0 || !replica.isLeader) return
+    const isNewOrphan = (id: string) =>
+      this.pieces.get(`${replica.group} ${id}`)?.isDue !== true && this.isOrphan(id)
+    if (replica.locks.holders.keys().some(isNewOrphan)) this.reviewSoon()
+  }
+
+  /** A failure that is known waits neither for a lease nor for the next review. */
+  reviewSoon(): void {
+    if (this.isReviewDue) return
+    this.isReviewDue = true
+    this.steps.options.clock.after(0, () => {
+      this.isReviewDue = false
+      this.review()
+    })
+  }
+
+  private isOrphan(id: string): boolean {
+    return this.crashed.some(node => isCoordinatedBy(id, node))
+  }
+
+  /** Whether a replica on this node had held one of the keys locked for this long at the last review. */
+  isLockedFor(locks: KeyLocks, ms: number): boolean {
+    for (const { group, locks: held } of this.withOldPieces) {
+      const ageOf = (id: string) =>
+        this.reviewedMs - (this.pieces.get(`${group} ${id}`)?.seenMs ?? this.reviewedMs)
+      if (held.keys.excludesAny(locks, id => ageOf(id) < ms)) return true
+    }
+    return false
   }
 
   renew(ids: readonly string[]): void {
@@ -93,8 +135,11 @@ export class Resolver {
 
   /** Must be called every few ticks. */
   review(): void {
-    const { clock, host } = this.steps.options
+    const { clock, host, metadata, hasRefused, isGone } = this.steps.options
     const nowMs = clock.now()
+    this.crashed = (metadata()?.nodes ?? [])
+      .map(({ nodeId }) => nodeId)
+      .filter(id => hasRefused(id) && isGone(id))
     const isForgetDue = nowMs - this.forgottenMs >= transactionLimits.forgetMs
     if (isForgetDue) this.forgottenMs = nowMs
     // A node that was stalled could not receive renewals, so a long interval counts only in part.
@@ -105,6 +150,7 @@ export class Resolver {
     this.hasNewPieces = false
     const pieces = new Map<string, PieceAge>()
     const waits = new Map<string, number>()
+    this.withOldPieces.clear()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
       for (const [id, holder] of replica.locks.holders.entries()) {
@@ -112,10 +158,11 @@ export class Resolver {
         const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: this.waits.get(name) ?? -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
+        if (age.seenMs < nowMs) this.withOldPieces.add(replica)
         // The pieces of a large transaction take turns (width.ts), so the calls that wait for its locks are in a queue that moves.
         if (this.renewed.has(id) && holder.writeBytes >= transactionLimits.largePieceBytes) replica.noteBusy()
-        if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
-          void this.resolve(name, replica.group, id, holder)
+        age.isDue = replica.isLeader && (age.silentMs >= transactionLimits.abandonedMs || this.isOrphan(id))
+        if (age.isDue) void this.resolve(name, replica.group, id, holder)
       }
       // In a busy shard, a PREPARE may wait beyond its deadline, after which a live coordinator sends no renewals.
       for (const id of replica.suspendsDeadlines ? [] : this.gate.delayedPrepares(replica)) {

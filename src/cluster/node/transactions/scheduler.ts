@@ -1,61 +1,61 @@
 /**
- * Runs the transactions that the queue releases (queue.ts), alone or as a batch, each within its own deadline.
+ * Runs the transactions that the queue releases (queue.ts), alone or in a shared commit, each within its own deadline.
  *
- * A transaction that needs a stalled shard (shard/jobs/stalls.ts) is *parked*: it holds no locks and leaves the queue, so that it
- * delays no other. It runs again when the shard accepts writes.
+ * A transaction that needs a slow shard is *parked*: it holds no locks and leaves the queue, so that it delays no other. It returns
+ * when the shard accepts writes. A shard is slow if it is stalled (shard/jobs/stalls.ts), or if a connection's batch has waited for it
+ * beyond its *patience*. That only aborts an attempt, so safety never depends on it.
  */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
-import type { Reply } from '../../../core/commands/command.ts'
-import { atomicReply, repliesOf } from '../../../core/commands/server/atomic.ts'
-import { nil } from '../../../core/commands/shared/replies.ts'
-import { Split } from '../../../core/commands/transactions/split.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
-import type { Call } from '../ports.ts'
-import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
-import type { ShardContext } from '../routing/context.ts'
-import { SharedTrace } from '../slow-log/trace.ts'
-import type { Coordinator, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
-import { type Queued, TransactionQueue } from './queue.ts'
-import type { Steps } from './steps.ts'
-import type { Procedure } from './trial/ports.ts'
+import { type BatchReport, newBatchReport } from '../ports.ts'
+import { isPatient } from '../routing/busy-shards.ts'
+import { type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
+import type { Coordinator } from './coordinator.ts'
+import { type Job, runJobs } from './jobs.ts'
+import { nodeWideKind, TransactionQueue } from './queue.ts'
+import type { Resolver } from './resolver.ts'
+import { isOutage, type Steps } from './steps.ts'
+import { negligibleWaitMs } from './width.ts'
 
-interface SplitJob extends Queued {
-  readonly kind: 'split'
-  readonly call: Call
-  readonly queuedMs: number
-  readonly run: SplitRun
-  /** Only the first call has an effect. */
-  readonly settle: (outcome: CallOutcome<SplitResult>) => void
-}
-
-interface ProcedureJob extends Queued {
-  readonly kind: 'procedure'
-  readonly call: Call
-  readonly queuedMs: number
-  readonly run: ProcedureRun
-  readonly settle: (outcome: CallOutcome) => void
-}
-
-type Job = SplitJob | ProcedureJob
-
-/** A transaction fails if it meets a stalled shard again after this many waits. */
+/** A transaction fails if it meets a slow shard again after this many waits. */
 const stallsMax = 3
+/** A batch waits for a step this many times as long as commits usually take, but at least `leastMs`. Each wait doubles that. */
+const patience = { factor: 4, leastMs: 100 } as const
+/** The weight of the latest commit in their usual duration. */
+const smoothing = 1 / 4
+
+/** A job that is parked, and the shards that it still waits for. */
+interface Parked {
+  readonly job: Job
+  readonly shards: Set<number>
+  readonly sinceMs: number
+}
 
 export class Scheduler {
   private readonly coordinator: Coordinator
   private readonly steps: Steps
-  private readonly options: Pick<ShardContext, 'clock' | 'shardCount'>
-  private readonly queue = new TransactionQueue<Job>(jobs =>
-    this.run(jobs).catch(error => failAll(jobs, error)),
-  )
-  /** The members of running batches that may reach their deadline before their batch ends. */
-  private readonly members = new Set<Job>()
+  private readonly resolver: Pick<Resolver, 'isLockedFor'>
+  private readonly options: Steps['options']
+  private readonly queue = new TransactionQueue<Job>({
+    run: jobs => this.run(jobs).catch(error => failAll(jobs, error)),
+    noteProgress: job => this.renew(job),
+    // Behind a slow disk or link, one commit at a time would leave the thread idle.
+    nodeWideMax: () => 1 + Math.floor(this.options.host.delays.shortestWaitMs / negligibleWaitMs),
+  })
+  /** The jobs of running commits that may reach their deadline before the commit ends. */
+  private readonly sharing = new Set<Job>()
+  private readonly parked = new Set<Parked>()
+  /** The batches that need a key which has been locked for longer than their patience. */
+  private readonly lockedOut = new Set<Job>()
+  private readonly slowShards = new Set<number>()
+  private usualCommitMs = 0
 
-  constructor(coordinator: Coordinator, steps: Steps) {
+  constructor(coordinator: Coordinator, steps: Steps, resolver: Scheduler['resolver']) {
     this.coordinator = coordinator
     this.steps = steps
+    this.resolver = resolver
     this.options = steps.options
   }
 
@@ -69,15 +69,23 @@ export class Scheduler {
       this.queue.add(job)
       return
     }
+    batch.mayBeApplied ??= false
     const settle = (outcome: CallOutcome<never>) => {
       batch.mayBeApplied ||= outcome.status === 'applied' || outcome.status === 'unknown'
       job.settle(outcome)
     }
-    // Shards limit the steps of a connection's batch, so it shares no commit with a transaction that a client has asked for.
-    const batchKind = batch.mayBeMerged
-      ? job.batchKind && `${job.batchKind} of a connection ${batch.isStepwise}`
-      : null
-    this.queue.add({ ...job, batchKind, settle } as Job)
+    this.enqueue({ ...job, commitKind: commitKindOf(job, batch), settle } as Job)
+  }
+
+  /** A batch does not join others, or lock anything, for a wait that is already known. */
+  private enqueue(job: Job): void {
+    if (!isOfConnection(job)) this.queue.add(job)
+    else if (this.isLockedOut(job)) this.lockedOut.add(job)
+    else if (!this.park(job, this.slowShards)) this.queue.add(job)
+  }
+
+  private isLockedOut({ locks }: Job): boolean {
+    return this.resolver.isLockedFor(locks, this.patienceMs)
   }
 
   /** Fails the transactions that are out of time. Must be called every few ticks. */
@@ -87,18 +95,40 @@ export class Scheduler {
       if (isOver) this.dequeued(job)
       return isOver
     })
+    for (const job of [...this.lockedOut]) {
+      this.lockedOut.delete(job)
+      if (this.failIfOver(job)) this.dequeued(job)
+      else this.enqueue(job)
+    }
     const nowMs = this.options.clock.now()
-    for (const job of this.members) {
+    for (const each of this.parked) {
+      // As for a write in one shard, only a caller with a short timeout does not wait for as long as the shard is busy.
+      if (this.isPatient(each.job) && each.job.call.signal?.aborted !== true) continue
+      if (nowMs >= each.job.run.deadline || each.job.call.signal?.aborted === true)
+        this.unpark(each, notSent(stalledError([...each.shards][0]!)))
+    }
+    for (const job of this.sharing) {
       if (nowMs < job.run.deadline) continue
-      this.members.delete(job)
+      this.sharing.delete(job)
       const why = 'the transaction did not commit in time'
-      // The batch continues for its other members, and may still apply this one.
+      // The commit continues for the other jobs, and may still apply this one.
       job.settle(
         failureOf(
-          new RoundhouseError(job.batchKind?.startsWith('read') ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why }),
+          new RoundhouseError(job.commitKind?.startsWith('read') ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why }),
         ),
       )
     }
+  }
+
+  private isPatient({ call }: Job): boolean {
+    return isPatient(call.timeoutMs, this.options.timeoutMsMax)
+  }
+
+  /** As in a busy shard, the time behind transactions that make progress does not count. */
+  private renew(job: Job): void {
+    if (!this.isPatient(job)) return
+    const { clock, timeoutMsMax } = this.options
+    job.run.deadline = Math.max(job.run.deadline, clock.now() + Math.min(job.call.timeoutMs, timeoutMsMax))
   }
 
   /** The queue holds a transaction while earlier ones use its keys, as a lock would. */
@@ -107,7 +137,7 @@ export class Scheduler {
     if (nowMs - queuedMs >= 1) call.trace?.add(spanOf('lock', null, queuedMs, nowMs))
   }
 
-  private failIfOver({ call, run, queuedMs, settle }: Job): boolean {
+  private readonly failIfOver = ({ call, run, queuedMs, settle }: Job): boolean => {
     const untilMs = Math.min(run.deadline, queuedMs + (call.startWithinMs ?? Number.POSITIVE_INFINITY))
     if (call.signal?.aborted !== true && this.options.clock.now() < untilMs) return false
     settle(
@@ -118,111 +148,133 @@ export class Scheduler {
     return true
   }
 
-  private async run(queued: readonly Job[]): Promise<void> {
+  /** Resolves with whether anything was applied. */
+  private async run(queued: readonly Job[]): Promise<boolean> {
     for (const job of queued) this.dequeued(job)
-    const jobs = queued.filter(job => !this.failIfOver(job))
-    if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0])
-    // The batch takes the deadline and the session of its most patient member. An earlier deadline would fail the others
-    // with it, and the session of a call that has returned may be acknowledged while the batch still needs it.
+    return await this.commit(queued.filter(job => !this.failIfOver(job)))
+  }
+
+  private async commit(jobs: readonly Job[]): Promise<boolean> {
+    if (jobs.length === 0) return false
+    const { clock, shardCount } = this.options
+    // The commit takes the deadline and the session of its most patient job. An earlier deadline would fail the others
+    // with it, and the session of a call that has returned may be acknowledged while the commit still needs it.
     const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
-    for (const job of jobs) if (job !== owner) this.members.add(job)
-    const running =
-      owner.kind === 'split'
-        ? this.runSplits(jobs as SplitJob[], owner)
-        : this.runProcedures(jobs as ProcedureJob[], owner)
-    const failure = await running.finally(() => {
-      for (const job of jobs) this.members.delete(job)
+    for (const job of jobs) if (job !== owner) this.sharing.add(job)
+    const isNodeWide = jobs.length > 1 && owner.commitKind === nodeWideKind
+    const own = owner.call.batch
+    const batch = own && jobs.length > 1 ? newBatchReport(own) : own
+    const { deadline, trace } = owner.run
+    const scope = { deadline, trace, batch, isNodeWide, patienceMs: this.patienceOf(jobs) }
+    const startedMs = clock.now()
+    const run = { jobs, owner, scope, failIfOver: this.failIfOver }
+    const failure = await runJobs(this.coordinator, run, shardCount()!).finally(() => {
+      for (const job of jobs) this.sharing.delete(job)
     })
-    if (failure === null) return
+    if (scope.patienceMs !== undefined && (failure === null || batch!.late.size > 0))
+      this.usualCommitMs += smoothing * (clock.now() - startedMs - this.usualCommitMs)
+    if (failure === null) return true
+    const rest = jobs.map(job => (job === owner && jobs.length > 1 ? withoutSession(job) : job))
+    return await this.recover(rest, failure, batch)
+  }
+
+  private get patienceMs(): number {
+    const usualMs = Math.max(this.usualCommitMs, this.options.host.delays.shortestWaitMs)
+    return Math.max(patience.leastMs, patience.factor * usualMs)
+  }
+
+  private patienceOf(jobs: readonly Job[]): number | undefined {
+    if (!isOfConnection(jobs[0]!)) return undefined
+    return this.patienceMs * 2 ** Math.min(...jobs.map(({ waits = 0 }) => waits))
+  }
+
+  /** One job must not fail or delay the others, so those that may have caused the failure run without them. */
+  private async recover(
+    jobs: readonly Job[],
+    failure: Failure,
+    batch: BatchReport | undefined,
+  ): Promise<boolean> {
+    const { status, error } = failure
+    const slow = new Set(batch?.late)
+    batch?.late.clear()
+    const isSlow = status === 'notSent' && isError(error, 'STALLED')
+    if (isSlow) slow.add(error.facts.shard)
+    if (status === 'unknown' || (jobs.length === 1 && !isSlow)) {
+      for (const job of jobs) job.settle(failure)
+      return false
+    }
+    const blamed =
+      isSlow || batch === undefined ? [...slow] : [...batch.locked, ...batch.unavailable, ...batch.oversized]
+    const needsBlamed = (job: Job) => blamed.some(shard => job.shards.has(shard))
+    // A script may have used a shard that none of its keys names.
+    const isKnown = jobs.some(needsBlamed)
+    let isApplied = false
     for (const job of jobs) {
-      if (failure.status === 'unknown') job.settle(failure)
-      // Nothing was applied. One member must not fail the others, so each gets its own run.
-      else if (!this.failIfOver(job)) await this.runAlone(job === owner ? withoutSession(job) : job)
+      const waits = (job.waits ?? 0) + 1
+      if (isKnown && !needsBlamed(job)) this.enqueue(job)
+      else if (isSlow && waits > stallsMax) job.settle(failure)
+      else if (isSlow) this.park({ ...apart(job), waits }, slow, !isKnown)
+      else if (job.commitKind === nodeWideKind) this.enqueue(apart(job))
+      else if (!this.failIfOver(job)) isApplied = (await this.commit([job])) || isApplied
+    }
+    return isApplied
+  }
+
+  /** Parks the job until those of the shards that it needs accept writes. Returns false if it needs none. */
+  private park(job: Job, slow: ReadonlySet<number>, needsAll = false): boolean {
+    if (slow.size === 0) return false
+    const shards = new Set([...slow].filter(shard => needsAll || job.shards.has(shard)))
+    if (shards.size === 0) return false
+    this.parked.add({ job, shards, sinceMs: this.options.clock.now() })
+    for (const shard of shards) if (!this.slowShards.has(shard)) void this.awaitShard(shard)
+    return true
+  }
+
+  private async awaitShard(shard: number): Promise<void> {
+    this.slowShards.add(shard)
+    const outcome = await this.steps.awaitWritable(shard)
+    this.slowShards.delete(shard)
+    for (const each of [...this.parked]) {
+      if (!each.shards.delete(shard)) continue
+      if (isOutage(outcome)) each.job.call.batch?.unavailable.add(shard)
+      if (outcome.status !== 'applied') this.unpark(each, notSent(stalledError(shard)))
+      else if (each.shards.size === 0) this.unpark(each, null)
     }
   }
 
-  private async runAlone(job: Job): Promise<void> {
-    const stalled = await this.runUnlessStalled(job, true)
-    if (stalled !== null) void this.runParked(job, stalled).catch(error => failAll([job], error))
-  }
-
-  /** Returns the shard that is stalled, or null if the job is settled. */
-  private async runUnlessStalled(job: Job, mayWait: boolean): Promise<number | null> {
-    const settle = <Result>(outcome: CallOutcome<Result>, done: (outcome: CallOutcome<Result>) => void) => {
-      if (mayWait && outcome.status === 'notSent' && isError(outcome.error, 'STALLED'))
-        return outcome.error.facts.shard
-      done(outcome)
-      return null
-    }
-    return job.kind === 'procedure'
-      ? settle(await this.coordinator.runProcedure(job.run), job.settle)
-      : settle(await this.coordinator.runSplit(job.run), job.settle)
-  }
-
-  /** As for a write in one shard, the time behind a long job does not count toward the deadline. */
-  private async runParked(job: Job, first: number): Promise<void> {
-    const { clock } = this.options
-    const leftMs = job.run.deadline - clock.now()
-    for (let waits = 1, stalled: number | null = first; stalled !== null; waits++) {
-      const waited = await this.steps.awaitWritable(stalled, job.call)
-      if (waited.status !== 'applied') return job.settle(notSent(stalledError(stalled)))
-      const resumed = { ...job, run: { ...job.run, deadline: clock.now() + leftMs } } as Job
-      if (this.failIfOver(resumed)) return
-      stalled = await this.runUnlessStalled(resumed, waits < stallsMax)
-    }
-  }
-
-  /** Commits the transactions as one. They take effect in order, at the same instant. */
-  private async runSplits(jobs: readonly SplitJob[], owner: SplitJob): Promise<Failure | null> {
-    const statements = jobs.flatMap(({ run }) => run.split.statements)
-    const split = new Split(statements, this.options.shardCount()!)
-    const trace = traceOf(jobs)
-    const outcome = await this.coordinator.runSplit({
-      ...owner.run,
-      split,
-      isIndependent: true,
-      takes: true,
-      trace,
-    })
-    if (outcome.status !== 'applied') return outcome
-    const { result } = outcome
-    const left = result.replies && [...result.replies]
-    for (const job of jobs)
-      job.settle(applied({ ...result, replies: left?.splice(0, job.run.split.statements.length) ?? null }))
-    return null
-  }
-
-  private async runProcedures(jobs: readonly ProcedureJob[], owner: ProcedureJob): Promise<Failure | null> {
-    const procedure: Procedure = async trial => {
-      const replies: Reply[] = []
-      // All earlier attempts were aborted, so a member that is left out has definitely not been applied.
-      for (const job of jobs) replies.push(this.failIfOver(job) ? nil : await job.run.procedure(trial))
-      return atomicReply(replies)
-    }
-    const { keys = [] } = jobs[0]!.run
-    const outcome = await this.coordinator.runProcedure({
-      procedure,
-      keys,
-      retried: null,
-      deadline: owner.run.deadline,
-      trace: traceOf(jobs),
-      batch: owner.run.batch,
-    })
-    if (outcome.status !== 'applied') return outcome
-    const { result } = outcome
-    for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.settle(applied({ ...result, reply }))
-    return null
+  /** The time behind a slow shard does not count toward the deadline of a patient caller. */
+  private unpark(parked: Parked, failure: Failure | null): void {
+    const { job, sinceMs } = parked
+    this.parked.delete(parked)
+    const nowMs = this.options.clock.now()
+    job.call.trace?.add(spanOf('lock', null, sinceMs, nowMs))
+    if (this.isPatient(job)) job.run.deadline += nowMs - sinceMs
+    if (failure === null) this.enqueue(job)
+    else job.settle(failure)
   }
 }
 
-const traceOf = (jobs: readonly Job[]) => new SharedTrace(jobs.map(({ call }) => call.trace))
+/** Whether the job is a batch that this node has formed. A client forms its own under a session, and keeps its own time. */
+const isOfConnection = ({ call }: Job) => call.batch !== undefined && call.isSessionOwn === true
 
-/** The job's session may have stored the rejection of its batch. */
+/** Shards limit the steps of a batch, so it shares no commit with a transaction that a client has asked for. */
+function commitKindOf({ commitKind }: Job, { mayBeMerged, isStepwise }: BatchReport): string | null {
+  if (!mayBeMerged || commitKind === null) return null
+  return commitKind === 'write' && isStepwise ? nodeWideKind : `${commitKind} of a connection ${isStepwise}`
+}
+
+/** The job then shares a commit only with those that have waited for the same keys. */
+function apart(job: Job): Job {
+  return job.commitKind === nodeWideKind ? { ...job, commitKind: 'apart' } : job
+}
+
+/** The job's session may have stored the rejection of the shared commit. */
 function withoutSession(job: Job): Job {
   return job.kind === 'split' ? { ...job, run: { ...job.run, session: null } } : job
 }
 
 /** Only a bug gets here. The queue must still release the keys. */
-function failAll(jobs: readonly Job[], error: Error): void {
+function failAll(jobs: readonly Job[], error: Error): false {
   for (const { settle } of jobs) settle(failureOf(error, false))
+  return false
 }

@@ -1,7 +1,6 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -85,8 +84,12 @@ export interface StepScope {
   deadline: number
   /** Returns the deadline of a call that has just made progress. It is in the past if the caller would rather fail. */
   readonly renewedDeadline?: (() => number) | undefined
-  readonly trace?: Trace | undefined
+  trace?: Trace | undefined
   readonly batch?: BatchReport | undefined
+  /** How long an attempt waits for a shard to prepare, before it releases its locks in the others (scheduler.ts). */
+  readonly patienceMs?: number | undefined
+  /** It has the batches of connections that may have no key in common, and so must not wait for one of those keys for long. */
+  readonly isNodeWide?: boolean
 }
 
 const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
@@ -96,7 +99,7 @@ const drainPollMs = 10
 /** Checking a request of this size takes a few milliseconds. */
 const unpausedBytesMax = 64 * 1024
 
-const isOutage = (outcome: CallOutcome) =>
+export const isOutage = (outcome: CallOutcome) =>
   outcome.status === 'unknown' ||
   (outcome.status === 'notSent' && (isWithoutLeader(outcome) || hasCode(outcome.error, 'NO_LEADER')))
 
@@ -141,13 +144,14 @@ export class Steps {
     const timeoutMs = Math.max(1, scope.deadline - clock.now())
     const { batch } = scope
     const hasPiece = command === prepare || command === commit || command === readPiece
-    if (batch !== undefined && hasPiece && this.level >= featureLevels.batchSteps) markAsOfBatch(args)
+    if (batch !== undefined && hasPiece) markAsOfBatch(args)
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session, scope.trace)
     return this.shards.call({ shard, command, args }, call).then(outcome => {
       this.inFlight--
       if (batch !== undefined && timeoutMs >= conclusiveMsMin && isOutage(outcome))
         batch.unavailable.add(shard)
+      if (outcome.status === 'notSent' && hasCode(outcome.error, 'OVERLOADED')) batch?.oversized.add(shard)
       // The step itself has not timed out there, and would otherwise leave the next one no time.
       if (outcome.status === 'applied' && isPatient(timeoutMs, timeoutMsMax) && this.shards.busy.has(shard))
         scope.deadline = Math.max(scope.deadline, clock.now() + timeoutMs)
@@ -157,14 +161,11 @@ export class Steps {
     })
   }
 
-  /** Waits until a stalled shard accepts writes again, as long as one of the caller's own writes would. */
-  awaitWritable(shard: number, { timeoutMs, signal, trace }: Call): Promise<CallOutcome> {
-    // This write changes nothing.
-    const args = encodeIds([])
-    const call = plainCall(forget.name, args, timeoutMs, null, trace)
+  /** Waits until a slow shard accepts writes again, as long as a client's write would. This write changes nothing. */
+  awaitWritable(shard: number): Promise<CallOutcome> {
     return this.shards.call(
-      { shard, command: forget, args },
-      signal === undefined ? call : { ...call, signal },
+      { shard, command: forget, args: encodeIds([]) },
+      plainCall(forget.name, [], this.options.timeoutMsMax),
     )
   }
 

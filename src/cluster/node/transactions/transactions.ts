@@ -1,13 +1,15 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { LimitError, RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { mapWithPauses, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import { prices } from '../../../base/lib/prices.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { atomicReply, atomicReplyWithPauses } from '../../../core/commands/server/atomic.ts'
-import { rejectionIn } from '../../../core/commands/server/exec.ts'
+import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
+import { notStepwise, writesKeyTwice } from '../../../core/commands/server/stepwise.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { destinationOf } from '../../../core/commands/shared/scratch.ts'
@@ -30,7 +32,7 @@ import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
 import { type StepScope, Steps, type TransactionOptions } from './steps.ts'
-import type { Procedure } from './trial/ports.ts'
+import type { Procedure, Trial } from './trial/ports.ts'
 import { extendDeadline } from './width.ts'
 
 export interface Interaction {
@@ -41,7 +43,7 @@ export interface Interaction {
   /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
   readonly primaryShard: number
   readonly procedure: Procedure
-  /** The procedure checks guards, which cannot see the writes of other members of a batch. */
+  /** The procedure checks guards, which cannot see the writes of others in a shared commit. */
   readonly isGuarded?: boolean
 }
 
@@ -72,8 +74,12 @@ export class Transactions {
     this.finisher = new Finisher(this.steps, shards.gate)
     shards.gate.finishes = this.finisher
     this.coordinator = new Coordinator(this.steps, this.finisher)
-    this.scheduler = new Scheduler(this.coordinator, this.steps)
     this.resolver = new Resolver(this.steps, shards.gate)
+    this.scheduler = new Scheduler(this.coordinator, this.steps, this.resolver)
+    options.peers.onRefused(node => {
+      this.finisher.noteRefused(node)
+      this.resolver.reviewSoon()
+    })
   }
 
   stats(): Record<string, number> {
@@ -187,7 +193,7 @@ export class Transactions {
     const { statements } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
-    // A node of 0.13.0 that gets the retry of an MSET or DEL would apply it again, shard by shard, if the reply were not stored.
+    // The retry of an MSET or DEL must get the reply that it would get in one shard.
     // The commands of a batch would not lose their replies at a change of leader if they ran alone.
     const takes =
       call.batch !== undefined ||
@@ -203,11 +209,12 @@ export class Transactions {
       renewedDeadline: this.renewalOf(call),
       trace: call.trace,
       batch: call.batch,
+      steps: call.batch?.steps,
     }
     const mayFail =
       statements.some(statement => statement.command.isGuard === true) ||
       (!isIndependent && command.operations)
-    const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
+    const commitKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
     const { operations, bytes } = sizeOf(statements, call)
     const read = isRead ? await this.coordinator.readSplit(run) : null
     if (read !== null) return read
@@ -226,7 +233,8 @@ export class Transactions {
         run,
         locks,
         isSolitary,
-        batchKind: mayFail ? null : batchKind,
+        shards: split.pieces,
+        commitKind: mayFail || isSolitary ? null : commitKind,
         call,
         queuedMs: this.options.clock.now(),
         settle,
@@ -245,7 +253,10 @@ export class Transactions {
     const operations = operationsOf(statements)
     const transaction = command.operations === undefined ? null : command
     const procedure = withSizeCheck(this.options, operations, trial =>
-      runStatements(transaction, operations, each => trial.callWithPauses(each.command, each.args)),
+      runStatements(transaction, operations, (each, position) => {
+        startStep(trial, call, position)
+        return trial.callWithPauses(each.command, each.args)
+      }),
     )
     const isGuarded = statements.some(statement => statement.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
@@ -271,9 +282,14 @@ export class Transactions {
     deadline: number,
     statements: readonly Statement[] | null,
   ): Promise<CallResult> {
+    // Below this level, watches see only the final rows of a trial. The client divides such a batch.
+    if (call.batch?.isStepwise === true && this.steps.level < featureLevels.stepRevisions)
+      if (writesKeyTwice(exec.operations!(call.args), this.options.commands))
+        return Promise.reject(notStepwise())
     const { operations, bytes } = sizeOf(statements ?? [], call)
     const { procedure, primary, keys = [] } = run
     const session = retriedSessionOf(call)
+    const shardCount = this.options.shardCount()!
     return new Promise((resolve, reject) =>
       this.scheduler.add({
         kind: 'procedure',
@@ -286,7 +302,8 @@ export class Transactions {
           batch: call.batch,
         },
         locks,
-        batchKind: statements !== null && session === null ? 'procedure' : null,
+        shards: new Set([...locks.keys()].map(key => shardOfSlot(slotOf(fromLatin1(key)), shardCount))),
+        commitKind: statements !== null && session === null ? 'procedure' : null,
         operations: operations + operationsPerProcedure,
         bytes,
         call,
@@ -301,11 +318,11 @@ export class Transactions {
 export async function runStatements<Each extends Operation>(
   transaction: Command | null,
   statements: readonly Each[],
-  run: (statement: Each) => Reply | Promise<Reply>,
+  run: (statement: Each, position: number) => Reply | Promise<Reply>,
 ): Promise<Reply> {
   const replies: Reply[] = []
   for (const [position, statement] of statements.entries()) {
-    const reply = await run(statement)
+    const reply = await run(statement, position)
     if (transaction?.isIndependent === true) checkNoLimitError(reply)
     else orThrow(reply)
     if (transaction?.isIndependent !== true && statements.length > 1)
@@ -313,6 +330,12 @@ export async function runStatements<Each extends Operation>(
     replies.push(reply)
   }
   return transaction === null ? replies[0]! : atomicReply(replies)
+}
+
+/** Must be called before each statement of a procedure. In a stepwise batch, the first statement of a call starts its step. */
+export function startStep(trial: Trial, { batch }: Call, position: number): void {
+  if (batch?.isStepwise !== true || trial.level < featureLevels.stepRevisions) return
+  if (batch.steps === undefined || batch.steps[position] !== batch.steps[position - 1]) trial.startStep()
 }
 
 /** Each piece must fit in one entry. */

@@ -1,19 +1,11 @@
-import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Flushes } from '../../keyspace/flushes.ts'
 import { databaseOfRow } from '../../keyspace/rows/database-rows.ts'
 import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { systemRows } from '../../keyspace/rows/rows.ts'
-import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
+import { type ChangeRing, changeLimits, type RowChange } from '../../keyspace/watch/changes.ts'
 import type { Step } from '../machine/key-events.ts'
 import { isGeoObjectRow, isKeyHeader } from './changes.ts'
-
-interface RowChange {
-  readonly row: string
-  readonly value: RowValue | null
-  readonly old: Bytes | undefined
-  readonly events: string
-}
 
 /** Holds the changed keys and geo objects of a write back until all of it is applied, so that no watch reads a part. */
 export class WatchedChanges {
@@ -62,13 +54,20 @@ export class WatchedChanges {
       if (earlier !== undefined) return earlier === null ? undefined : bytesOf(earlier, true)
       return this.flushes.hides(this.base, row) ? undefined : this.base.get(row, true)
     }
-    return steps.map(({ row, header, events }) => {
+    return steps.map(({ revision, row, header, events }) => {
       const old = header === null ? oldOf(row) : undefined
       latest.set(row, header)
-      return { row, value: header, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) }
+      return {
+        revision,
+        row,
+        value: header,
+        events,
+        old: old && Uint8Array.from(old.subarray(0, oldBytesMax)),
+      }
     })
   }
 
+  /** `revision` is the last one of the write. */
   record(revision: number, timeMs: number): void {
     this.keys?.record(revision, timeMs)
     this.geoObjects?.record(revision, timeMs)
@@ -81,9 +80,6 @@ class HeldChanges {
   /** The changes by database, and the databases that have too many. */
   private readonly counts = new Map<number, number>()
   private readonly overfull = new Set<number>()
-  private current: RowChange | null = null
-  /** Describes the current change to the ring. */
-  private readonly source = { of: () => this.current!.events, get: () => this.current!.old }
 
   constructor(ring: ChangeRing) {
     this.ring = ring
@@ -108,18 +104,14 @@ class HeldChanges {
     this.changes = []
     this.counts.clear()
     this.overfull.clear()
-    this.current = null
   }
 
   record(revision: number, timeMs: number): void {
     const { ring } = this
     if (this.changes.length === 0) return
-    ring.startOperation(revision, timeMs, false, this.source)
+    ring.startOperation(revision, timeMs, false)
     for (const database of this.overfull) ring.noteGap(database, revision)
-    for (const change of this.changes) {
-      this.current = change
-      if (!this.omits(change.row)) ring.note(change.row, change.value, this.source)
-    }
+    for (const change of this.changes) if (!this.omits(change.row)) ring.noteStep(change)
     this.clear()
   }
 }

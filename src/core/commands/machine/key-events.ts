@@ -1,4 +1,6 @@
+import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { rowInDatabase } from '../../keyspace/rows/database-rows.ts'
 import type { RowValue } from '../../keyspace/rows/long-row.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
@@ -10,8 +12,9 @@ import { sweep } from '../server/sweep.ts'
 /** Arrays that grew beyond this length are released before the next entry. */
 const retainedMax = 64
 
-/** What one command of a stepwise batch has left of a key. A null header is a deletion. */
+/** What one call of a stepwise batch has left of a key. A null header is a deletion. */
 export interface Step {
+  readonly revision: number
   readonly row: string
   readonly header: RowValue | null
   readonly events: string
@@ -35,6 +38,15 @@ export class KeyEvents implements EventSource {
   steps: Step[] | null = null
   /** The changes before this index are in `steps`. */
   private stepped = 0
+  /** Where the current step starts in `steps`, and the positions of its rows once it has several. */
+  private stepStart = 0
+  private stepPositions: Map<string, number> | null = null
+  private readonly isOfEntries: boolean
+
+  /** Only the state machine's own events give steps revisions. A leader that computes effects leaves that to their entry. */
+  constructor(isOfEntries = false) {
+    this.isOfEntries = isOfEntries
+  }
 
   start(): void {
     if (this.count > retainedMax) {
@@ -77,26 +89,32 @@ export class KeyEvents implements EventSource {
     this.count = this.operationStart = retained
   }
 
-  /** Retains the headers that the last operation has written, which later ones may replace. Must follow `applied`. */
-  endStep(rows: Overlay): void {
+  /** Called before the first write of each call of a stepwise batch. `level` is that of the entry or piece. */
+  startStep(keyspace: Keyspace, level: number): void {
+    // A compare-and-set with the revision of one step must not match the value of a later one.
+    if (this.steps !== null && this.isOfEntries && level >= featureLevels.stepRevisions)
+      keyspace.nextRevision()
     this.steps ??= []
-    const { steps } = this
-    // A key that has expired and is written again, or that the operation names twice, is one change.
-    const positions = this.count - this.stepped > 1 ? new Map<string, number>() : null
-    for (let i = this.stepped; i < this.count; i++) {
-      const [row, events] = [this.rows[i]!, this.events[i]!]
+    this.stepStart = this.steps.length
+    this.stepPositions = null
+  }
+
+  /** Retains the headers that the last operation has written, which later steps may replace. Must follow `applied`. */
+  addToStep(rows: Overlay, revision: number): void {
+    const { steps, stepStart } = this
+    if (steps === null) return
+    for (; this.stepped < this.count; this.stepped++) {
+      const [row, events] = [this.rows[this.stepped]!, this.events[this.stepped]!]
       const header = rows.buffered(row)
       if (header === undefined) continue
-      const position = positions?.get(row) ?? steps.length
+      // A key that has expired and is written again, or that the step writes twice, is one change.
+      if (steps.length > stepStart) this.stepPositions ??= new Map([[steps[stepStart]!.row, stepStart]])
+      const position = this.stepPositions?.get(row) ?? steps.length
       const earlier = steps[position]?.events
-      steps[position] = {
-        row,
-        header,
-        events: earlier === undefined ? events : `${earlier} ${events}`.trim(),
-      }
-      positions?.set(row, position)
+      const all = earlier && events ? `${earlier} ${events}` : earlier || events
+      steps[position] = { revision, row, header, events: all }
+      this.stepPositions?.set(row, position)
     }
-    this.stepped = this.count
   }
 
   /** The number of changes before the current operation. */

@@ -111,7 +111,7 @@ export class StateMachine {
   private readonly rows: Overlay
   /** Records key changes for watches, if not null. */
   private readonly changes: ChangeRing | null
-  private readonly events = new KeyEvents()
+  private readonly events = new KeyEvents(true)
   private readonly operations: OperationRunner
   private readonly effects: EffectsApplier
   private progress: Progress = none
@@ -489,7 +489,7 @@ export class StateMachine {
       if (steps === null) this.watched.add(row, value, this.events.of(row))
     }, transactionLimits.incrementItemsMax)
     yield* this.locks.noteIncrementally(commit)
-    this.watched.record(revision, nowMs)
+    this.watched.record(this.keyspace.revision, nowMs)
     this.clockMs = nowMs
     this.endEntry(index, 0)
     return [applied]
@@ -544,9 +544,7 @@ export class StateMachine {
     if (this.operations.gate.isHeld && !isSweep)
       for (const ring of [this.changes, this.movements]) ring?.withhold()
     const { steps } = this.events
-    if (steps !== null)
-      for (const change of this.watched.changesOf(steps))
-        this.changes?.noteStep(change.row, change.value, change.events, change.old)
+    if (steps !== null) for (const change of this.watched.changesOf(steps)) this.changes?.noteStep(change)
     const { rowsWritten } = this
     this.rows.commit(this.beforeCommit)
     // Otherwise sweeps would cause further sweeps.

@@ -19,7 +19,7 @@ import type { EntryResult } from '../shared/entry-result.ts'
 import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import { localRecordsOf } from '../streams/records-reply.ts'
 import type { Participant } from '../transactions/participant.ts'
-import { isContention, isRejection } from '../transactions/piece.ts'
+import { isContention, isRejection, isWriting } from '../transactions/piece.ts'
 import type { Operation } from './envelope.ts'
 import { HoldGate } from './hold-gate.ts'
 import { InnerCalls, Withdrawal } from './inner-calls.ts'
@@ -87,12 +87,13 @@ export class OperationRunner {
         // Steps of transactions and background work have limits of their own, and some of them must not fail.
         const isOfClient = command.isInternal !== true || command.isRouted === true
         this.rows.limit = isOfClient ? keyspace.keys : null
+        if (isStepwise && isWriting(command)) this.events.startStep(keyspace, keyspace.level)
         const reply = isIndependent
           ? this.runAlone(keyspace, command, operations[i]!.args)
           : command.run(keyspace, operations[i]!.args, this.inner)
         this.participant.checkUnlocked()
         this.events.applied(command, operations[i]!.args)
-        if (isStepwise) this.events.endStep(this.rows)
+        if (isStepwise) this.events.addToStep(this.rows, keyspace.revision)
         // In a multi-operation entry, an unmet condition aborts the other operations.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
         if (commands.length > 1 && isUnmet && !isIndependent)
@@ -123,7 +124,8 @@ export class OperationRunner {
     } finally {
       this.inner.budget = this.rows.limit = null
     }
-    return { kind: 'replies', replies, revision, isDuplicate: false }
+    const last = this.events.steps === null ? revision : keyspace.revision
+    return { kind: 'replies', replies, revision: last, isDuplicate: false }
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
- * A watch sees a transaction as one change of each key. The commands of a pipeline are not meant as one, so their batch is *stepwise*:
- * each command's changes are recorded separately (machine/key-events.ts). That needs the commands themselves in the log. A batch that
- * the leader computes, or that runs as a trial, has only its final rows there, and so must not write a key twice.
+ * A watch sees a transaction as one change of each key. The calls of a pipeline are not meant as one, so their batch is *stepwise*:
+ * each call is a *step,* whose changes are recorded separately and have their own revision (machine/key-events.ts). That needs the
+ * commands themselves in the log. A batch that one leader computes has only its final rows there, and so must not write a key twice.
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'

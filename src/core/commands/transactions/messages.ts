@@ -49,6 +49,8 @@ export interface Prepare extends PieceRequest {
   /** Only in a parallel commit. See `PreparedPiece.shards` and `Commit.expected`. */
   readonly shards?: readonly number[]
   readonly expected?: Bytes
+  /** Only in a parallel commit, from level 15, and not at its primary shard. See `withdrawals`. */
+  readonly mayBeWithdrawn?: boolean
   /**
    * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
    * applied here, nothing is prepared and the response has revision 0.
@@ -99,7 +101,7 @@ export const standings = [
 const sessionIdBytes = 16
 
 /** `isOfBatch` is only for the leader (cluster/shard/writes/brief-steps.ts). Applying a request ignores it. */
-const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8, isOfBatch: 16 } as const
+const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8, isOfBatch: 16, mayBeWithdrawn: 32 } as const
 
 /** Reads one flag of an encoded request. */
 export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits): boolean {
@@ -120,14 +122,15 @@ export const hasDraws = (args: readonly Bytes[]): boolean => (workFlagsOf(args) 
 /** Whether it may take long, however small it is. */
 export const mayBeLong = (args: readonly Bytes[]): boolean => workFlagsOf(args) !== 0
 
-function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): ByteWriter {
+function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest, ownFlags = 0): ByteWriter {
   const writer = new ByteWriter()
   writer.latin1(id)
   writer.byte(
     (mayWait ? flagBits.mayWait : 0) |
       (isDry ? flagBits.isDry : 0) |
       (frees ? flagBits.frees : 0) |
-      (takes ? flagBits.takes : 0),
+      (takes ? flagBits.takes : 0) |
+      ownFlags,
   )
   writePiece(writer, piece)
   return writer
@@ -160,7 +163,7 @@ export function decode<Request>(args: readonly Bytes[], read: (reader: ByteReade
 }
 
 export function encodePrepare(request: Prepare): Bytes[] {
-  const writer = writerOf(request)
+  const writer = writerOf(request, request.mayBeWithdrawn === true ? flagBits.mayBeWithdrawn : 0)
   writer.varint(request.primaryShard)
   writer.varint(request.step)
   writeLocks(writer, request.locks)
@@ -185,7 +188,22 @@ export function decodePrepare(args: readonly Bytes[]): Prepare {
     const expected = isParallel ? reader.sized() : emptyBytes
     const unless =
       isParallel || reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() }
-    return { id, mayWait, isDry, frees, takes, piece, primaryShard, step, locks, shards, expected, unless }
+    const mayBeWithdrawn = isParallel && hasFlag(args, 'mayBeWithdrawn')
+    return {
+      id,
+      mayWait,
+      isDry,
+      frees,
+      takes,
+      piece,
+      primaryShard,
+      step,
+      locks,
+      shards,
+      expected,
+      mayBeWithdrawn,
+      unless,
+    }
   })
 }
 

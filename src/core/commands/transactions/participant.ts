@@ -14,6 +14,7 @@ import { Locks } from '../../keyspace/transactions/locks.ts'
 import {
   aborted,
   deadlineOf,
+  decodePrepared,
   encodeOutcome,
   encodePrepared,
   type KeyLocks,
@@ -22,6 +23,7 @@ import {
   outcomeIn,
   pieceSteps,
   transactionArena,
+  withdrawals,
   withoutLocks,
   writeShards,
 } from '../../keyspace/transactions/rows.ts'
@@ -81,7 +83,8 @@ const preparedCode = prefixes.prepared.charCodeAt(0)
  * - FINISH applies a stored piece, or drops it, and releases its locks.
  *
  * RESOLVE asks a shard for the outcome, and records an abort if it has none and lacks its piece. DECIDE records what all shards of a
- * parallel commit have responded. Any node can therefore end a transaction, and the coordinator has no state that matters.
+ * parallel commit have responded. Any node can therefore end a transaction, and the coordinator has no state that matters. The
+ * coordinator can also *withdraw* a parallel commit: DECIDE records its abort at any shard that RESOLVE has not asked yet.
  *
  * Invariant: from PREPARE to FINISH, nothing changes a locked key and no linearizable read sees an exclusively locked
  * one. The whole transaction therefore appears to happen at its commit point.
@@ -180,9 +183,10 @@ export class Participant {
     const { revision } = this.keyspace
     const writes = isDry ? emptyBytes : this.writesOf(piece)
     if (writes.length >= transactionLimits.largePieceBytes) yield
+    const withdrawal = request.mayBeWithdrawn === true ? withdrawals.open : withdrawals.none
     this.rows.put(
       prefixes.prepared + id,
-      encodePrepared({ primaryShard, revision, step, shards, locks, writes }),
+      encodePrepared({ primaryShard, revision, step, shards, withdrawal, locks, writes }),
     )
     return responseOf([revision], replies)
   }
@@ -239,7 +243,9 @@ export class Participant {
     if (known !== undefined) return respond('decided', known)
     const held = this.locks.holders.get(id)
     const isParallel = held?.step === pieceSteps.parallel
-    if (isParallel && proposed === null) {
+    if (isParallel && (proposed === null || held.withdrawal === withdrawals.closed)) {
+      // Recovery may commit on the strength of this response, so the coordinator must not withdraw the piece afterward.
+      if (held.withdrawal === withdrawals.open) this.closeWithdrawal(id)
       const writer = new ByteWriter()
       writer.varint(held.revision)
       writeShards(writer, held.shards)
@@ -250,6 +256,14 @@ export class Participant {
     // Recording an abort keeps a slow coordinator from committing after a participant has dropped its piece.
     this.rows.put(row, outcome)
     return respond('decided', outcome)
+  }
+
+  private closeWithdrawal(id: string): void {
+    const row = prefixes.prepared + id
+    this.rows.put(
+      row,
+      encodePrepared({ ...decodePrepared(this.rows.get(row)!), withdrawal: withdrawals.closed }),
+    )
   }
 
   /** The caller has checked that no participant still needs these outcomes. */

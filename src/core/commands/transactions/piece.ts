@@ -34,11 +34,11 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *
  * ```
  *  varint time · varint seed · flags(1) · [varint level] · [from level 11: varint MiB] · varint count ·
- *  each: varint position · sized command · varint count · each argument sized · [varint count · each drawn name sized]
+ *  each: varint position · [varint step] · sized command · varint count · each argument sized · [varint count · each drawn name sized]
  *
  *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial;
  *         bit 3: it has draws, and each operation has a list of names; bit 4 (from level 12): it has a command with `slices`;
- *         bit 5 (from level 14): stepwise
+ *         bit 5 (from level 14): stepwise; bit 6 (from level 15): each operation has a step
  * ```
  */
 export interface Piece {
@@ -53,7 +53,7 @@ export interface Piece {
   readonly isIndependent: boolean
   /** The piece repeats a trial, whose body has seen the error of each limit and has decided what it means. */
   readonly isTried?: boolean
-  /** Watches see the changes of each operation separately (server/stepwise.ts). */
+  /** Each step is a change of its own, with its own revision (server/stepwise.ts). */
   readonly isStepwise?: boolean
   readonly operations: readonly PieceOperation[]
 }
@@ -62,6 +62,8 @@ export interface Piece {
 export interface PieceOperation extends Operation {
   /** The operation's index in the whole transaction. */
   readonly position: number
+  /** In a stepwise piece, the call that it belongs to. Absent if each operation is a call. */
+  readonly step?: number | undefined
   /** Set on every draw: the row names that one replica has sampled for it (node/transactions/draws.ts), if it needs any. */
   readonly drawn?: readonly string[]
 }
@@ -90,6 +92,7 @@ const flagIndependent = 1
 const flagLevel = 2
 const flagTried = 4
 const flagStepwise = 32
+const flagSteps = 64
 
 export function writePiece(
   writer: ByteWriter,
@@ -102,14 +105,15 @@ export function writePiece(
   const isSliced =
     level >= featureLevels.elementSlices && operations.some(({ command }) => slicedNames.test(command))
   const workFlags = (hasNames ? flagDrawn : 0) | (isSliced ? flagSliced : 0)
-  writer.byte(
-    (isIndependent ? flagIndependent : 0) | (isStepwise === true ? flagStepwise : 0) | levelFlags | workFlags,
-  )
+  const hasSteps = operations[0]?.step !== undefined
+  const stepFlags = (isStepwise === true ? flagStepwise : 0) | (hasSteps ? flagSteps : 0)
+  writer.byte((isIndependent ? flagIndependent : 0) | stepFlags | levelFlags | workFlags)
   if (levelFlags !== 0) writer.varint(level)
   if (level >= featureLevels.writeMemory) writer.varint(writeMebibytes)
   writer.varint(operations.length)
-  for (const { position, command, args, drawn } of operations) {
+  for (const { position, step, command, args, drawn } of operations) {
     writer.varint(position)
+    if (hasSteps) writer.varint(step!)
     writer.sizedLatin1(command)
     writer.varint(args.length)
     for (const arg of args) writer.sized(arg)
@@ -139,13 +143,12 @@ export function readPiece(reader: ByteReader): Piece {
   const operations = new Array<PieceOperation>(reader.count())
   for (let at = 0; at < operations.length; at++) {
     const position = reader.varint()
+    const step = (flags & flagSteps) === 0 ? undefined : reader.varint()
     const command = reader.name()
     const args = new Array<Bytes>(reader.count())
     for (let i = 0; i < args.length; i++) args[i] = reader.sized()
-    operations[at] =
-      (flags & flagDrawn) === 0
-        ? { position, command, args }
-        : { position, command, args, drawn: readNames(reader) }
+    const operation = step === undefined ? { position, command, args } : { position, step, command, args }
+    operations[at] = (flags & flagDrawn) === 0 ? operation : { ...operation, drawn: readNames(reader) }
   }
   const isIndependent = (flags & flagIndependent) !== 0
   return {
@@ -251,6 +254,8 @@ export class PieceRunner {
   /** The piece has passed the limit on its size when it was prepared, and must not fail now. */
   isCommitted = false
   private incrementArguments = 0
+  /** The step of the last write. */
+  private step: number | null = null
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
@@ -376,6 +381,11 @@ export class PieceRunner {
       keys.expiryObserver = null
       keys.onAccess = onAccess
     }
+    const step = operation.step ?? operation.position
+    if (piece.isStepwise === true && isExclusive && step !== this.step) {
+      this.step = step
+      this.events?.startStep(this.keyspace, piece.level)
+    }
     const savepoint = this.rows.savepoint()
     enter()
     try {
@@ -393,7 +403,7 @@ export class PieceRunner {
       const reply = next?.value ?? command.run(this.keyspace, args)
       if (!piece.isIndependent) checkCondition(reply, operation)
       this.events?.applied(command, args)
-      if (piece.isStepwise === true) this.events?.endStep(this.rows)
+      if (piece.isStepwise === true) this.events?.addToStep(this.rows, this.keyspace.revision)
       return reply
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error

@@ -141,7 +141,7 @@ export class Locks {
 
   private hold(
     id: string,
-    { primaryShard, revision, step, shards, writes }: Omit<PreparedPiece, 'locks'>,
+    { primaryShard, revision, step, shards, withdrawal, writes }: Omit<PreparedPiece, 'locks'>,
     locks: KeyLocks,
   ): void {
     const mayBeLong = workFlagsAt(writes, 0) !== 0
@@ -150,6 +150,7 @@ export class Locks {
       revision,
       step,
       shards,
+      withdrawal,
       locks,
       writeBytes: writes.length,
       mayBeLong,

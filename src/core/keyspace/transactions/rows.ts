@@ -9,12 +9,13 @@ import { endOf, prefixes, readCount, systemRows } from '../rows/rows.ts'
  * The rows of transactions across shards (commands/transactions/participant.ts has the protocol).
  *
  * ```
- *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes · [shards]
+ *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes · [shards] · [withdrawal(1)]
  *  'u' id(16)      the outcome: committed(1) · varint count · each: varint shard · varint revision
  *  'c' transacted  the revision of the last entry that applied a piece with writes (8)
  *
  *  locks           varint count · each: exclusive(1) · sized key
  *  shards          only in step 2 (from level 14): varint count · each: varint shard
+ *  withdrawal      only in step 2 (from level 15): one of `withdrawals` other than 0
  * ```
  *
  * An ID is a latin1 string of 16 characters. It starts with the transaction's deadline in ms since 1970 (six bytes,
@@ -41,6 +42,14 @@ export const pieceSteps = {
   parallel: 2,
 } as const
 
+/** Whether the coordinator of a parallel commit can still abort it at the shard of a piece, without the primary shard. */
+export const withdrawals = {
+  none: 0,
+  open: 1,
+  /** Recovery has counted the piece, and may therefore commit the transaction. */
+  closed: 2,
+} as const
+
 export const noShards: readonly number[] = []
 
 export interface PreparedPiece {
@@ -52,6 +61,8 @@ export interface PreparedPiece {
   readonly step: number
   /** At the primary shard of a parallel commit, the other shards with pieces. Otherwise empty. */
   readonly shards: readonly number[]
+  /** One of `withdrawals`. */
+  readonly withdrawal: number
   readonly locks: KeyLocks
   /** The encoded operations that a commit applies (commands/transactions/piece.ts). Empty if there are none. */
   readonly writes: Bytes
@@ -76,9 +87,10 @@ export function encodePrepared({
   revision,
   step,
   shards = noShards,
+  withdrawal = withdrawals.none,
   locks,
   writes,
-}: Omit<PreparedPiece, 'shards'> & Partial<PreparedPiece>): Bytes {
+}: Omit<PreparedPiece, 'shards' | 'withdrawal'> & Partial<PreparedPiece>): Bytes {
   const writer = new ByteWriter()
   writer.varint(primaryShard)
   writer.varint(revision)
@@ -86,6 +98,7 @@ export function encodePrepared({
   writeLocks(writer, locks)
   writer.sized(writes)
   if (step === pieceSteps.parallel) writeShards(writer, shards)
+  if (withdrawal !== withdrawals.none) writer.byte(withdrawal)
   return writer.finish(transactionArena)
 }
 
@@ -98,6 +111,7 @@ export function decodePrepared(bytes: Bytes): PreparedPiece {
     locks: readLocks(reader),
     writes: reader.sized(),
     shards: reader.isAtEnd ? noShards : readShards(reader),
+    withdrawal: reader.isAtEnd ? withdrawals.none : reader.byte(),
   }
 }
 
@@ -110,7 +124,9 @@ export function withoutLocks(prepared: Bytes): Omit<PreparedPiece, 'locks'> {
     reader.skip(reader.varint())
   }
   const writes = reader.sized()
-  return { primaryShard, revision, step, writes, shards: reader.isAtEnd ? noShards : readShards(reader) }
+  const shards = reader.isAtEnd ? noShards : readShards(reader)
+  const withdrawal = reader.isAtEnd ? withdrawals.none : reader.byte()
+  return { primaryShard, revision, step, writes, shards, withdrawal }
 }
 
 /** Decodes the locks of a piece one by one. */

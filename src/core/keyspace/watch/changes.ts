@@ -78,6 +78,16 @@ export interface EventSource {
   of(row: string): string
 }
 
+export interface RowChange {
+  /** Only a step of a stepwise batch has one of its own. */
+  readonly revision?: number
+  readonly row: string
+  readonly value: RowValue | null
+  /** The start of the row that a deletion removes. */
+  readonly old: Bytes | undefined
+  readonly events: string
+}
+
 const noEvents: EventSource = { of: () => '' }
 
 export const changeLimits = {
@@ -290,9 +300,12 @@ export class ChangeRing {
     this.add(row, isOver ? 'expire' : 'delete', typeOfHeader(old), timeMs, null)
   }
 
-  /** Like `note`, for one of several changes that the entry makes to the key. `old` is the header that a deletion removes. */
-  noteStep(row: string, value: RowValue | null, events: string, old: Bytes | undefined): void {
-    this.entry.events = { of: () => events }
+  /** Like `note`, for a change that was held back. One with another revision starts the next step of the entry. */
+  noteStep({ revision, row, value, events, old }: RowChange): void {
+    const { entry, isWithheld } = this
+    if (revision !== undefined && revision !== entry.index) this.startOperation(revision, entry.timeMs, false)
+    this.isWithheld = isWithheld
+    entry.events = { of: () => events }
     this.note(row, value, { get: () => old })
   }
 

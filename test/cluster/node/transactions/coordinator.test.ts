@@ -61,6 +61,9 @@ class TwoShards {
       shardCount: () => this.shards.length,
       metadata: () => ({ level: 4, nodes: [] }),
       timeoutMsMax: 5_000,
+      nodeId: 'node1',
+      candidates: () => [],
+      peers: { onRefused: () => {} },
     }
     const step = async (part: Part, call: Call) => this.step(part, call)
     const shards = {
@@ -132,6 +135,8 @@ describe('a transaction whose response to COMMIT is lost', () => {
     const cluster = new TwoShards()
     for (const [i, key] of keys.entries()) cluster.shards[i]!.call('SET', key, '41')
     cluster.lostCommits = lostCommits
+    // A contended key makes the transaction end with COMMIT.
+    cluster.transactions.coordinator.hotKeys.note([b])
     return { ...cluster, replies: cluster.exec(['INCR', a], ['INCR', b]) }
   }
 
@@ -164,6 +169,7 @@ describe('a transaction without a session whose COMMIT is rejected', () => {
     const cluster = new TwoShards()
     const [participant, primary] = cluster.shards as [Shard, Shard]
     primary.call('SET', b, 'old')
+    cluster.transactions.coordinator.hotKeys.note([b])
     cluster.onRejected = entry => {
       primary.call('DEL', b)
       if (isCopied) primary.apply(entry)
@@ -251,23 +257,23 @@ describe('an interactive transaction', () => {
       const stages: string[] = []
       coordinator.onStage = stage => {
         if (stage !== 'finished') stages.push(stage)
-        if (conflicts-- > 0) throw conflict('a key is locked')
       }
       await coordinator.runProcedure({
         keys: [a, '', b].map(fromLatin1),
         retried: null,
         deadline: 5_000,
         async procedure(trial) {
+          if (conflicts-- > 0) throw conflict('a key is locked')
           await trial.call('INCR', [fromLatin1(a)])
           return trial.call('INCR', [fromLatin1(b)])
         },
       })
       return stages.join(' ')
     }
-    assert.equal(await stagesOfIncrement(1), 'prepared locked prepared committed')
-    assert.equal(await stagesOfIncrement(0), 'locked prepared committed')
+    assert.equal(await stagesOfIncrement(1), 'locked committed')
+    assert.equal(await stagesOfIncrement(0), 'locked committed')
     for (let i = 0; i < 2; i++) coordinator.contention.age()
-    assert.equal(await stagesOfIncrement(0), 'prepared committed')
+    assert.equal(await stagesOfIncrement(0), 'committed')
     assert.deepEqual(
       shards.map((shard, i) => shard.call('GET', keys[i]!)),
       ['3', '3'],

@@ -1,50 +1,103 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type Queued, TransactionQueue } from '../../../../src/cluster/node/transactions/queue.ts'
+import {
+  nodeWideKind,
+  type Queued,
+  type QueueOwner,
+  TransactionQueue,
+} from '../../../../src/cluster/node/transactions/queue.ts'
 import { transactionLimits } from '../../../../src/core/keyspace/transactions/limits.ts'
 
 type Job = Queued & { readonly name: string }
 
-/** Adds the jobs in order, and returns the names in each batch in the order of their start. */
-async function batchesOf(...jobs: readonly Job[]): Promise<string[]> {
+const queueOf = (owner: Partial<QueueOwner<Job>> & Pick<QueueOwner<Job>, 'run'>) =>
+  new TransactionQueue<Job>({ noteProgress: () => {}, nodeWideMax: () => 1, ...owner })
+
+/** Adds the jobs in order, and returns the names in each commit in the order of their start. */
+async function commitsOf(...jobs: readonly Job[]): Promise<string[]> {
   const started: string[] = []
-  const queue = new TransactionQueue<Job>(
-    async batch => void started.push(batch.map(({ name }) => name).join('+')),
-  )
+  const queue = queueOf({ run: async shared => started.push(shared.map(({ name }) => name).join('+')) > 0 })
   for (const each of jobs) queue.add(each)
   await new Promise(setImmediate)
   return started
 }
 
 /** Each letter of the name is a key, which is written if it is in upper case. */
-function job(name: string, batchKind: string | null = 'write'): Job {
+function job(name: string, commitKind: string | null = 'write'): Job {
   const locks = new Map([...name].map(letter => [letter.toLowerCase(), letter < 'a']))
-  return { name, locks, batchKind, operations: 1, bytes: 1 }
+  return { name, locks, commitKind, operations: 1, bytes: 1 }
 }
 
 describe('the queue of a coordinator', () => {
   it('starts transactions at once if they share no key or only read it', async () => {
-    assert.deepEqual(await batchesOf(job('Ac'), job('A'), job('Bc')), ['Ac', 'Bc', 'A'])
+    assert.deepEqual(await commitsOf(job('Ac'), job('A'), job('Bc')), ['Ac', 'Bc', 'A'])
   })
 
-  it('batches those that have waited, without passing one that must run alone', async () => {
+  it('gives those that have waited one commit, also past one that must run alone', async () => {
     const jobs = [job('A'), job('AB'), job('BC'), job('C', null), job('CD')]
-    assert.deepEqual(await batchesOf(...jobs), ['A', 'AB+BC', 'C', 'CD'])
+    assert.deepEqual(await commitsOf(...jobs), ['A', 'AB+BC+CD', 'C'])
+  })
+
+  it('lets kinds that alternate on a key take turns, with one commit for each', async () => {
+    const jobs = ['A', 'Ab', 'Ac', 'Ad', 'Ae'].map((name, i) =>
+      job(name, i % 2 === 0 ? 'write' : 'procedure'),
+    )
+    assert.deepEqual(await commitsOf(...jobs), ['A', 'Ab+Ad', 'Ac+Ae'])
+  })
+
+  it('passes a waiting transaction only once', async () => {
+    const started: string[] = []
+    const ends = new Map<string, () => void>()
+    const queue = queueOf({
+      run: jobs =>
+        new Promise(resolve => {
+          started.push(jobs.map(({ name }) => name).join('+'))
+          ends.set(started.at(-1)!, () => resolve(true))
+        }),
+    })
+    const end = async (name: string) => {
+      ends.get(name)!()
+      await new Promise(setImmediate)
+    }
+    for (const each of [job('X', null), job('A'), job('Ab'), job('XY', null), job('AY')]) queue.add(each)
+    await end('A')
+    for (const each of [job('Ac'), job('AYd')]) queue.add(each)
+    await end('Ab+AY')
+    assert.deepEqual(started, ['X', 'A', 'Ab+AY', 'Ac'])
+  })
+
+  it('runs one node-wide commit at a time, for all that have waited whatever their keys', async () => {
+    const jobs = ['A', 'B', 'C', 'CD'].map(name => job(name, nodeWideKind))
+    assert.deepEqual(await commitsOf(...jobs, job('E')), ['A', 'E', 'B+C+CD'])
+  })
+
+  it('reports progress to those behind an applied transaction, and to no others', async () => {
+    const noted: string[] = []
+    const queue = queueOf({
+      run: ([first]) => (first!.name === 'X' ? new Promise(() => {}) : Promise.resolve(first!.name === 'A')),
+      noteProgress: ({ name }) => noted.push(name),
+    })
+    for (const name of ['X', 'A', 'B', 'Xc', 'Ac', 'Bc']) queue.add(job(name, null))
+    await new Promise(setImmediate)
+    assert.deepEqual(noted, ['Ac'])
   })
 
   it('holds transactions in order while too many keys are in use', async context => {
     const { runningKeysMax } = transactionLimits
     context.after(() => Object.assign(transactionLimits, { runningKeysMax }))
     transactionLimits.runningKeysMax = 3
-    assert.deepEqual(await batchesOf(job('AB'), job('CDEF'), job('G')), ['AB', 'CDEF', 'G'])
+    assert.deepEqual(await commitsOf(job('AB'), job('CDEF'), job('G')), ['AB', 'CDEF', 'G'])
   })
 
   it('runs one solitary transaction at a time, and the others beside it', async () => {
     const events: string[] = []
-    const queue = new TransactionQueue<Job>(async ([first]) => {
-      events.push(`start ${first!.name}`)
-      await Promise.resolve()
-      events.push(`end ${first!.name}`)
+    const queue = queueOf({
+      run: async ([first]) => {
+        events.push(`start ${first!.name}`)
+        await Promise.resolve()
+        events.push(`end ${first!.name}`)
+        return true
+      },
     })
     const solitary = (name: string): Job => ({ ...job(''), name, isSolitary: true })
     for (const each of [job('A'), solitary('1'), solitary('2'), job('B')]) queue.add(each)

@@ -69,7 +69,8 @@ export class TrialPiece {
 
   pieceOf(operations: readonly PieceOperation[]): Piece {
     const { timeMs, seed, level, writeMebibytes } = this.header
-    return { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried: true, operations }
+    const isStepwise = operations[0]?.step !== undefined
+    return { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried: true, isStepwise, operations }
   }
 }
 
@@ -96,6 +97,8 @@ export class Pass implements Trial {
   private unpausedItems = 0
   private argumentCount = 0
   private cost: Cost | null = null
+  /** 0 unless the procedure runs stepwise batches. */
+  private step = 0
 
   constructor(scope: TrialScope, sources: Sources) {
     this.scope = scope
@@ -103,6 +106,10 @@ export class Pass implements Trial {
     this.shardCount = scope.steps.options.shardCount()!
     this.nowMs = sources.nowMs
     this.level = sources.level
+  }
+
+  startStep(): void {
+    this.step++
   }
 
   call(name: string, args: readonly Bytes[], cost?: Cost): Reply {
@@ -277,7 +284,7 @@ export class Pass implements Trial {
     if (++this.operationCount > operationsMax)
       throw invalid('number of commands in a transaction across shards', `at most ${operationsMax}`)
     piece.bytes = piece.bytesWith(operation, reply.length)
-    piece.operations.push(operation)
+    piece.operations.push(this.step === 0 ? operation : { ...operation, step: this.step })
     piece.replies.push(reply)
     this.countArguments(operation.args.length)
   }
