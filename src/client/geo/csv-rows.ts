@@ -1,5 +1,6 @@
 /** Reads geo objects from CSV with any common separator. Titles and notes may precede the header. */
 import { CsvError, type Options, parse } from 'csv-parse/sync'
+import { amount } from '../../base/lib/plural.ts'
 import { isFormula } from './export.ts'
 import { idOfText } from './id-text.ts'
 import {
@@ -34,7 +35,7 @@ interface CsvRecord {
 }
 
 /** Throws UnknownFormat. */
-export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): Generator<Row> {
+export function* csvRows(text: string, chosen: GeoColumns): Generator<Row> {
   const lines = text.split('\n')
   const header = findHeader(lines.slice(0, headerLinesMax), chosen)
   const { names } = header
@@ -51,17 +52,12 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
   // Some programs end every row with a separator. In only some rows, it means that their cells have shifted.
   const isUniform = records.every(({ cells }) => cells.length === records[0]!.cells.length)
   const isPadded = isUniform && (records.length > 1 || Math.max(lat, lon) === width - 1)
+  // Any cell of a short row may be the missing one.
+  const cellsMin = isPadded ? width : names.length
   const hasShifted = (cells: readonly string[]) =>
     (cells.length > names.length && (!isPadded || cells.slice(names.length).some(isFilled))) ||
     // A spreadsheet pads the header to the longest row, so the last number of a shifted row has no column name.
     degreesOf(cells[width], Number.POSITIVE_INFINITY) !== undefined
-  // A short row usually lacks its last cells. If it may lack earlier ones instead, it has two positions.
-  const leading = Math.min(lat, lon) - (id < Math.min(lat, lon) ? 1 : 0)
-  const hasTwoPositions = (cells: readonly string[]) =>
-    cells.length > Math.max(lat, lon) &&
-    Array.from({ length: Math.min(leading, width - cells.length) }, (_, i) => i + 1).some(missing =>
-      isPosition(cells[lat - missing], cells[lon - missing]),
-    )
   const looksLikeRow = (line: string) => {
     const cells = line.split(header.options.delimiter)
     return isPosition(cells[lat], cells[lon])
@@ -72,13 +68,13 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
       cells.some((cell, i) => i !== id && cell.includes('\n') && cell.split('\n').slice(1).some(looksLikeRow))
     )
       throw new UnknownFormat(`${where}: a quoted cell contains the following rows; close its quote`)
-    if (hasShifted(cells) || hasTwoPositions(cells)) {
+    const isShort = cells.length < cellsMin
+    if (isShort || hasShifted(cells)) {
       const delimiter = JSON.stringify(header.options.delimiter)
-      const fix =
-        cells.length < width
-          ? `add a ${delimiter} for each empty cell`
-          : `put quotes around cells that contain ${delimiter}`
-      yield { where, error: `the row has ${cells.length} cells but the header has ${width}; ${fix}` }
+      const fix = isShort
+        ? `${cellsMin}; add a ${delimiter} for each empty cell`
+        : `${width}; put quotes around cells that contain ${delimiter}`
+      yield { where, error: `the row has ${amount(cells.length, 'cell')} but the header has ${fix}` }
       continue
     }
     const others = () =>
@@ -92,13 +88,6 @@ export function* csvRows(text: string, chosen: GeoColumns, warnings: string[]): 
       others,
     }
   }
-  const short = records.filter(
-    ({ cells }) => cells.length < width && cells.length > Math.max(id, lat, lon) && !hasTwoPositions(cells),
-  )
-  if (short.length > 0)
-    warnings.push(
-      `rows with fewer cells than the header: ${short.length}, first on line ${short[0]!.line}; the missing cells were assumed to be the last ones`,
-    )
 }
 
 const isFilled = (cell: string) => cell.trim() !== ''

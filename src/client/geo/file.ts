@@ -40,10 +40,10 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
   const errors: string[] = []
   const warnings: string[] = []
   const isJson = ['[', '{', recordSeparator].includes(text.trimStart()[0] ?? '')
-  const rows = (notes: string[]) => (isJson ? jsonRows(text, columns) : csvRows(text, columns, notes))
+  const rows = () => (isJson ? jsonRows : csvRows)(text, columns)
   let replaced = 0
   let advice: string | null = null
-  for (const row of rows(warnings)) {
+  for (const row of rows()) {
     const object = 'error' in row ? row.error : objectOf(row)
     if (typeof object === 'string') {
       errors.push(`${row.where}: ${object}`)
@@ -62,7 +62,7 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
     const name = nameOf(object.id)
     const first = firstSeen.get(name)
     if (first !== undefined && guessedColumn !== null) {
-      advice ??= adviceOf([...rows([])].filter(each => 'others' in each))
+      advice ??= adviceOf([...rows()].filter(each => 'others' in each))
       errors.push(`${row.where}: ${guessedColumn} ${quoted(String(object.id))} repeats ${first}; ${advice}`)
       continue
     }

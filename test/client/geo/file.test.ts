@@ -42,7 +42,7 @@ describe('a CSV file of positions', () => {
   })
 
   it('reports invalid rows with their lines', () => {
-    assert.deepEqual(read('id,lat,lon\na,91,0\n"b\nc",1,2\n,1,1\nd,1,east\ne,1\n'), [
+    assert.deepEqual(read('id,lat,lon\na,91,0\n"b\nc",1,2\n,1,1\nd,1,east\ne,1,\n'), [
       'b\nc 1 2',
       'line 2: invalid latitude "91": expected decimal degrees from -90 to 90',
       'line 5: the ID is missing',
@@ -66,20 +66,23 @@ describe('a CSV file of positions', () => {
       'name,lat,lon,\nGate 5, 12,50,10\nb,1,2,',
     ])
       assert.match(read(text).join('|'), /^b 1 2\|line 2: the row has \d cells but the header has \d/, text)
-    assert.match(
-      readGeoFile('id,lat,lon,height\na,1,2').warnings.join(),
-      /fewer cells .*: 1, first on line 2/,
-    )
   })
 
-  it('never guesses which cell a short row lacks if that changes its position', () => {
-    assert.deepEqual(read('id,name,lat,lon,height\na,50,10,30\nb,Gate,1,2\nc,7,3,4,'), [
-      'b 1 2',
-      'c 3 4',
-      'line 2: the row has 4 cells but the header has 5; add a "," for each empty cell',
-    ])
-    assert.match(read('id,name,town,lat,lon,x1,x2\na,50,10,x,y').join(), /^line 2: the row has 5 cells/)
-    assert.deepEqual(read('id,lat,lon,height\n5,1,2'), ['5 1 2'])
+  it('never saves a row that lacks a cell, whichever it is', () => {
+    const cells = ['7', '48.1', '11.5', '51']
+    for (const end of ['', ','])
+      for (const missing of cells.keys()) {
+        const text =
+          ['id,lat,lon,height', 'a,1,2,', cells.toSpliced(missing, 1).join()].join(`${end}\n`) + end
+        const counts = `${3 + end.length} cells but the header has ${4 + end.length}`
+        assert.deepEqual(read(text), [
+          'a 1 2',
+          `line 3: the row has ${counts}; add a "," for each empty cell`,
+        ])
+      }
+    for (const text of ['id,lat,lon,height\n5,1,2\n6,3,4', 'id,lat,lon,height,\n48.1,11.5,51,'])
+      assert.equal(readGeoFile(text).objects.size, 0, text)
+    assert.deepEqual(read('id,lat,lon,\na,1,2\nb,3,4'), ['a 1 2', 'b 3 4'])
   })
 
   it('is rejected at the line of an unclosed quote, even if a later quote closes it', () => {
