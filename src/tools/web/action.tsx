@@ -68,34 +68,3 @@ export function Form(props: {
     </form>
   )
 }
-
-/** A field that Enter submits. It is a textarea, because an input would drop the line breaks of pasted text. */
-export function Line(props: {
-  readonly label: string
-  readonly placeholder: string
-  readonly class?: string
-  readonly value: string
-  readonly isBusy: boolean
-  readonly onInput: (value: string) => void
-}) {
-  return (
-    <textarea
-      class={`one-line ${props.class ?? ''}`}
-      aria-label={props.label}
-      placeholder={props.placeholder}
-      rows={props.value.split('\n').length}
-      {...verbatim}
-      readOnly={props.isBusy}
-      value={props.value}
-      onInput={event => props.onInput(event.currentTarget.value)}
-      onKeyDown={event => {
-        if (event.key !== 'Enter' || event.shiftKey || event.isComposing) return
-        event.preventDefault()
-        event.currentTarget.form!.querySelector<HTMLButtonElement>('[type=submit]')!.click()
-      }}
-    />
-  )
-}
-
-/** Stops a phone's keyboard from changing what is typed. */
-export const verbatim = { spellcheck: false, autocapitalize: 'off', autocomplete: 'off' } as const

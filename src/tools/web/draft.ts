@@ -11,6 +11,8 @@ export interface Draft {
   readonly text: string
 }
 
+export const emptyDraft: Draft = { form: 'plain', text: '' }
+
 export function draftOf(value: JsonBytes): Draft {
   if (typeof value !== 'string') {
     const text = atob(value.base64).replace(/[^\x20-\x7e]|\\/g, char =>
@@ -18,14 +20,32 @@ export function draftOf(value: JsonBytes): Draft {
     )
     return { form: 'escaped', text }
   }
-  if (!controls.test(value)) return { form: 'plain', text: value }
-  const lines = value.split('\r\n')
-  if (!lines.some(line => controls.test(line) || line.includes('\n')))
-    return { form: 'crlf', text: lines.join('\n') }
-  const text = value
-    .replaceAll('\\', '\\\\')
-    .replace(new RegExp(controls, 'gu'), run => escapedBytes(bytesOf(run)))
-  return { form: 'escaped', text }
+  const isCrlf = () => !value.split('\r\n').some(line => controls.test(line) || line.includes('\n'))
+  const form = !controls.test(value) ? 'plain' : isCrlf() ? 'crlf' : 'escaped'
+  return { form, text: textIn(form, value) }
+}
+
+function textIn(form: Draft['form'], value: string): string {
+  if (form === 'plain') return value
+  if (form === 'crlf') return value.replaceAll('\r\n', '\n')
+  return value.replaceAll('\\', '\\\\').replace(new RegExp(controls, 'gu'), run => escapedBytes(bytesOf(run)))
+}
+
+/** Replaces the text from `start` to `end` with exactly `inserted`, and changes the form if that cannot hold it. */
+export function withInserted(
+  { form, text }: Draft,
+  start: number,
+  end: number,
+  inserted: string,
+): { readonly draft: Draft; readonly caret: number } {
+  const [before, after] = [text.slice(0, start), text.slice(end)]
+  if (form === 'escaped') {
+    const head = before + textIn(form, inserted)
+    return { draft: { form, text: head + after }, caret: head.length }
+  }
+  const stored = (part: string) => (form === 'crlf' ? part.replaceAll('\n', '\r\n') : part)
+  const draft = draftOf(stored(before) + inserted + stored(after))
+  return { draft, caret: draft.text.length - textIn(draft.form, stored(after)).length }
 }
 
 /** Throws an error for the user. */

@@ -8,7 +8,7 @@ export function textOf(bytes: JsonBytes): string {
   return typeof bytes === 'string' ? bytes : `base64:${bytes.base64}`
 }
 
-export function bytesOf(value: JsonBytes): Uint8Array {
+export function bytesOf(value: JsonBytes): Uint8Array<ArrayBuffer> {
   return typeof value === 'string'
     ? new TextEncoder().encode(value)
     : Uint8Array.from(atob(value.base64), each => each.charCodeAt(0))
@@ -26,8 +26,8 @@ export function jsonBytesOf(bytes: Uint8Array, isStart = false): JsonBytes {
 /** A run of characters that a browser does not show. */
 export const controls = /([^\P{Cc}\n\t]+)/u
 
-export function escapedBytes(bytes: Iterable<number>): string {
-  return Array.from(bytes, byte => `\\x${byte.toString(16).padStart(2, '0')}`).join('')
+export function escapedBytes(bytes: Iterable<number>, prefix = '\\x'): string {
+  return Array.from(bytes, byte => prefix + byte.toString(16).padStart(2, '0')).join('')
 }
 
 /** The URL fragment that opens a key. */

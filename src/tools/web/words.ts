@@ -4,11 +4,15 @@
  */
 import { tryJson } from '../../base/lib/try-json.ts'
 
-/** A quoted word ends at the first matching quote that ends a word. */
-const word = /(["'])(.*?)\1(?=\s|$)|\S+/gs
+/** A quoted word ends at the first matching quote that ends a word. Other spaces than ASCII's, such as U+3000, are text. */
+const word = /(["'])(.*?)\1(?=[ \t\r\n]|$)|[^ \t\r\n]+/gs
 
 /** Throws an error for the user if the line could mean something else. */
 export function wordsOf(line: string): string[] {
+  if (/w[ \t]*[\r\n]\s*w/.test(line.replace(word, 'w')))
+    throw new Error(
+      'Run one command at a time. If the line break is part of a value, put the value in quotes.',
+    )
   return Array.from(line.matchAll(word), ([whole, , quoted]) => {
     if (quoted !== undefined) return quoted
     if (/^["']/.test(whole))

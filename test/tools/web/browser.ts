@@ -88,6 +88,15 @@ export const button = (within: Page | Locator, name: string) =>
   within.getByRole('button', { name, exact: true })
 export const field = (page: Page, name: string) => page.getByRole('textbox', { name, exact: true })
 
+/** Pastes through the browser's clipboard, at the caret. */
+export async function paste(target: Locator, text: string): Promise<void> {
+  const page = target.page()
+  await page.context().grantPermissions(['clipboard-read', 'clipboard-write'])
+  await target.focus()
+  await page.evaluate(`navigator.clipboard.writeText(${JSON.stringify(text)})`)
+  await target.press('ControlOrMeta+V')
+}
+
 export async function assertFits(page: Page): Promise<void> {
   assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'))
 }

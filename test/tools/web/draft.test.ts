@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { jsonOf } from '../../../src/base/api/json/bytes.ts'
-import { draftOf, storedOf } from '../../../src/tools/web/draft.ts'
+import { draftOf, storedOf, withInserted } from '../../../src/tools/web/draft.ts'
 import { typedWord, wordsOf } from '../../../src/tools/web/words.ts'
 
 const seed = 1
@@ -16,6 +16,19 @@ describe('the draft of a value', () => {
       const draft = draftOf(value)
       assert.doesNotMatch(draft.text, /[^\P{Cc}\n\t]/u)
       assert.deepEqual(storedOf(draft), value)
+    })
+    fc.assert(property, { seed, numRuns: 2_000 })
+  })
+
+  it('takes pasted text exactly, and puts the caret behind it', () => {
+    const texts = textOf('\r', '\n', '\r\n', '\\', 'x', '\0', 'é')
+    const property = fc.property(texts, texts, (value, pasted) => {
+      const draft = draftOf(`<${value}|${value}>`)
+      const at = draft.text.indexOf('|')
+      const next = withInserted(draft, at, at + 1, `[${pasted}]`)
+      assert.equal(storedOf(next.draft), `<${value}[${pasted}]${value}>`)
+      assert.doesNotMatch(next.draft.text, /[^\P{Cc}\n\t]/u)
+      assert.equal(next.draft.text[next.caret - 1], ']')
     })
     fc.assert(property, { seed, numRuns: 2_000 })
   })
@@ -34,6 +47,11 @@ describe('the words of the command box', () => {
     assert.deepEqual(wordsOf(line), words)
     for (const line of ['"open', "'a'b", '{"a": 1}', 'name="a b"', '"say "hi" now"'])
       assert.throws(() => wordsOf(line), /quote/)
+  })
+
+  it('are on one line, and only spaces and tabs separate them', () => {
+    assert.deepEqual(wordsOf('\na\u3000b\t\u00a0 "c\r\nd"\r\n'), ['a\u3000b', '\u00a0', 'c\r\nd'])
+    for (const line of ['a\nb', 'a \r\n\n b', '"a"\r"b"']) assert.throws(() => wordsOf(line), /one command/)
   })
 
   it('keep every other character of any line that is accepted', () => {

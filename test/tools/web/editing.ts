@@ -1,63 +1,15 @@
-/** Browser tests of the editors. They use their own database. */
+/** Browser tests of the editors. */
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
-import type { Page } from 'playwright-core'
+import { describe } from 'node:test'
 import type { JsonBytes } from '../../../src/base/api/json/bytes.ts'
-import { assertFits, type Browsing, button, field, otherClient, phone, type Shared } from './browser.ts'
+import { eventually } from '../../support/cluster-harness.ts'
+import { assertFits, type Browsing, button, field, paste, phone, type Shared } from './browser.ts'
+import { command, editRow, finishElement, keyTest, saveValue, show, submit } from './key-view.ts'
 
-const database = 5
 const awkward = ['Pixel 8', "O'Brien", '{"a":1}', 'C:\\temp', ' two\nlines ']
-const conflicts = /status of 412/
 
-async function show(page: Page, key: string): Promise<void> {
-  await page.evaluate(`location.hash = ${JSON.stringify(`#/keys/${key}`)}`)
-  await page.getByRole('heading', { name: key, exact: true }).waitFor()
-  await field(page, 'Command').waitFor()
-}
-
-async function saveValue(page: Page): Promise<void> {
-  await button(page, 'Save').click()
-  await button(page, 'Save').and(page.locator(':disabled')).waitFor()
-}
-
-async function finishElement(page: Page, name = 'Save'): Promise<void> {
-  await button(page, name).click()
-  await page.locator('.element').waitFor({ state: 'detached' })
-}
-
-const editRow = (page: Page, text: string) =>
-  button(page.getByRole('row').filter({ hasText: text }), 'Edit').click()
-const conflict = (page: Page) =>
-  page.getByRole('alert').filter({ hasText: 'Another client has changed this key' })
-
-async function submit(page: Page, line: string): Promise<void> {
-  await field(page, 'Command').fill(line)
-  await field(page, 'Command').press('Enter')
-}
-
-async function command(page: Page, line: string): Promise<void> {
-  await submit(page, line)
-  await page
-    .locator('.line pre')
-    .filter({ hasText: `> ${line}` })
-    .waitFor()
-}
-
-export function describeEditing({ open, end }: Browsing, shared: Shared): void {
-  const test = (
-    name: string,
-    body: (page: Page, run: ReturnType<typeof otherClient>) => Promise<void>,
-    expected?: RegExp,
-  ) =>
-    it(
-      name,
-      shared(async ({ nodes }) => {
-        const page = await open(nodes[0]!.address, `?database=${database}#/keys`)
-        await body(page, otherClient(nodes[1]!.address, database))
-        await end(page, expected)
-      }),
-    )
-
+export function describeEditing(browsing: Browsing, shared: Shared): void {
+  const test = keyTest(browsing, shared)
   describe('editing', () => {
     test('changes only what is typed into a value with CRLF, control characters or binary bytes', async (page, run) => {
       const values: readonly (readonly [JsonBytes, JsonBytes])[] = [
@@ -175,77 +127,80 @@ export function describeEditing({ open, end }: Browsing, shared: Shared): void {
       /status of 400/,
     )
 
-    test(
-      'neither overwrites nor deletes what another client has changed',
-      async (page, run) => {
-        await run('HSET', 'shared', 'owner', 'first')
-        await page.getByRole('searchbox', { name: 'Key prefix' }).fill('shared')
-        await page.getByText('1 key', { exact: true }).waitFor()
-        await show(page, 'shared')
-        await editRow(page, 'owner')
-        await field(page, 'Value').fill('mine')
-        // The other write arrives after every check that the page could make by itself.
-        await page.route(
-          /page\/edit/,
-          route => run('HSET', 'shared', 'owner', 'theirs').then(() => route.continue()),
-          { times: 1 },
-        )
-        await button(page, 'Save').click()
-        await conflict(page).waitFor()
-        await command(page, 'HGET shared owner')
-        // That has reloaded the key, but the draft is still based on the old value.
-        await field(page, 'Value').fill('mine again')
-        await button(page, 'Save').click()
-        await button(conflict(page), 'Reload').click()
-        await page.locator('.element').waitFor({ state: 'detached' })
-        assert.equal(await run('HGET', 'shared', 'owner'), 'theirs')
+    test('stores pasted text with its carriage returns, in every field', async (page, run) => {
+      const pasted = 'a\r\nb\rc'
+      await field(page, 'Name').fill('pasted')
+      await field(page, 'Value').fill('C:\\)')
+      await field(page, 'Value').press('ArrowLeft')
+      await paste(field(page, 'Value'), pasted)
+      await page.keyboard.type('!')
+      await button(page, 'Store').click()
+      await field(page, 'Command').fill('SET other "')
+      assert.equal(await run('GET', 'pasted'), `C:\\${pasted}!)`)
 
-        await run('HSET', 'shared', 'owner', 'third')
-        await submit(page, 'HSET shared owner mine')
-        await conflict(page).waitFor()
+      await paste(field(page, 'Command'), pasted)
+      await page.keyboard.type('"\n')
+      await page.locator('.line pre').waitFor()
+      assert.equal(await run('GET', 'other'), pasted)
+
+      await run('HSET', 'pasted-hash', 'first', '1')
+      await show(page, 'pasted-hash')
+      await button(page, 'Add field').click()
+      await paste(field(page, 'Field'), 'x\r\ny')
+      await paste(field(page, 'Value'), pasted)
+      await finishElement(page)
+      assert.equal(await run('HGET', 'pasted-hash', 'x\r\ny'), pasted)
+    })
+
+    test('rejects two pasted commands, and splits no word at a space of Unicode', async (page, run) => {
+      await run('SADD', 'names', 'first')
+      await show(page, 'names')
+      for (const lineBreak of ['\n', '\r\n']) {
+        await paste(field(page, 'Command'), `SADD names a${lineBreak}SADD names b`)
+        await button(page, 'Run').click()
+        await page.getByRole('alert').getByText('Run one command at a time').waitFor()
         await field(page, 'Command').fill('')
-        await button(page, 'Delete this key').click()
-        await button(page, 'Delete permanently').click()
-        await conflict(page).waitFor()
-        assert.equal(await run('HGET', 'shared', 'owner'), 'third')
-        await button(page, 'Delete it anyway').click()
-        await page.getByRole('heading', { name: 'New key' }).waitFor()
-        await page.getByText('0 keys', { exact: true }).waitFor()
-        assert.equal(await run('TYPE', 'shared'), 'none')
+      }
+      await command(page, 'SADD names 山田\u3000太郎 10\u00a0km')
+      assert.deepEqual(
+        [await run('SCARD', 'names'), Number(await run('SISMEMBER', 'names', '10\u00a0km'))],
+        [3, 1],
+      )
+    })
 
-        await run('SET', 'gone', 'first')
-        await show(page, 'gone')
-        await run('DEL', 'gone')
-        await field(page, 'Value').fill('mine')
-        await button(page, 'Save').click()
-        await conflict(page).waitFor()
-        assert.equal(await run('TYPE', 'gone'), 'none')
-      },
-      conflicts,
-    )
-
-    test(
-      'keeps a draft while an expiry is set, and saves it with that expiry',
-      async (page, run) => {
-        await run('SET', 'draft', 'stored')
-        await show(page, 'draft')
-        await field(page, 'Value').fill('typed')
-        await command(page, 'EXPIRE draft 7200')
-        await page.locator('.facts').getByText('in 2 h').waitFor()
-        assert.equal(await field(page, 'Value').inputValue(), 'typed')
-        await saveValue(page)
-        assert.equal(await run('GET', 'draft'), 'typed')
-        assert.ok(Number(await run('TTL', 'draft')) > 7_000)
-
-        await field(page, 'Value').fill('typed again')
-        await command(page, 'APPEND draft !')
-        assert.equal(await field(page, 'Value').inputValue(), 'typed again')
-        await button(page, 'Save').click()
-        await conflict(page).waitFor()
-        assert.equal(await run('GET', 'draft'), 'typed!')
-      },
-      conflicts,
-    )
+    test('asks before it leaves a draft', async (page, run) => {
+      await run('SET', 'left:string', 'stored')
+      await run('RPUSH', 'left:list', 'stored')
+      await page.reload()
+      page.removeAllListeners('dialog')
+      const link = (name: string) => () => page.getByRole('link', { name, exact: true }).click()
+      const respond = async (choice: 'accept' | 'dismiss', leave: () => Promise<unknown>) => {
+        await Promise.all([page.waitForEvent('dialog').then(dialog => dialog[choice]()), leave()])
+      }
+      const stays = async (label: string, leave: () => Promise<unknown>) => {
+        const hash = await page.evaluate<string>('location.hash')
+        await field(page, label).fill('typed')
+        await respond('dismiss', leave)
+        await eventually(
+          'the URL is restored',
+          20_000,
+          async () => (await page.evaluate('location.hash')) === hash,
+        )
+        assert.equal(await field(page, label).inputValue(), 'typed')
+      }
+      await stays('Value', link('left:string'))
+      await respond('accept', link('left:string'))
+      await field(page, 'Command').waitFor()
+      await stays('Value', link('left:list'))
+      await stays('Value', () => page.evaluate('history.back()'))
+      const databases = page.getByRole('combobox', { name: 'Database' })
+      await stays('Value', () => databases.selectOption('1'))
+      assert.equal(await databases.inputValue(), '5')
+      await saveValue(page)
+      await link('left:list')()
+      await button(page, 'Add element').click()
+      await stays('Element', link('Streams'))
+    })
 
     test('runs a command once per double click', async (page, run) => {
       await run('SET', 'clicks', '0')

@@ -1,13 +1,17 @@
 /** Browser tests of the views that must follow changes: the tail, the map and the list of keys. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
 import type { Page, Route } from 'playwright-core'
+import { viewHeader } from '../../../src/base/api/slow-calls.ts'
+import type { ShownRecord } from '../../../src/tools/web/seek.ts'
 import {
   assertFits,
   type Browsing,
   button,
   field,
   otherClient,
+  paste,
   phone,
   request,
   type Shared,
@@ -51,6 +55,46 @@ export function describeLiveViews({ open, end }: Browsing, shared: Shared): void
     )
 
     it(
+      'loads the newest records of many partitions, with reads that the slow log leaves out',
+      shared(async ({ nodes }) => {
+        const { address } = nodes[0]!
+        const append = (partition: number, records: unknown) =>
+          request(address, 'POST', `/streams/wide/records?partition=${partition}`, records)
+        await request(address, 'PUT', '/streams/wide?partitions=100')
+        await Promise.all(
+          Array.from({ length: 100 }, (_, partition) => append(partition, numbered('old', 2))),
+        )
+        // Each shard has its own clock, and timestamps have a resolution of 1 ms.
+        await setTimeout(100)
+        await append(7, numbered('new', 90))
+        const page = await open(address, '#/streams')
+        let release = () => {}
+        const released = new Promise<void>(resolve => {
+          release = resolve
+        })
+        const marks = new Set<string | undefined>()
+        await page.route(/records/, async route => {
+          marks.add(route.request().headers()[viewHeader])
+          await released
+          await route.continue()
+        })
+        await page.getByRole('link', { name: 'wide', exact: true }).click()
+        await page.locator('.tail').getByText('Loading…').waitFor()
+        assert.equal(await page.getByText('No recent records').count(), 0)
+        release()
+        await page.getByText('Showing 100 of 290 records').waitFor()
+        const values = await rowsOf(page).locator('.value').allInnerTexts()
+        assert.deepEqual(
+          values.slice(0, 90).reverse(),
+          numbered('new', 90).map(({ value }) => value),
+        )
+        assert.deepEqual([...marks], ['1'])
+        await end(page)
+        await request(address, 'DELETE', '/streams/wide')
+      }),
+    )
+
+    it(
       'shows every part of a record, and appends once per double click',
       shared(async ({ nodes }) => {
         const { address } = nodes[0]!
@@ -77,6 +121,13 @@ export function describeLiveViews({ open, end }: Browsing, shared: Shared): void
         await button(page, 'Append').dblclick()
         await rowsOf(page).nth(3).waitFor()
         assert.deepEqual([appends, (await texts('.value'))[0]], [1, 'pasted\nlines'])
+
+        await paste(field(page, 'Record'), 'a\r\nb\rc')
+        await paste(field(page, 'Record key'), 'k\r é+')
+        await button(page, 'Append').click()
+        await rowsOf(page).nth(4).waitFor()
+        const last = (await request(address, 'GET', '/streams/parts/records?from=4')) as ShownRecord
+        assert.deepEqual([last.key, last.value], ['k\r é+', 'a\r\nb\rc'])
         await end(page)
       }),
     )

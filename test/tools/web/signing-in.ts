@@ -1,7 +1,10 @@
-/** Browser tests of the ways in: the password prompt, a client certificate and a proxy. Each needs a node with its own settings. */
+/** Browser tests of the ways in: the password prompt, rules, TLS and a proxy. Each needs a node with its own settings. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { renameSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { get } from 'node:https'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
 import type { Page } from 'playwright-core'
@@ -11,7 +14,8 @@ import { CertificateDirectory, emptyDirectory } from '../../base/net/tls/certifi
 import { startNginx } from '../../deploy/proxies.ts'
 import { eventually, fastFlags } from '../../support/cluster-harness.ts'
 import { freePort, NodeProcess } from '../../support/cluster-node.ts'
-import { type Browsing, button, field } from './browser.ts'
+import { type Browsing, button, field, otherClient, request } from './browser.ts'
+import { saveValue, show, submit } from './key-view.ts'
 
 const noNginx = spawnSync('nginx', ['-v']).error !== undefined && 'there is no nginx on PATH'
 
@@ -47,8 +51,22 @@ async function storeKey(page: Page, name: string): Promise<void> {
 const stored = (page: Page, name: string) => page.getByRole('heading', { name, exact: true }).waitFor()
 const healthy = (page: Page) => page.getByRole('heading', { name: 'Healthy' }).waitFor()
 
-/** Starts a node with the user ada. Only she has rights, besides `more`. */
-async function nodeWithUsers(t: TestContext, more = '', flags: readonly string[] = []) {
+const allKeys = 'p, ada, cluster, read\np, ada, key@*:*, read\np, ada, key@*:*, write\n'
+
+const isReadyOverHttp = async (address: string) => (await fetch(`http://${address}/readyz`)).ok
+
+async function isReadyOverTls(address: string, caPath: string): Promise<boolean> {
+  const [response] = await once(get(`https://${address}/readyz`, { ca: readFileSync(caPath) }), 'response')
+  return (response as IncomingMessage).resume().statusCode === 200
+}
+
+/** Starts a node with the user ada. */
+async function nodeWithUsers(
+  t: TestContext,
+  rules = allKeys,
+  flags: readonly string[] = [],
+  isReady = isReadyOverHttp,
+) {
   const directory = emptyDirectory()
   const [users, policy] = [join(directory, 'users'), join(directory, 'policy.csv')]
   const setPassword = (password: string) => {
@@ -58,7 +76,7 @@ async function nodeWithUsers(t: TestContext, more = '', flags: readonly string[]
   setPassword('sécret')
   const secret = join(directory, 'peer-secret')
   writeFileSync(secret, 's'.repeat(44), { mode: 0o600 })
-  writeFileSync(policy, `p, ada, cluster, read\np, ada, key@*:*, read\np, ada, key@*:*, write\n${more}`)
+  writeFileSync(policy, rules)
   const access = ['--users-file', users, '--acl-policy-file', policy, '--peer-secret-file', secret]
   const all = [
     '--bootstrap',
@@ -72,7 +90,7 @@ async function nodeWithUsers(t: TestContext, more = '', flags: readonly string[]
   ]
   const node = new NodeProcess('node1', await freePort(), join(directory, 'data'), all).start()
   t.after(() => node.kill())
-  await eventually('the node is ready', 40_000, async () => (await fetch(`http://${node.address}/readyz`)).ok)
+  await eventually('the node is ready', 40_000, () => isReady(node.address))
   return { address: node.address, setPassword }
 }
 
@@ -101,7 +119,7 @@ export function describeSigningIn({ open, end }: Browsing): void {
     })
 
     it('offers an anonymous user to sign in', async t => {
-      const { address } = await nodeWithUsers(t, 'p, anonymous, key:public:*, read\n')
+      const { address } = await nodeWithUsers(t, `${allKeys}p, anonymous, key:public:*, read\n`)
       const page = await open(address)
       await fillPrompts(page, ['sécret'])
       await page.getByRole('link', { name: 'Sign in' }).click()
@@ -109,6 +127,54 @@ export function describeSigningIn({ open, end }: Browsing): void {
       await storeKey(page, 'greeting')
       await stored(page, 'greeting')
       await end(page, /status of 403/)
+    })
+
+    it('lists and changes only what the rules allow, and keeps a draft that is denied', async t => {
+      const rules = [
+        'ada, key:own:*, read',
+        'ada, key:own:*, write',
+        'ada, key:public:*, read',
+        'ada, stream:news, consume',
+        'anonymous, *, write',
+        'anonymous, *, produce',
+        'anonymous, *, admin',
+      ]
+      const { address } = await nodeWithUsers(t, rules.map(rule => `p, ${rule}\n`).join(''))
+      for (const key of ['own:1', 'public:1', 'secret:1']) await otherClient(address)('SET', key, 'stored')
+      await request(address, 'PUT', '/streams/news?partitions=1')
+      await request(address, 'POST', '/streams/news/records', { value: 'headline' })
+      const page = await open(address, 'livez')
+      await fillPrompts(page, ['sécret'])
+      await page.goto(`http://${address}/login#/keys`)
+      await page.getByText('2 keys', { exact: true }).waitFor()
+      assert.deepEqual(await page.locator('.list li a').allInnerTexts(), ['own:1', 'public:1'])
+      const denial = page.getByRole('alert').filter({ hasText: /ada may not/ })
+
+      await show(page, 'own:1')
+      await field(page, 'Value').fill('changed')
+      await saveValue(page)
+      await submit(page, 'GET secret:1')
+      await denial.waitFor()
+
+      await show(page, 'public:1')
+      await field(page, 'Value').fill('changed')
+      await button(page, 'Save').click()
+      await denial.waitFor()
+      assert.equal(await field(page, 'Value').inputValue(), 'changed')
+      await button(page, 'Reload').click()
+      await button(page, 'Save').and(page.locator(':disabled')).waitFor()
+      assert.equal(await field(page, 'Value').inputValue(), 'stored')
+
+      await page.evaluate(`location.hash = '#/keys/secret:1'`)
+      await denial.waitFor()
+      assert.equal(await field(page, 'Value').count(), 0)
+
+      await page.evaluate(`location.hash = '#/streams/news'`)
+      await page.getByText('headline').waitFor()
+      await field(page, 'Record').fill('mine')
+      await button(page, 'Append').click()
+      await denial.waitFor()
+      await end(page, /status of 40[34]/)
     })
 
     it('has the rights of the client certificate', async t => {
@@ -130,13 +196,40 @@ export function describeSigningIn({ open, end }: Browsing): void {
         await stored(page, user)
         await end(page, /status of 403/)
       }
+      const stranger = await open(origin, '', { ignoreHTTPSErrors: true })
+      await stranger
+        .getByText(/Authentication required.*certificate/)
+        .first()
+        .waitFor()
+      await end(stranger, /status of 40[14]/)
+    })
+
+    it('prompts for a password over TLS', async t => {
+      const files = new CertificateDirectory('node1')
+      const { cert, key } = files.of('node1')
+      const { address } = await nodeWithUsers(
+        t,
+        allKeys,
+        ['--tls-cert-path', cert, '--tls-key-path', key],
+        address => isReadyOverTls(address, files.file('ca.crt')),
+      )
+      const page = await open(`https://${address}`, 'livez', { ignoreHTTPSErrors: true })
+      const prompts = await fillPrompts(page, ['sécret'])
+      await page.goto(`https://${address}/`)
+      await healthy(page)
+      await storeKey(page, 'greeting')
+      await field(page, 'Command').waitFor()
+      await field(page, 'Value').fill('changed')
+      await saveValue(page)
+      assert.deepEqual(prompts, ['/'])
+      await end(page, /status of 40[14]/)
     })
 
     it('works behind nginx with a password, and explains a proxy that rewrites Host', {
       skip: noNginx,
     }, async t => {
       // Browsers resolve every name below localhost to this machine.
-      const { address } = await nodeWithUsers(t, '', ['--http-allowed-host', 'ui.localhost'])
+      const { address } = await nodeWithUsers(t, allKeys, ['--http-allowed-host', 'ui.localhost'])
       const [port, rewritingPort] = [await freePort(), await freePort()]
       const server = (port: number, more: string) =>
         `server { listen 127.0.0.1:${port}; location / { proxy_pass http://${address}; ${more} } }`

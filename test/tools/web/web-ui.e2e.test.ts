@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { StreamView } from '../../../src/base/api/json/stream-view.ts'
 import { programVersion } from '../../../src/base/lib/version.ts'
 import { connect } from '../../../src/client/client.ts'
 import { ByteBar } from '../../../src/tools/cli/backup/byte-bar.ts'
 import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { Cluster, fastFlags } from '../../support/cluster-harness.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
-import { sharedBrowser } from './browser.ts'
+import { request, sharedBrowser } from './browser.ts'
 import { findChromium } from './chromium.ts'
+import { describeConflicts } from './conflicts.ts'
 import { describeEditing } from './editing.ts'
 import { describeLiveViews } from './live-views.ts'
 import { describeSigningIn } from './signing-in.ts'
@@ -26,8 +28,7 @@ describe('the web UI in a browser', { skip }, () => {
     shared(async ({ nodes }) => {
       const key = `${hostileKey}${'k'.repeat(200)}`
       const command = ['EVAL', "for i = 1, 3e7 do end return redis.call('GET', KEYS[1])", '1', key]
-      const request = { method: 'POST', headers: { 'content-type': 'application/json' } }
-      await fetch(`http://${nodes[1]!.address}/command`, { ...request, body: JSON.stringify({ command }) })
+      await request(nodes[1]!.address, 'POST', '/command', { command })
       const page = await open(nodes[0]!.address, '#/slowlog', { viewport: { width: 390, height: 800 } })
       const call = page.getByRole('listitem').filter({ hasText: `EVAL ${hostileKey}` })
       await call.getByText(/^execution [\d.,]+ m?s$/).waitFor()
@@ -334,6 +335,7 @@ describe('the web UI in a browser', { skip }, () => {
   )
 
   describeEditing(browsing, shared)
+  describeConflicts(browsing, shared)
   describeLiveViews(browsing, shared)
   describeSigningIn(browsing)
 
@@ -367,7 +369,7 @@ describe('the web UI in a browser', { skip }, () => {
   )
 
   it(
-    'counts the same unavailable shards in the verdict and in the events',
+    'counts the same unavailable shards in the verdict, the events and the tail',
     shared(async cluster => {
       cluster.node(2).start()
       const { meta, shards } = await cluster.settled()
@@ -375,13 +377,23 @@ describe('the web UI in a browser', { skip }, () => {
       const [voter, ...survivors] = cluster.nodes.filter(({ id }) => meta!.voters.includes(id))
       const victims = [voter!, cluster.nodes.find(({ id }) => !meta!.voters.includes(id))!]
       const lost = shards.filter(({ voters }) => victims.every(({ id }) => voters.includes(id))).length
-      const page = await open(survivors[0]!.address)
+      const { address } = survivors[0]!
+      await request(address, 'PUT', '/streams/spread?partitions=32')
+      const page = await open(address)
       await page.getByRole('heading', { name: 'Healthy' }).waitFor()
       await Promise.all(victims.map(node => node.kill()))
       await page.getByRole('heading', { name: `${lost} of 32 shards have no quorum` }).waitFor()
       await page.getByRole('link', { name: 'Events' }).click()
       const event = page.getByRole('listitem').filter({ hasText: 'shards_unavailable' }).first()
       await event.getByText(`${lost} of 32 shards lost their quorum`).waitFor()
+
+      await page.goto(`http://${address}/#/streams/spread`)
+      await page.getByText(`The tail cannot read ${lost} of 32 partitions`).waitFor()
+      assert.equal(await page.getByText('No recent records').count(), 0)
+      const view = (await request(address, 'GET', '/page/streams/spread')) as StreamView
+      const { partition } = view.parts.find(({ error }) => error === null)!
+      await request(address, 'POST', `/streams/spread/records?partition=${partition}`, { value: 'survivor' })
+      await page.getByText('survivor').waitFor()
       await end(page)
     }),
   )

@@ -171,6 +171,7 @@ describe('the web UI', () => {
     )
     assert.deepEqual(await edit(seen, ['HGETALL', 'e']), [{ key: 'b', value: '2' }])
     assert.equal(await edit(null, ['DEL', 'e']), 1)
+    assert.equal(await edit(null, ['SET', 'e', 'x', 'KEEPTTL']), 'KEY_CHANGED')
     for (const revision of [undefined, '1', -1, 0.5])
       assert.equal(await edit(revision, ['DEL', 'e']), 'INVALID_ARGUMENT')
     assert.equal(await edit(0), 'INVALID_ARGUMENT')

@@ -1,15 +1,18 @@
-/** What the editors of a key share: the field for stored bytes, and writes that detect the changes of other clients. */
+/** What the editors of a key share: writes that are rejected if the key has changed, and the notice of that conflict. */
 import { useState } from 'preact/hooks'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
-import { Button, useAction, verbatim } from '../action.tsx'
+import { Button, useAction } from '../action.tsx'
 import { isConflict, post, type Reply } from '../api.ts'
-import type { Draft } from '../draft.ts'
-import { ErrorMessage } from '../parts.tsx'
+import { Bytes, ErrorMessage, Facts, useLoaded } from '../parts.tsx'
+import { hasUnsaved } from '../unsaved.ts'
+import { TableView } from './collection.tsx'
+import { factsOf, loadKey } from './key-content.ts'
 
 export interface OpenKey {
   readonly name: JsonBytes
   /** What the view shows is at least as new as this revision. */
   readonly revision: number
+  readonly hasExpiry: boolean
   /** Resolves when the view shows the new state. */
   readonly reload: () => Promise<void>
 }
@@ -18,10 +21,12 @@ export type Commands = readonly (readonly JsonBytes[])[]
 
 export interface Edit {
   readonly commands: () => Commands | Promise<Commands>
-  /** The revision that the user's change is based on. */
-  readonly revision: number
-  /** Labels the button that repeats the edit without the check. Without it, a key that changes all the time could not be edited. */
+  /** The revision that the user's change is based on. 0 stands for a missing key, and null for any that exists. */
+  readonly revision: number | null
+  /** Labels the button that repeats the edit on any revision. Without it, a key that changes all the time could not be edited. */
   readonly force: string | null
+  /** Whether the edit makes sense for a key that no longer exists. */
+  readonly mayCreate: boolean
   readonly onDone: (reply: Reply) => void
 }
 
@@ -31,16 +36,16 @@ export interface Edit {
  */
 export function useEdit(open: OpenKey, onReload: () => void = () => {}) {
   const [last, setLast] = useState<Edit | null>(null)
-  const { start, isBusy, problem, clearProblem } = useAction(async (edit: Edit, isForced: boolean) => {
+  const { start, isBusy, problem, clearProblem } = useAction(async (edit: Edit) => {
     setLast(edit)
-    const revision = isForced ? null : edit.revision
-    const reply = await post<Reply>('/page/edit', {
+    const reply = await post<Reply & { readonly isGuarded: boolean }>('/page/edit', {
       key: open.name,
-      revision,
+      revision: edit.revision,
       commands: await edit.commands(),
     })
-    // The next edit needs the new revision.
-    await open.reload()
+    // After a write to the key, the next edit needs the new revision. Any other command was not checked, so a reload would
+    // base a draft on changes that were never reported as a conflict.
+    if (reply.isGuarded || !hasUnsaved()) await open.reload()
     edit.onDone(reply)
   })
   const reload = () =>
@@ -48,50 +53,57 @@ export function useEdit(open: OpenKey, onReload: () => void = () => {}) {
       clearProblem()
       onReload()
     })
+  const hasConflict = problem !== null && isConflict(problem)
   const notice =
-    problem === null ? null : isConflict(problem) ? (
-      <div class="error-message" role="alert">
-        <p>Another client has changed this key, so nothing was written. Reload it to see the change.</p>
-        <p class="actions">
-          <Button onClick={reload}>Reload</Button>
-          {last?.force && <Button onClick={() => start(last, true)}>{last.force}</Button>}
-        </p>
-      </div>
+    problem === null ? null : hasConflict ? (
+      !isBusy && <Conflict open={open} edit={last!} onReload={reload} onRepeat={start} />
     ) : (
       <ErrorMessage problem={problem} />
     )
-  return { apply: (edit: Edit) => start(edit, false), isBusy, notice, reload, clearProblem }
+  return { apply: start, isBusy, hasConflict, notice, reload, clearProblem }
+}
+
+/** Shows the key as it is now. The view keeps its revision, so other edits are rejected too until the user reloads. */
+function Conflict(props: {
+  readonly open: OpenKey
+  readonly edit: Edit
+  readonly onReload: () => void
+  readonly onRepeat: (edit: Edit) => void
+}) {
+  const { open, edit, onReload, onRepeat } = props
+  const { value: current, problem } = useLoaded('', signal => loadKey(open.name, false, signal))
+  if (current === null && problem === null) return <p class="waiting">Loading…</p>
+  const isGone = current?.type === 'none'
+  const create = open.hasExpiry ? 'Create it again without its expiry' : 'Create it again'
+  const force = isGone ? (edit.mayCreate ? create : null) : edit.force
+  return (
+    <div class="error-message conflict" role="alert">
+      {/* A revision does not say who changed the key: another client, the user's own command, or the expiry of a field. */}
+      <p>
+        This key {isGone ? 'has expired or has been deleted' : 'has changed'}, so nothing was written.{' '}
+        {problem?.message}
+      </p>
+      {current !== null && !isGone && (
+        <section aria-label="Current state">
+          <Facts facts={factsOf(current)} />
+          {current.value !== null && (
+            <pre class="user-text">
+              <Bytes bytes={current.value} />
+            </pre>
+          )}
+          {current.tables.map(table => (
+            <TableView key={table.title} table={table} />
+          ))}
+        </section>
+      )}
+      <p class="actions">
+        <Button onClick={onReload}>Reload</Button>
+        {force !== null && (
+          <Button onClick={() => onRepeat({ ...edit, revision: isGone ? 0 : null })}>{force}</Button>
+        )}
+      </p>
+    </div>
+  )
 }
 
 export const isSame = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b)
-
-/** The assumed editor width, for browsers that cannot size it to its content. */
-const columns = 100
-
-const captions = {
-  plain: null,
-  crlf: 'Line breaks are stored as CRLF.',
-  escaped: 'This is not plain text: \\x00 to \\xff stand for bytes, and \\\\ for a backslash.',
-}
-
-export function DraftField(props: {
-  readonly label: string
-  readonly draft: Draft
-  readonly isBusy: boolean
-  readonly onInput: (draft: Draft) => void
-}) {
-  const { form, text } = props.draft
-  return (
-    <>
-      <textarea
-        aria-label={props.label}
-        rows={text.split('\n').reduce((rows, line) => rows + Math.ceil((line.length + 1) / columns), 1)}
-        {...verbatim}
-        readOnly={props.isBusy}
-        value={text}
-        onInput={event => props.onInput({ form, text: event.currentTarget.value })}
-      />
-      {captions[form] !== null && <p class="caption">{captions[form]}</p>}
-    </>
-  )
-}

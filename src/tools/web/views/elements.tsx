@@ -2,8 +2,10 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { Button, Form } from '../action.tsx'
 import { draftOf, storedOf } from '../draft.ts'
+import { DraftField } from '../fields.tsx'
+import { useUnsaved } from '../unsaved.ts'
 import { type Table, TableView } from './collection.tsx'
-import { DraftField, type Edit, isSame, type OpenKey, useEdit } from './editor.tsx'
+import { type Edit, isSame, type OpenKey, useEdit } from './editor.tsx'
 import type { Element, ElementCommands } from './element-commands.ts'
 
 interface Props {
@@ -50,6 +52,7 @@ function ElementEditor(props: Props & { readonly old: Element | null; readonly o
     drafts: labels.map((_, i) => draftOf(old?.cells[i] ?? '')),
   }))
   const [drafts, setDrafts] = useState(initial.drafts)
+  useUnsaved(!isSame(drafts, initial.drafts))
   // A new element is based on nothing, so it survives a reload.
   const { apply, isBusy, notice, clearProblem } = useEdit(open, () => old !== null && onClose())
   const section = useRef<HTMLElement>(null)
@@ -62,6 +65,7 @@ function ElementEditor(props: Props & { readonly old: Element | null; readonly o
       commands,
       revision: isCurrent ? open.revision : initial.revision,
       force: isPositional && old !== null ? null : force,
+      mayCreate: old === null,
       onDone: onClose,
     })
   const save = () => write(() => commands.save(open.name, drafts.map(storedOf), old), 'Write it anyway')

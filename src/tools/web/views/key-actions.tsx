@@ -1,27 +1,32 @@
 /** The forms that run a command on the open key, delete it, and create a key. */
 import { useState } from 'preact/hooks'
-import { Button, Form, Line, useAction } from '../action.tsx'
+import { Button, Form, useAction } from '../action.tsx'
 import { run } from '../api.ts'
-import { draftOf, storedOf } from '../draft.ts'
+import { type Draft, draftOf, emptyDraft, storedOf } from '../draft.ts'
+import { DraftField, Line } from '../fields.tsx'
 import { Bytes, ErrorMessage } from '../parts.tsx'
 import { keyAddress } from '../text.ts'
+import { leave, useUnsaved } from '../unsaved.ts'
 import { typedWord, wordsOf } from '../words.ts'
-import { DraftField, type OpenKey, useEdit } from './editor.tsx'
+import { type OpenKey, useEdit } from './editor.tsx'
 
 export function CommandLine({ open, type }: { readonly open: OpenKey; readonly type: string }) {
   const name = (typeof open.name === 'string' ? typedWord(open.name) : null) ?? 'KEY'
-  const [line, setLine] = useState('')
+  const [line, setLine] = useState(emptyDraft)
   const [result, setResult] = useState('')
   const { apply, isBusy, notice, clearProblem } = useEdit(open)
   const send = () => {
     setResult('')
     apply({
-      commands: () => [wordsOf(line)],
+      commands: () => [wordsOf(commandOf(line))],
       revision: open.revision,
       force: 'Execute it anyway',
+      mayCreate: true,
       onDone({ reply }) {
-        setResult(`> ${line}\n${typeof reply === 'string' ? reply : JSON.stringify(reply, null, 2)}`)
-        setLine('')
+        setResult(
+          `> ${commandOf(line)}\n${typeof reply === 'string' ? reply : JSON.stringify(reply, null, 2)}`,
+        )
+        setLine(emptyDraft)
       },
     })
   }
@@ -30,14 +35,14 @@ export function CommandLine({ open, type }: { readonly open: OpenKey; readonly t
       <Line
         label="Command"
         placeholder={type === 'stream' ? `XINFO GROUPS ${name}` : `EXPIRE ${name} 3600`}
-        value={line}
+        draft={line}
         isBusy={isBusy}
         onInput={line => {
           clearProblem()
           setLine(line)
         }}
       />
-      <Button disabled={line.trim() === ''}>Run</Button>
+      <Button disabled={line.text.trim() === ''}>Run</Button>
       {notice}
       {result !== '' && (
         <pre class="user-text">
@@ -46,6 +51,13 @@ export function CommandLine({ open, type }: { readonly open: OpenKey; readonly t
       )}
     </Form>
   )
+}
+
+function commandOf(line: Draft): string {
+  const command = storedOf(line)
+  if (typeof command !== 'string')
+    throw new Error('A command must be valid UTF-8. Use the editor for other bytes.')
+  return command
 }
 
 export function Delete({ open, onDone }: { readonly open: OpenKey; readonly onDone: () => void }) {
@@ -57,10 +69,10 @@ export function Delete({ open, onDone }: { readonly open: OpenKey; readonly onDo
       commands: () => [['DEL', open.name]],
       revision: open.revision,
       force: 'Delete it anyway',
+      mayCreate: false,
       onDone() {
         onDone()
-        // The user may have opened another key meanwhile.
-        if (location.hash === hash) location.hash = '#/keys'
+        leave(hash, '#/keys')
       },
     })
   return (
@@ -88,24 +100,27 @@ export function NewKey({
   readonly suggested: string
   readonly onChange: () => void
 }) {
-  const [key, setKey] = useState(suggested)
-  const [draft, setDraft] = useState(draftOf(''))
+  const [name, setName] = useState(() => draftOf(suggested))
+  const [draft, setDraft] = useState(emptyDraft)
+  useUnsaved(draft.text !== '')
   const { start, isBusy, problem } = useAction(async () => {
+    const { hash } = location
+    const key = storedOf(name)
     const { type, reply } = await run(['SET', key, storedOf(draft), 'NX'])
     if (type === 'nil' || reply === false)
       throw new Error('A key with this name already exists. Select it in the list.')
     onChange()
-    location.hash = keyAddress(key)
+    leave(hash, keyAddress(key))
   })
   return (
     <Form class="editor" onSubmit={start}>
       <h2>New key</h2>
       <p>Select a key to see its value, or store a new one.</p>
-      <Line label="Name" placeholder="Name" value={key} isBusy={isBusy} onInput={setKey} />
+      <Line label="Name" placeholder="Name" draft={name} isBusy={isBusy} onInput={setName} />
       <DraftField label="Value" draft={draft} isBusy={isBusy} onInput={setDraft} />
       {problem !== null && <ErrorMessage problem={problem} />}
       <p class="actions">
-        <Button class="primary" disabled={key === ''}>
+        <Button class="primary" disabled={name.text === ''}>
           Store
         </Button>
       </p>

@@ -92,7 +92,11 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
         <select
           aria-label="Database"
           value={selectedDatabase()}
-          onChange={event => location.assign(`?database=${event.currentTarget.value}#/keys`)}
+          onChange={({ currentTarget: select }) => {
+            location.assign(`?database=${select.value}#/keys`)
+            // The user may choose to stay, to keep a draft.
+            select.value = String(selectedDatabase())
+          }}
         >
           {Array.from({ length: databaseCount }, (_, database) => (
             <option key={database} value={database}>

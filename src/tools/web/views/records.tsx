@@ -9,10 +9,13 @@ import { RecordList } from './record-list.tsx'
 
 export async function readRecords(
   stream: string,
-  query: Record<string, string>,
-  signal: AbortSignal | null = null,
+  partition: number,
+  from: string,
+  max: number,
+  signal: AbortSignal,
 ): Promise<ShownRecord[]> {
-  const path = `/streams/${encodeURIComponent(stream)}/records?${new URLSearchParams(query)}`
+  const query = new URLSearchParams({ partition: String(partition), from, max: String(max) })
+  const path = `/streams/${encodeURIComponent(stream)}/records?${query}`
   const text = await (await call(path, { signal })).text()
   return text
     .split('\n')
@@ -66,7 +69,7 @@ export function Pages(props: {
   const cursor = cursors.at(-1)!
   const { value: page, problem } = useLoaded(JSON.stringify(cursor), async signal => {
     const reads = Object.entries(cursor).map(([partition, from]) =>
-      readRecords(stream.name, { partition, from, max: String(pageRecords) }, signal),
+      readRecords(stream.name, Number(partition), from, pageRecords, signal),
     )
     const found = await Promise.all(reads)
     return { ...pageOf(cursor, found.flat()), lasts: found.flatMap(records => records.slice(-1)) }

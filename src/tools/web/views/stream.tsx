@@ -2,13 +2,17 @@
 import { useState } from 'preact/hooks'
 import type { StreamView as View } from '../../../base/api/json/stream-view.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { Button, Form, Line, useAction } from '../action.tsx'
+import { Button, Form, useAction } from '../action.tsx'
 import { call, get, type Problem } from '../api.ts'
+import { emptyDraft, storedOf } from '../draft.ts'
+import { Line } from '../fields.tsx'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
 import { Command, ErrorMessage, NodeName, useLoaded } from '../parts.tsx'
 import type { Cursor } from '../seek.ts'
 import { Table } from '../table.tsx'
+import { bytesOf, escapedBytes } from '../text.ts'
+import { useUnsaved } from '../unsaved.ts'
 import { Group } from './group.tsx'
 import { Pages, SeekForm } from './records.tsx'
 import { retentionText } from './streams.tsx'
@@ -142,34 +146,35 @@ function Stream(props: {
 }
 
 function Append({ name, onDone }: { readonly name: string; readonly onDone: () => void }) {
-  const [value, setValue] = useState('')
-  const [key, setKey] = useState('')
+  const [value, setValue] = useState(emptyDraft)
+  const [key, setKey] = useState(emptyDraft)
+  useUnsaved(value.text !== '')
   const {
     start: append,
     isBusy,
     problem,
   } = useAction(async () => {
-    const query = key === '' ? '' : `?key=${encodeURIComponent(key)}`
+    const query = key.text === '' ? '' : `?key=${escapedBytes(bytesOf(storedOf(key)), '%')}`
     await call(`/streams/${encodeURIComponent(name)}/records${query}`, {
       method: 'POST',
-      headers: { 'content-type': 'text/plain' },
-      body: value,
+      headers: { 'content-type': 'application/octet-stream' },
+      body: bytesOf(storedOf(value)),
     })
-    setValue('')
+    setValue(emptyDraft)
     onDone()
   })
   return (
     <Form class="line" onSubmit={append}>
-      <Line label="Record" placeholder="Append a record" value={value} isBusy={isBusy} onInput={setValue} />
+      <Line label="Record" placeholder="Append a record" draft={value} isBusy={isBusy} onInput={setValue} />
       <Line
         class="short"
         label="Record key"
         placeholder="Key (optional)"
-        value={key}
+        draft={key}
         isBusy={isBusy}
         onInput={setKey}
       />
-      <Button disabled={value === ''}>Append</Button>
+      <Button disabled={value.text === ''}>Append</Button>
       {problem !== null && <ErrorMessage problem={problem} />}
     </Form>
   )

@@ -3,15 +3,16 @@ import { useMemo, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { Button } from '../action.tsx'
 import { type Draft, draftOf, storedOf } from '../draft.ts'
+import { DraftField } from '../fields.tsx'
 import { Bytes } from '../parts.tsx'
 import { readable } from '../text.ts'
-import { DraftField, isSame, type OpenKey, useEdit } from './editor.tsx'
+import { useUnsaved } from '../unsaved.ts'
+import { isSame, type OpenKey, useEdit } from './editor.tsx'
 
 interface Change {
   readonly draft: Draft
-  /** The value and the revision when the user started to type. */
+  /** The value when the user started to type. */
   readonly base: JsonBytes
-  readonly revision: number
 }
 
 export function StringValue(props: {
@@ -22,11 +23,12 @@ export function StringValue(props: {
   const { open, value, isEditable } = props
   const [change, setChange] = useState<Change | null>(null)
   const [isEditing, setEditing] = useState(false)
-  const { apply, isBusy, notice, reload, clearProblem } = useEdit(open, () => setChange(null))
+  const { apply, isBusy, hasConflict, notice, reload, clearProblem } = useEdit(open, () => setChange(null))
   // JSON is formatted for reading only. The editor always holds the stored text.
   const formatted = useMemo(() => (typeof value === 'string' ? readable(value) : value), [value])
   const stored = useMemo(() => (isEditable ? draftOf(value) : null), [value, isEditable])
   const draft = change?.draft ?? stored
+  useUnsaved(!isSame(draft, stored))
   const isPlain = typeof value === 'string' && formatted === value
   if (draft === null || (change === null && !isPlain && !isEditing))
     return (
@@ -47,24 +49,33 @@ export function StringValue(props: {
   const save = () =>
     apply({
       commands: () => [['SET', open.name, storedOf(draft), 'KEEPTTL']],
-      // A newer revision with the same value, as after EXPIRE, is no conflict.
-      revision: isSame(change!.base, value) ? open.revision : change!.revision,
+      revision: open.revision,
       force: 'Overwrite it',
+      mayCreate: true,
       onDone: () => setChange(null),
     })
   const onInput = (draft: Draft) => {
     clearProblem()
-    setChange({ base: value, revision: open.revision, ...change, draft })
+    setChange(isSame(draft, stored) ? null : { base: change?.base ?? value, draft })
   }
   return (
     <div class="editor">
       <DraftField label="Value" draft={draft} isBusy={isBusy} onInput={onInput} />
+      {/* Every edit is based on the loaded value, so the draft must not hide a new one. */}
+      {change !== null && !isSame(change.base, value) && (
+        <section aria-label="Stored value">
+          <p class="caption">Since you started to type, the stored value has changed to:</p>
+          <pre class="user-text stored">
+            <Bytes bytes={formatted} />
+          </pre>
+        </section>
+      )}
       {notice}
       <p class="actions">
         <Button class="primary" disabled={isSame(draft, stored)} onClick={save}>
           Save
         </Button>
-        {notice === null && <Button onClick={reload}>Reload</Button>}
+        {!hasConflict && <Button onClick={reload}>Reload</Button>}
       </p>
     </div>
   )

@@ -19,7 +19,7 @@ import { runner } from '../run.ts'
 import type { Route } from '../service.ts'
 
 const commandsMax = 8
-const accepted = `{"key": …, "revision": …, "commands": […]} with 1 to ${commandsMax} commands; a null revision skips the check`
+const accepted = `{"key": …, "revision": …, "commands": […]} with 1 to ${commandsMax} commands; a null revision stands for any, if the key exists`
 
 export function editRoute(options: ProtocolOptions): Route {
   const { clock } = options
@@ -33,7 +33,7 @@ export function editRoute(options: ProtocolOptions): Route {
   return {
     method: 'POST',
     path: '/page/edit',
-    summary: 'Changes a key unless another client has changed it, for the web UI',
+    summary: 'Changes a key unless it has changed since it was loaded, for the web UI',
     query: databaseQuery,
     takes: ['application/json'],
     need: 'client',
@@ -41,20 +41,27 @@ export function editRoute(options: ProtocolOptions): Route {
       const { key, revision, given } = parse(await jsonOfBody(request, commandBodyBytesMax, accepted, clock))
       const operations = await commandsOf(request, given, accepted, clock)
       // The guard is in the same transaction as the writes, so no other write can come between them.
-      if (revision !== null && operations.some(each => mayChange(each, key)))
-        operations.unshift({ command: 'KEY.GUARD', args: [key, integerBytes(revision)] })
+      const isGuarded = operations.some(each => mayChange(each, key))
+      if (isGuarded) operations.unshift(guardOf(key, revision))
       try {
         const result = await runAll(request, key, operations)
-        return await respondWith(clock, request, result.reply, commandJson(result, {}))
+        return await respondWith(clock, request, result.reply, commandJson(result, { isGuarded }))
       } catch (error) {
-        if (revision === null || !hasCode(error, 'CONDITION_NOT_MET')) throw error
+        if (!isGuarded || !hasCode(error, 'CONDITION_NOT_MET')) throw error
         // Nothing was written. This read only tells the guard from a command's own condition, such as NX.
         const { reply } = await run(request, 'KEY.REVISION', [key])
-        if (reply.kind === 'count' && Number(reply.count) === revision) throw error
-        return errorResponse(412, 'KEY_CHANGED', 'another client has changed the key; nothing was written')
+        const current = reply.kind === 'count' ? Number(reply.count) : 0
+        if (revision === null ? current > 0 : current === revision) throw error
+        return errorResponse(412, 'KEY_CHANGED', 'the key has changed or expired; nothing was written')
       }
     },
   }
+}
+
+/** Even a write to any revision must not create an expired key again, because it would have no expiry. */
+function guardOf(key: Bytes, revision: number | null): Operation {
+  if (revision === null) return { command: 'KEY.MATCH', args: [key, Buffer.from('*'), Buffer.alloc(0)] }
+  return { command: 'KEY.GUARD', args: [key, integerBytes(revision)] }
 }
 
 function parse(body: unknown) {
