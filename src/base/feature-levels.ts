@@ -198,4 +198,6 @@ export const featureLevels = {
   stepRevisions: 15,
   /** The coordinator of a parallel commit can abort it without the primary shard. */
   withdrawals: 15,
+  /** The calls of a script may repeat an option where Redis allows that. */
+  repeatedOptions: 15,
 } as const

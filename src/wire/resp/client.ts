@@ -11,6 +11,7 @@ import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { valueBytes } from '../../cluster/node/top/reply-bytes.ts'
 import { TotalOrder } from '../../cluster/node/total-order/total-order.ts'
+import { withoutRepeatedOptions } from '../../core/commands/redis/repeated-options.ts'
 import type { Aggregate, RedisValue } from '../../core/commands/redis/value.ts'
 import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { isLongValue } from '../../core/commands/shared/pages.ts'
@@ -424,13 +425,14 @@ export class RespClient implements PipelineProtocol<Request> {
     this.unshownCommand = null
   }
 
-  private parsed(written: string, args: readonly Buffer[]): void {
+  private parsed(written: string, given: readonly Buffer[]): void {
     let bytes = 64 + written.length + respLimits.argumentOverheadBytes
-    for (const { length } of args) bytes += length + respLimits.argumentOverheadBytes
+    for (const { length } of given) bytes += length + respLimits.argumentOverheadBytes
     const known = this.dispatcher.lookUp(written)
     const name = known?.name ?? written.toUpperCase()
     if (this.redirects !== null && known !== null && (known.command?.keys ?? 'none') !== 'none')
       this.keyedInChunk++
+    const args = withoutRepeatedOptions(name, given)
     this.pipeline.enqueue({ kind: 'command', written, name, known, args, bytes }, bytes)
   }
 

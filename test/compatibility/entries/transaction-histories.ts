@@ -110,6 +110,10 @@ export const transactionHistories: Record<string, History> = {
       runScript(log, `return redis.pcall('HEXPIRE', 'k', 5, 'NX', 'XX', 'FIELDS', 1, 'a')`)
     },
   },
+  repeatedOptions: {
+    levels: [14, 14],
+    write: log => runScript(log, `return redis.pcall('SET', 'k', 'v', 'NX', 'NX')`),
+  },
   flushAfterWrites: {
     levels: [13, 14],
     write(log) {

@@ -12,6 +12,7 @@ import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { addsData } from '../eviction/rules.ts'
 import { hasSurplusOption, redisError } from '../redis/error.ts'
+import { withoutRepeatedOptions } from '../redis/repeated-options.ts'
 import { redisValue } from '../redis/reply.ts'
 import { lacksSubcommand } from '../redis/subcommands.ts'
 import type { RedisValue } from '../redis/value.ts'
@@ -142,7 +143,9 @@ export class ScriptCalls implements ScriptHost {
   call(words: readonly Bytes[], meter: Meter): RedisValue {
     meter.spend(callCosts.command + callCosts.argument * words.length)
     const name = nameOf(words)
-    const args = words.slice(1)
+    const given = words.slice(1)
+    const args =
+      this.backend.level >= featureLevels.repeatedOptions ? withoutRepeatedOptions(name, given) : given
     const command = this.find(name)
     if (command === undefined) return this.callOther(name, args, meter)
     const { min, max } = command.redis!.arity ?? command.arity
