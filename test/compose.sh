@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml end to end. It builds the image, starts three nodes, and reaches them from the host and from
 # inside the network, also with Kafka clients. It then adds a fourth node, kills processes with -9, recreates all
-# containers on their volumes, lets addresses change hands, removes a node, and deletes a volume. Finally it tests
-# docker-compose.tls.yml. The script needs kcat. It prints each check, exits with status 0 only if all of them pass, and
+# containers on their volumes, lets addresses change hands, removes a node, and deletes a volume. Finally it starts over
+# beside a running node4, and tests docker-compose.tls.yml.
+# The script needs kcat. It prints each check, exits with status 0 only if all of them pass, and
 # always removes its containers, volumes and network.
 #
 #   PORT1 … PORT6       host ports (default: 8081 … 8086, or other ports if one is in use)
@@ -394,13 +395,40 @@ so 'the 500 keys with five nodes' holds "$p1"
 
 # --- Nothing is left ------------------------------------------------------------------------------------------------
 
-say 'docker-compose down -v'
+say 'docker-compose --profile all down -v'
 quiet compose --profile all down -v
 nothing_left() {
   local mine="label=com.docker.compose.project=$COMPOSE_PROJECT_NAME"
   is 'containers, volumes and networks left' '' \
     "$(docker ps -aq --filter "$mine")$(docker volume ls -q --filter "$mine")$(docker network ls -q --filter "$mine")"
 }
+nothing_left
+
+# --- Starting over --------------------------------------------------------------------------------------------------
+
+say "the README's steps, then down -v without the profile, and up"
+quiet compose up -d --no-build
+so 'health --wait returns' watched health --wait --nodes 3 --node "127.0.0.1:$p1"
+load 7 "127.0.0.1:$p1"
+cluster=$(look "$p1" s.cluster_id)
+quiet compose --profile grow up -d --no-build
+so 'rebalance --watch --nodes 4 returns' watched rebalance --watch --nodes 4 --node "127.0.0.1:$p1"
+# Some releases of Compose exit with an error, because node4 still uses its volume and the network.
+compose down -v >/dev/null 2>&1 || true
+leftover=$(container node4)
+quiet compose up -d --no-build
+so 'health --wait returns' watched health --wait --nodes 3 --node "127.0.0.1:$p1"
+so 'the cluster is new' [ "$cluster" != "$(look "$p1" s.cluster_id)" ]
+is 'its keys' 0 "$(roundhouse run DBSIZE --node "127.0.0.1:$p2" -o json | tr -dc 0-9)"
+# Compose 1 also removes the services of other profiles.
+if [ -n "$leftover" ]; then
+  is 'node4 of the earlier cluster' running "$(inspect '{{.State.Status}}' node4)"
+  within 60 'node1 reports it' logged node1 'a node of an earlier cluster is still running'
+fi
+load 8 "127.0.0.1:$p1"
+so 'the 500 keys in the new cluster' holds "$p3"
+is 'restarts' '0 0 0' "$(inspect '{{.RestartCount}}' node1 node2 node3)"
+quiet compose --profile all down -v
 nothing_left
 
 # --- With TLS -------------------------------------------------------------------------------------------------------

@@ -192,6 +192,38 @@ describe('a bootstrapping node', () => {
     assert.equal(first.node!.status().clusterId, clusterId)
   })
 
+  /** Empties the first `lost` nodes, and restarts them while the others run. The first `seedCount` nodes are the seeds. */
+  async function startOver(nodes: number, lost: number, seedCount = lost) {
+    const created = await cluster(nodes, nodes)
+    const { clusterId } = created.machines[0]!.node!.status()
+    const seeds = created.machines.slice(0, seedCount).map(machine => machine.address)
+    const emptied = created.machines.slice(0, lost).map(machine => withNewVolume(created, machine))
+    const ends: NodeEnd[] = []
+    for (const [i, machine] of emptied.entries()) {
+      start(machine, { ...alone, isBootstrap: i === 0, seeds })
+      await run(created, 2_000)
+      void machine.node!.ended.then(end => ends.push(end))
+    }
+    await run(created, 20_000)
+    return { formerId: clusterId, ids: emptied.map(machine => machine.node!.status().clusterId), ends }
+  }
+
+  for (const nodes of [4, 6])
+    it(`starts over with its two seeds while the rest of ${nodes} nodes still run`, async () => {
+      const { formerId, ids, ends } = await startOver(nodes, 3)
+      assert.ok(ids[0] !== '' && ids[0] !== formerId)
+      assert.deepEqual([new Set(ids).size, ends], [1, []])
+    })
+
+  for (const [reason, nodes, lost, seedCount] of [
+    ['the other nodes are a majority', 7, 3, 3],
+    ['every shard still has a copy', 3, 2, 2],
+    ['a seed still has its directory', 4, 2, 3],
+  ] as const)
+    it(`does not start over if ${reason}`, async () => {
+      assert.equal((await startOver(nodes, lost, seedCount)).ids[0], '')
+    })
+
   /** The first node has lost its volume, and has created a cluster while the others could not reach it. */
   async function besideFormerCluster(options: Parameters<SimMachine['start']>[0]) {
     const created = await cluster(2, 3)

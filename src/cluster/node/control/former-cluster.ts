@@ -4,6 +4,8 @@
  * The former cluster keeps sending heartbeats, which list this node's ID with another store. A node that receives one creates no
  * cluster. If the others were silent while it waited, and it has created one, it stops as soon as they are back. It remembers
  * the caller durably in both cases, because a supervisor restarts it, and the others may be silent again by then.
+ *
+ * The exception is a cluster that has been started over, and of which a few nodes were left running (`isLeftover`).
  */
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import type { MemberRecord } from '../../../core/gossip/member.ts'
@@ -13,8 +15,11 @@ import type { Heartbeat } from '../ports.ts'
 
 type Options = Pick<
   NodeOptions,
-  'nodeId' | 'storeId' | 'peerAddress' | 'isBootstrap' | 'startsEmpty' | 'formerPeer'
+  'nodeId' | 'storeId' | 'peerAddress' | 'seeds' | 'isBootstrap' | 'startsEmpty' | 'formerPeer' | 'log'
 >
+
+/** With fewer lost directories, every shard of three replicas still has a copy, so the cluster can be recovered. */
+const emptiedNodesMin = 3
 
 export class FormerCluster {
   /** The address of one of its members, or null if none has called. */
@@ -22,6 +27,7 @@ export class FormerCluster {
   private readonly options: Options
   /** The members that have called since this node has had a cluster of its own. They are fewer than that cluster's. */
   private readonly callers = new Set<string>()
+  private hasReportedLeftover = false
 
   constructor(options: Options) {
     this.options = options
@@ -31,7 +37,8 @@ export class FormerCluster {
 
   /** Checks a heartbeat that a node without a cluster has received. */
   observeAsNew({ view }: Heartbeat): void {
-    if (this.options.isBootstrap && this.formerSelfIn(view) !== undefined) this.remember(view[0]!.peerAddress)
+    if (this.options.isBootstrap && this.formerSelfIn(view) !== undefined && !this.isLeftover(view))
+      this.remember(view[0]!.peerAddress)
   }
 
   /** A seed that rejects the join of a node without a cluster for its store lists it too. */
@@ -48,6 +55,10 @@ export class FormerCluster {
     const { nodeId, storeId, peerAddress } = view[0]!
     // A member that has just started withholds its cluster's ID, and may not know yet that this node was replaced.
     if (own.nodes.some(node => node.storeId === storeId || node.lostStoreId === storeId)) return
+    if (this.isLeftover(view)) {
+      this.reportLeftover(view[0]!)
+      return
+    }
     // The operator has declared the other cluster lost by restoring into this one.
     if ((own.restore?.note ?? '') !== '' || own.restoresEnded !== undefined) return
     // A few survivors of a lost cluster must not stop its larger replacement.
@@ -65,6 +76,28 @@ export class FormerCluster {
   forget(): void {
     if (this.address !== null) this.options.formerPeer?.keep(null)
     this.address = null
+  }
+
+  /**
+   * Whether the seeds decide, and not the sender of this view: it is no seed, and this node and its seeds are at least half of its
+   * cluster. The node creates a cluster only once every seed has responded that it has none. All of them have then lost their
+   * directories, and the remaining nodes are no majority. A seed that still has its directory rejects the node or calls it.
+   */
+  private isLeftover(view: readonly MemberRecord[]): boolean {
+    const { peerAddress, seeds } = this.options
+    const isOwn = (member: MemberRecord) =>
+      member.peerAddress === peerAddress || seeds.includes(member.peerAddress)
+    const members = view.filter(({ state }) => state !== 'left')
+    return !isOwn(view[0]!) && members.filter(isOwn).length >= Math.max(emptiedNodesMin, members.length / 2)
+  }
+
+  private reportLeftover({ nodeId, peerAddress }: MemberRecord): void {
+    if (this.hasReportedLeftover) return
+    this.hasReportedLeftover = true
+    this.options.log.warn(
+      'a node of an earlier cluster is still running and cannot join this one; to add it, restart it with an empty data directory',
+      { caller: nodeId, address: peerAddress },
+    )
   }
 
   private formerSelfIn(view: readonly MemberRecord[]): MemberRecord | undefined {
