@@ -14,7 +14,7 @@ import { Passwords } from '../../src/wire/auth/passwords.ts'
 import { readUsers } from '../../src/wire/auth/rules/users.ts'
 
 const chart = 'deploy/helm/roundhouse'
-const credentials = 'Secret store-roundhouse-credentials'
+const credentials = read('{ apiVersion: v1, kind: Secret, metadata: { name: store-roundhouse-credentials } }')
 const missing = ['helm', 'kubectl'].filter(program => spawnSync(program, ['--help']).status !== 0)
 
 interface Manifest {
@@ -63,8 +63,8 @@ function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Recor
   }
 }
 
-/** Renders an upgrade, with a fake API server that has these objects. Returns the data of the generated secret. */
-async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: string[]): Promise<unknown> {
+/** Renders an upgrade, with a fake API server that has these objects. Returns the YAML of all objects. */
+async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: string[]): Promise<string> {
   const kinds = {
     v1: ['Pod', 'Secret', 'Service'],
     'apps/v1': ['StatefulSet'],
@@ -84,6 +84,7 @@ async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: 
   })
   const bodies = new Map<string, unknown>([
     ['/version', { major: '1', minor: '35', gitVersion: 'v1.35.0' }],
+    ['/api/v1/namespaces/default/pods', { apiVersion: 'v1', kind: 'PodList', items: [] }],
     ['/api', { versions: ['v1'] }],
     ['/apis', { groups: Object.keys(kinds).slice(1).map(groupOf) }],
   ])
@@ -103,20 +104,12 @@ async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: 
   await once(api, 'listening')
   const server = `--kube-apiserver=http://127.0.0.1:${(api.address() as AddressInfo).port}`
   const mode = ['--is-upgrade', '--dry-run=server', '--disable-openapi-validation', '--kube-version=1.35']
-  const args = [
-    'template',
-    'store',
-    chart,
-    server,
-    ...mode,
-    '--show-only=templates/credentials.yaml',
-    ...flags,
-  ]
+  const args = ['template', 'store', chart, server, ...mode, ...flags]
   // Helm caches the responses in its home directory, or else in the working directory.
   const home = mkdtempSync(join(tmpdir(), 'roundhouse-helm-'))
   t.after(() => rmSync(home, { recursive: true }))
   const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null', HOME: home }
-  return parse((await promisify(execFile)('helm', args, { env })).stdout).data
+  return (await promisify(execFile)('helm', args, { env })).stdout
 }
 
 /** Returns the paths in `written` that are missing or different in `retained`. */
@@ -184,16 +177,11 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.deepEqual([TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH], paths)
   })
 
-  it('generates a password that the nodes accept, and a peer secret', async t => {
+  it('gives the nodes the password and the peer secret of its secret', async t => {
     const objects = render()
-    const data = Object.entries<string>(parse(objects.get(credentials)!).data)
-    const env = Object.fromEntries(data.map(([key, value]) => [key, atob(value)]))
-    assert.notDeepEqual(render().get(credentials), objects.get(credentials))
+    const env = { user: 'default', password: 'correct horse' }
     const { usersFile, peerSecretFile, trustedNetworks } = readSettings({}, environmentOf(objects, 0))
-    assert.deepEqual(
-      [peerSecretFile, trustedNetworks, env['peer-secret']!.length],
-      ['/access/peer-secret', [], 32],
-    )
+    assert.deepEqual([peerSecretFile, trustedNetworks], ['/access/peer-secret', []])
 
     const directory = mkdtempSync(join(tmpdir(), 'roundhouse-chart-'))
     t.after(() => rmSync(directory, { recursive: true }))
@@ -209,29 +197,45 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.ok(users.ok)
     const passwords = new Passwords(users.value)
     t.after(() => passwords.close())
-    assert.notEqual(await passwords.check('default', env.password!, ''), null)
+    assert.notEqual(await passwords.check('default', env.password, ''), null)
   })
 
-  it('generates nothing if it is given credentials', () => {
-    for (const values of ['tls: { secretName: certs }', 'access: { secretName: users }'])
-      assert.equal(render(values).has(credentials), false)
+  it('renders the same each time, and no secret that a sync or a rollback could write', async t => {
+    assert.deepEqual(render(), render())
+    const existing = [credentials, read(render().get('StatefulSet store-roundhouse'))]
+    for (const text of [[...render().values()].join('\n'), await upgrade(t, existing)])
+      assert.doesNotMatch(text, /kind: Secret/)
   })
 
-  it('keeps the generated credentials in an upgrade', async t => {
-    const objects = render()
-    const existing = [credentials, 'StatefulSet store-roundhouse'].map(name => read(objects.get(name)))
-    assert.deepEqual(await upgrade(t, existing), parse(objects.get(credentials)!).data)
+  it('says how to create its secret, unless it is given other credentials', async t => {
+    await assert.rejects(
+      upgrade(t, []),
+      /kubectl -n default create secret generic store-roundhouse-credentials/,
+    )
+    for (const kind of ['tls', 'access']) await upgrade(t, [], `--set=${kind}.secretName=own`)
   })
 
   it('upgrades a cluster without credentials only with trusted networks, which replace the password', async t => {
     const open = render()
       .get('StatefulSet store-roundhouse')!
       .replace(/^.*name: (PEER_SECRET|USERS)_FILE.*$/gm, '')
-    await assert.rejects(upgrade(t, [read(open)]), /set settings.TRUSTED_NETWORKS/)
-    await upgrade(t, [read(open)], '--set=settings.TRUSTED_NETWORKS=10.244.0.0/16')
+    await assert.rejects(upgrade(t, [credentials, read(open)]), /set settings.TRUSTED_NETWORKS/)
+    await upgrade(t, [credentials, read(open)], '--set=settings.TRUSTED_NETWORKS=10.244.0.0/16')
     const env = environmentOf(render('settings: { TRUSTED_NETWORKS: 10.244.0.0/16 }'), 0)
     const { usersFile, peerSecretFile } = readSettings({}, env)
     assert.deepEqual([usersFile, peerSecretFile], ['', '/access/peer-secret'])
+  })
+
+  it('rejects trusted networks with a service that outside clients can reach', () => {
+    for (const type of ['NodePort', 'LoadBalancer'])
+      for (const secretName of ['', 'users']) {
+        const values = {
+          service: { type },
+          access: { secretName },
+          settings: { TRUSTED_NETWORKS: '10.244.0.0/16' },
+        }
+        assert.throws(() => render(stringify(values)), /would admit every client/)
+      }
   })
 
   it('admits only its own namespace, unless more is configured', () => {
@@ -347,9 +351,7 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
   it('renders without the values that --reuse-values leaves out', () => {
     const absent =
       'rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null\nnetworkPolicy: null'
-    const [objects, expected] = [render(absent), render()]
-    for (const each of [objects, expected]) assert.ok(each.delete(credentials))
-    assert.deepEqual(objects, expected)
+    assert.deepEqual(render(absent), render())
   })
 
   it('keeps a terminating pod running until its peers are back', async t => {

@@ -60,7 +60,8 @@ tls:
 
 # Users and rules (docs/operations/security.md). The secret contains the files users, policy.csv and peer-secret. Without TLS,
 # it also needs an admin's credentials in the keys user and password, to drain nodes and scrape metrics.
-# Without this secret or TLS, the chart generates a peer secret and a password. The setting TRUSTED_NETWORKS replaces the password.
+# Without this secret or TLS, create the secret RELEASE-roundhouse-credentials with the keys user, password and peer-secret. The
+# setting TRUSTED_NETWORKS replaces the password.
 access:
   secretName: ''
 
@@ -72,6 +73,7 @@ networkPolicy:
   from: []
 
 service:
+  # NodePort and LoadBalancer exclude the setting TRUSTED_NETWORKS.
   type: ClusterIP
   port: 8080
 

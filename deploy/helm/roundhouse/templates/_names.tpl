@@ -11,17 +11,25 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ include "roundhouse.name" . }}-peers.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{- define "roundhouse.generatesCredentials" -}}
+{{- /*
+The chart renders no secret, because a random value would change with each `helm template`, and `helm rollback` would bring back a
+value that was read from the cluster.
+*/}}
+{{- define "roundhouse.usesDefaultSecret" -}}
 {{- if not (or .Values.tls.secretName .Values.access.secretName) }}true{{ end }}
 {{- end }}
 
-{{- define "roundhouse.usesGeneratedPassword" -}}
-{{- if and (include "roundhouse.generatesCredentials" .) (not .Values.settings.TRUSTED_NETWORKS) }}true{{ end }}
+{{- define "roundhouse.usesPassword" -}}
+{{- if and (include "roundhouse.usesDefaultSecret" .) (not .Values.settings.TRUSTED_NETWORKS) }}true{{ end }}
 {{- end }}
 
 {{- /* The secret with the peer secret and an admin's password. Empty if certificates alone authenticate. */}}
 {{- define "roundhouse.credentials" -}}
-{{- if include "roundhouse.generatesCredentials" . }}{{ include "roundhouse.name" . }}-credentials{{ else }}{{ .Values.access.secretName }}{{ end }}
+{{- if include "roundhouse.usesDefaultSecret" . }}{{ include "roundhouse.name" . }}-credentials{{ else }}{{ .Values.access.secretName }}{{ end }}
+{{- end }}
+
+{{- define "roundhouse.createSecret" -}}
+kubectl -n {{ .Release.Namespace }} create secret generic {{ include "roundhouse.credentials" . }} --from-literal=user=default --from-literal=password="$(openssl rand -hex 16)" --from-literal=peer-secret="$(openssl rand -hex 16)"
 {{- end }}
 
 {{- define "roundhouse.image" -}}

@@ -21,9 +21,18 @@
 {{- if and .Values.settings.TRUSTED_NETWORKS .Values.tls.secretName (not .Values.access.secretName) }}
 {{- fail "settings.TRUSTED_NETWORKS has no effect with tls.secretName, because every caller needs a certificate: remove it" }}
 {{- end }}
+{{- /* Even with externalTrafficPolicy Local, a load balancer that proxies has an address of its own, which can be in the pod network. */}}
+{{- if and .Values.settings.TRUSTED_NETWORKS (ne .Values.service.type "ClusterIP") }}
+{{- fail (printf "settings.TRUSTED_NETWORKS would admit every client of a %s service, because they arrive from addresses inside the cluster: remove it and use passwords, or set service.type=ClusterIP (docs/operations/kubernetes.md)" .Values.service.type) }}
+{{- end }}
 {{- $credentials := include "roundhouse.credentials" . }}
-{{- $isGenerated := include "roundhouse.generatesCredentials" . }}
-{{- $hasPassword := include "roundhouse.usesGeneratedPassword" . }}
+{{- $usesDefaultSecret := include "roundhouse.usesDefaultSecret" . }}
+{{- $hasPassword := include "roundhouse.usesPassword" . }}
+{{- /* Without a cluster, as in `helm template`, even the list is absent. */}}
+{{- $podList := lookup "v1" "Pod" .Release.Namespace "" }}
+{{- if and $podList $usesDefaultSecret (not (lookup "v1" "Secret" .Release.Namespace $credentials)) }}
+{{- fail (printf "the secret %s does not exist: set access.secretName or tls.secretName, or create it with: %s" $credentials (include "roundhouse.createSecret" .)) }}
+{{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and $running $hasPassword }}
 {{- $isOpen := true }}
@@ -31,13 +40,12 @@
 {{- if has .name (list "PEER_SECRET_FILE" "TLS_CA_PATH") }}{{ $isOpen = false }}{{ end }}
 {{- end }}
 {{- if $isOpen }}
-{{- fail "the running nodes and their clients have no credentials, and a password would lock them out: set settings.TRUSTED_NETWORKS to the pod network, such as 10.244.0.0/16, and switch to the password afterward (docs/operations/kubernetes.md)" }}
+{{- fail "the running nodes and their clients have no credentials, and a password would lock them out: set settings.TRUSTED_NETWORKS to the pod network, such as 10.244.0.0/16, with a service of the type ClusterIP, and switch to the password afterward (docs/operations/kubernetes.md)" }}
 {{- end }}
 {{- end }}
 {{- if and $running (not (.Values.rollout).force) }}
-{{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items }}
 {{- $kept := min (int $running.spec.replicas) (int .Values.replicas) }}
-{{- with include "roundhouse.unreadyBelowReady" (dict "name" $name "replicas" $kept "pods" $pods) }}
+{{- with include "roundhouse.unreadyBelowReady" (dict "name" $name "replicas" $kept "pods" $podList.items) }}
 {{- fail (printf "pod %s is not ready, so a rolling update would take down a second pod; wait for it, or set rollout.force=true" .) }}
 {{- end }}
 {{- end }}
@@ -67,7 +75,7 @@
 {{- if .Values.access.secretName }}
 {{- $_ := merge $settings (dict "USERS_FILE" "/access/users" "ACL_POLICY_FILE" "/access/policy.csv" "PEER_SECRET_FILE" "/access/peer-secret") }}
 {{- end }}
-{{- if $isGenerated }}
+{{- if $usesDefaultSecret }}
 {{- $_ := set $settings "PEER_SECRET_FILE" "/access/peer-secret" }}
 {{- end }}
 {{- if $hasPassword }}
@@ -142,11 +150,13 @@ spec:
               import { scryptSync } from 'node:crypto'
               import { writeFileSync } from 'node:fs'
               // Helm has no scrypt. Unlike `roundhouse user add`, this gives all pods the same line, as `status` expects.
-              const { user, password, salt } = process.env
+              // A salt that others can compute is enough, because the line never leaves the pod, which also has the password.
+              const { user, password } = process.env
+              const salt = '{{ sha256sum $service | trunc 32 }}'
               const hash = scryptSync(password, Buffer.from(salt, 'base64url'), 32, { N: 2 ** 15, maxmem: 2 ** 26 })
               writeFileSync('/tmp/users', `${user}:scrypt:15:8:1:${salt}:${hash.toString('base64url')}\n`)
           env:
-            {{- range list "user" "password" "salt" }}
+            {{- range list "user" "password" }}
             - name: {{ . }}
               valueFrom: { secretKeyRef: { name: {{ $credentials }}, key: {{ . }} } }
             {{- end }}
@@ -275,13 +285,13 @@ spec:
             {{- if $backupKey }}
             - { name: backup-key, mountPath: /backup-key, readOnly: true }
             {{- end }}
-            {{- if $isGenerated }}
+            {{- if $usesDefaultSecret }}
             - { name: access, mountPath: /access, readOnly: true }
             {{- end }}
             {{- include "roundhouse.mounts" . | nindent 12 }}
       volumes:
         {{- include "roundhouse.volumes" . | nindent 8 }}
-        {{- if $isGenerated }}
+        {{- if $usesDefaultSecret }}
         - { name: access, secret: { secretName: {{ $credentials }}, items: [{ key: peer-secret, path: peer-secret }] } }
         {{- end }}
         {{- with $backupKey }}
