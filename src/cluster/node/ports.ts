@@ -5,6 +5,7 @@ import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
 import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls.ts'
+import type { KeyFilter } from '../../core/commands/server/filtered-scan.ts'
 import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
@@ -131,6 +132,8 @@ export interface Call {
   readonly onWait?: (() => void) | undefined
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
   readonly access?: ScriptAccess
+  /** For SCAN, the keys that the caller may know of. Absent if it may read all. */
+  readonly keyFilter?: KeyFilter
   /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
   trace?: Trace | undefined
   /** Called for each of the call's scripts that has flushed a database, even if the script has then failed. */

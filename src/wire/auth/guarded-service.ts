@@ -97,7 +97,7 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
   /** Runs a flush, which is audited, or a call whose reply lists names, which are filtered. Returns null for any other call. */
   const runSupervised = (call: Call, needs: CommandNeeds | null): Promise<CallResult> | null => {
     if (needs?.kind === 'names')
-      return execute(service, call).then(found => ({
+      return execute(service, withKeyFilter(call, guard)).then(found => ({
         ...found,
         reply: readableOf(found.reply, needs.of, call.database ?? 0, guard.rights()),
       }))
@@ -162,6 +162,15 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
     },
   }
   return guarded
+}
+
+/** Filtering the reply of a SCAN is not enough, because its cursor is a name too. */
+function withKeyFilter(call: Call, guard: Guard): Call {
+  const { command, database = 0 } = call
+  const rights = guard.rights()
+  if (command.toUpperCase() !== 'SCAN' || rights.may('read', keyObject(database, '*'))) return call
+  const isVisible = (key: Bytes) => rights.mayOnKey('read', key, database)
+  return changedCall(call, { keyFilter: { id: `${database} ${guard.caller}`, isVisible } })
 }
 
 /** Whether the command writes to all keys at once. */

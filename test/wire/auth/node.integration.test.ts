@@ -23,6 +23,8 @@ p, alice, stream:orders, consume
 p, bob, stream:orders, produce
 p, auditor, stream:audit, consume
 p, bob, key:*, write
+p, bob, key@1:*, write
+p, bob, key@1:z*, read
 p, rita, channel:__key*, read
 p, rita, cluster, read
 `
@@ -87,6 +89,51 @@ describe('a real node with users and rules', () => {
     await until('she hears of both', () => received.length >= 2)
     assert.deepEqual(received.sort(), ['a8', 'a9'])
     listener.disconnect()
+  })
+
+  it("keeps other names out of rita's scans and their cursors", async t => {
+    const keys = ['a-scan1', 'a-scan2', ...Array.from({ length: 30 }, (_, i) => `secret-scan${i}`)]
+    await Promise.all(keys.map(key => as('bob').set(key, '1')))
+    const found: string[] = []
+    for (let cursor = '0', pages = 0; pages === 0 || cursor !== '0'; pages++) {
+      const response = await fetch(`http://${cluster.addresses[0]}/command`, {
+        method: 'POST',
+        headers: { authorization: `Basic ${btoa(`rita:${password}`)}` },
+        body: JSON.stringify({ command: ['SCAN', cursor, 'MATCH', '*scan*', 'COUNT', '1'] }),
+      })
+      cursor = /"cursor":"([^"]*)"/.exec(await response.text())![1]!
+      if (cursor !== '0') found.push(Buffer.from(cursor.split('.')[1]!, 'base64url').toString())
+    }
+    assert.deepEqual(found.sort(), keys.slice(0, 2))
+
+    const [host, port] = cluster.addresses[0]!.split(':')
+    const [reader, writer] = ['rita', 'bob'].map(
+      username => new Redis({ host: host!, port: Number(port), username, password, enableReadyCheck: false }),
+    ) as [Redis, Redis]
+    t.after(() => [reader, writer].map(each => each.disconnect()))
+    const replies = await reader.pipeline().scan(0, 'MATCH', '*scan*', 'COUNT', 3).get('a-scan1').exec()
+    const [[, [cursor, page]], [, value]] = replies as [[null, [string, string[]]], [null, string]]
+    assert.deepEqual([cursor, page.sort(), value], ['0', keys.slice(0, 2), '1'])
+    const transactions = [reader.multi(), reader.multi().get('a8'), writer.multi().set('a8', '1')]
+    for (const transaction of transactions)
+      assert.doesNotMatch(await transaction.scan(0, 'COUNT', 1_000).exec().then(String, String), /secret/)
+  })
+
+  it('keeps a filtered scan in its position in a pipeline', async t => {
+    const [host, port] = cluster.addresses[0]!.split(':')
+    const bob = new Redis({
+      host: host!,
+      port: Number(port),
+      username: 'bob',
+      password,
+      db: 1,
+      enableReadyCheck: false,
+    })
+    t.after(() => bob.disconnect())
+    const pipeline = bob.pipeline()
+    for (let i = 0; i < 100; i++) pipeline.set(`secret${i}`, '1')
+    const replies = await pipeline.set('z1', '1').scan(0, 'COUNT', 3).set('z2', '1').del('z1').exec()
+    assert.deepEqual(replies!.at(-3), [null, ['0', ['z1']]])
   })
 
   it('reloads a changed file within seconds and keeps connections open', async () => {

@@ -5,6 +5,7 @@ import { shardOfSlot, slotsOfShard } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Command, Plan } from '../../../core/commands/command.ts'
+import { filteredScan } from '../../../core/commands/server/filtered-scan.ts'
 import { planAcross } from '../../../core/commands/shared/across.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { argsOfPart } from '../../../core/commands/shared/scatter.ts'
@@ -70,7 +71,7 @@ export class Routes {
     if (command.plan !== undefined) {
       // A read reaches some shards only in its later steps, so the calls behind it must wait in all of them.
       const isOrdered = call.order !== undefined && call.isAlone !== true && command.access === 'read'
-      const plan = command.plan(args, shardCount, this.cluster.random)
+      const plan = this.planOf(parsed, call, shardCount)
       return { kind: isOrdered ? 'orderedPlan' : 'plan', plan }
     }
     return this.byKeys(parsed, call, shardCount)
@@ -78,12 +79,21 @@ export class Routes {
 
   /** A database other than 0 has one shard, which runs the whole call. */
   private inDatabase(parsed: ResolvedCall, call: Call, database: number): Route {
-    const { command, args } = parsed
+    const { command } = parsed
     const shardCount = requireJoined(this.cluster.shardCount())
     const shard = shardOfDatabase(database, shardCount)
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
-    return { kind: 'plan', plan: inShard(command.plan(args, 1, this.cluster.random), shard) }
+    // A filtered scan returns to the shard, where it must not see the calls behind it.
+    const kind = call.keyFilter === undefined ? 'plan' : 'orderedPlan'
+    return { kind, plan: inShard(this.planOf(parsed, call, 1), shard) }
+  }
+
+  private planOf({ command, args }: ResolvedCall, { keyFilter }: Call, shardCount: number): Plan {
+    const { random } = this.cluster
+    return keyFilter === undefined
+      ? command.plan!(args, shardCount, random)
+      : filteredScan(args, shardCount, random, keyFilter)
   }
 
   private byKeys(parsed: ResolvedCall, call: Call, shardCount: number): Route {

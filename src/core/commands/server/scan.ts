@@ -10,7 +10,7 @@ import { pageLimits, parseScanOptions } from '../shared/paging.ts'
 
 /** The most shards that one call visits to fill a page. All but the first are queried concurrently, in groups. */
 const shardsPerPageMax = 256
-const shardsAtOnce = 16
+export const shardsAtOnce = 16
 
 /**
  * Returns keys shard by shard, ordered by name within each. A key that exists during the whole scan is returned exactly
@@ -26,12 +26,12 @@ export const scan = read({
   redis: { since: '2.8.0', group: 'generic', reply: 'page' },
   check(args) {
     readKeyCursor(args[0]!)
-    parse(args)
+    parseKeyScan(args)
   },
   plan(args, shardCount, _random, level = readLevel) {
     const { shard } = readKeyCursor(args[0]!)
     if (shard >= shardCount) rejectCursor(args[0]!)
-    const { count } = parse(args)
+    const { count } = parseKeyScan(args)
     const items: ListItem[] = []
     let bytes = 0
     let requested = 0
@@ -68,7 +68,7 @@ export const scan = read({
   /** Returns one shard's page. After its last key, the cursor is the start of the next shard, even if there is none. */
   run(keyspace, args) {
     const { shard, after } = readKeyCursor(args[0]!)
-    const options = parse(args)
+    const options = parseKeyScan(args)
     const { glob, type } = options
     const page = scanKeys(
       keyspace.keys,
@@ -82,4 +82,4 @@ export const scan = read({
   },
 })
 
-const parse = (args: readonly Bytes[]) => parseScanOptions(args, 1, ['MATCH', 'COUNT', 'TYPE'])
+export const parseKeyScan = (args: readonly Bytes[]) => parseScanOptions(args, 1, ['MATCH', 'COUNT', 'TYPE'])
