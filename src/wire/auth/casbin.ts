@@ -8,7 +8,7 @@ import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../../base/errors.ts'
 import { fromLatin1, toUtf8 } from '../../base/lib/bytes.ts'
 import { decideAcrossDatabases, extendMatcher, matcherFunctions, namesExcludedBy } from './rules/matcher.ts'
-import { ownModel, type PolicyLines, type PolicyShape, readPolicy } from './rules/policy.ts'
+import { ownModel, type PolicyLines, type PolicyShape, readPolicy, repairPolicy } from './rules/policy.ts'
 import {
   type Action,
   keyObject,
@@ -36,13 +36,21 @@ export interface Rules {
   forbiddenTo(user: string): readonly Restriction[]
 }
 
-/** `modelText` is null for the built-in model. */
-export async function loadRules(modelText: string | null, policyText: string): Promise<Read<Rules>> {
+/** `modelText` is null for the built-in model. With `previous`, a valid policy, invalid lines are repaired (`repairPolicy`). */
+export async function loadRules(
+  modelText: string | null,
+  policyText: string,
+  previous?: string,
+): Promise<Read<Rules>> {
   const { newEnforcer, newModelFromString } = await import('casbin')
   try {
     const model = newModelFromString(modelText ?? ownModel)
     const shape = shapeOf(model)
-    const read = readPolicy(policyText, modelText === null ? null : shape)
+    const custom = modelText === null ? null : shape
+    const read = readPolicy(
+      previous === undefined ? policyText : repairPolicy(policyText, previous, custom),
+      custom,
+    )
     if (!read.ok) return read
     const { rules, members } = read.value
     const enforcer = await newEnforcer(model, adapterOf(read.value))

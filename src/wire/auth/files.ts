@@ -1,8 +1,8 @@
 /**
  * Loads the users, model, policy and peer secret files, and reloads them when they change.
  *
- * A reload with an error grants nothing new. Revocations in a file that is itself valid still apply, so that a typo in the
- * policy cannot keep a removed user logged in.
+ * A reload with an error grants nothing new. Its revocations still apply, so that a typo in another line or file cannot keep a
+ * removed user logged in.
  */
 import { createHash } from 'node:crypto'
 import { RoundhouseError } from '../../base/errors.ts'
@@ -15,7 +15,7 @@ import { intersectRules, loadRules } from './casbin.ts'
 import { accessEvents } from './events.ts'
 import { noPeerProof, peerProofByCertificate, proofOf, proofWithoutRulesOf } from './peer-proof.ts'
 import { type PeerSecrets, readPeerSecrets, secretLengthMin } from './rules/peer-secrets.ts'
-import { readUsers } from './rules/users.ts'
+import { readUsers, remainingUsers } from './rules/users.ts'
 import { type Contents, contentsOf, versionOf, watchFiles } from './watched-files.ts'
 
 /** File paths and the name of the audit stream. An empty string means not set. */
@@ -116,6 +116,7 @@ export async function openAccess(options: Options): Promise<Access> {
   }
   let proofs = secrets === null ? null : proofsOf(secrets)
   let inForce = first?.files ?? { users: null, rules: null }
+  let validPolicy = first?.policyText ?? ''
   const audit = auditStream === '' ? null : new AuditTrail({ ...options, stream: auditStream })
   const onEvent = accessEvents(clock, log, audit)
   const control = new AccessControl(
@@ -126,9 +127,11 @@ export async function openAccess(options: Options): Promise<Access> {
   )
   let digest = first === null ? bareDigest : digestOf(first.text + forbidden)
   const reloadRules = async (changed: Contents) => {
-    const { files, text, problems } = await load(paths, changed)
+    const loaded = await load(paths, changed)
+    const { files, text, problems } = loaded
     const isValid = problems.length === 0
-    inForce = isValid ? files : narrow(inForce, files)
+    if (files.rules !== null) validPolicy = loaded.policyText!
+    inForce = isValid ? files : await narrow(inForce, validPolicy, loaded)
     // After an error, the rules in force depend on the previous ones, so the digest does too.
     digest = digestOf(isValid ? text + forbidden : digest + text)
     control.replace(inForce)
@@ -171,13 +174,18 @@ export async function openAccess(options: Options): Promise<Access> {
   }
 }
 
-/** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */
-function narrow(old: AccessFiles, next: AccessFiles): AccessFiles {
-  return {
-    users:
-      next.users === null ? old.users : new Map([...next.users].filter(([name]) => old.users?.has(name))),
-    rules: next.rules === null || old.rules === null ? old.rules : intersectRules(old.rules, next.rules),
+/** Applies the revocations in `next`, and none of its grants. `validPolicy` is the latest policy that had no errors. */
+async function narrow(old: AccessFiles, validPolicy: string, next: Loaded): Promise<AccessFiles> {
+  const { files, usersText, modelText, policyText } = next
+  let { users, rules } = old
+  if (files.users !== null) users = new Map([...files.users].filter(([name]) => old.users?.has(name)))
+  else if (users !== null && typeof usersText === 'string') users = remainingUsers(users, usersText)
+  if (rules !== null && typeof policyText === 'string' && modelText !== undefined) {
+    const repaired = files.rules === null ? await loadRules(modelText, policyText, validPolicy) : null
+    const remaining = repaired?.ok === true ? repaired.value : files.rules
+    if (remaining !== null) rules = intersectRules(rules, remaining)
   }
+  return { users, rules }
 }
 
 /** Short enough to be sent with every heartbeat. */
@@ -206,6 +214,10 @@ interface Loaded {
   readonly problems: readonly string[]
   /** The contents of all files, for comparison. */
   readonly text: string
+  /** Each text is null if its file is not configured, and undefined if it cannot be read. */
+  readonly usersText: string | null | undefined
+  readonly modelText: string | null | undefined
+  readonly policyText: string | null | undefined
 }
 
 const pathsOf = (paths: AccessPaths) => [paths.usersFile, paths.aclModelFile, paths.aclPolicyFile]
@@ -226,7 +238,7 @@ async function load(paths: AccessPaths, contents: Contents): Promise<Loaded> {
   for (const name of files.users?.keys() ?? [])
     if (files.rules?.roles.has(name))
       problems.push(`${name} is both a user and a role, which Casbin cannot tell apart: rename one`)
-  return { files, problems, text: versionOf(contents) }
+  return { files, problems, text: versionOf(contents), usersText, modelText, policyText }
 }
 
 function decode(bytes: Buffer): string {

@@ -59,7 +59,7 @@ export function watchFiles(groups: readonly WatchedFiles[], clock: Clock, log: L
       }
       if (errors.length === 0 || (!isChanged && clock.now() - loggedMs < remindMs)) return
       loggedMs = clock.now()
-      log.error(`cannot reload ${name}: the previous version of each invalid file stays in force`, {
+      log.error(`cannot reload ${name}: nothing new is granted, and revoked access may remain`, {
         why: errors,
       })
     }

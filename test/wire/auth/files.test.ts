@@ -100,6 +100,43 @@ it('an invalid users file does not keep revoked rights, and grants no new ones',
   assert.deepEqual(node.allowed(), ['ada'])
 })
 
+it('a user who is removed from an invalid file loses access, and one whose line is damaged keeps it', async t => {
+  const all = ['ada', 'bob', 'eve']
+  for (const [users, allowed] of [
+    [`${usersOf('ada', 'eve')}newcomer:their password`, ['ada', 'eve']],
+    [`${usersOf('ada')}# ${usersOf('bob')}${usersOf('eve').replace(':', ' ')}`, ['ada', 'eve']],
+    [usersOf('ada', 'bob').replace('\n', ''), ['ada', 'bob']],
+    [`${usersOf('ada')}${usersOf('bob').replace('A\n', 'B\n')}broken`, ['ada']],
+    ['the wrong file', all],
+  ] as const) {
+    const node = await open(t, usersOf(...all), readers(...all))
+    await node.reload(users, readers(...all))
+    assert.deepEqual([node.allowed(), node.access.failedReloads()], [allowed, ['users and rules']], users)
+  }
+})
+
+it('a rule that is removed from an invalid policy ends, and one whose line is damaged stays', async t => {
+  const users = usersOf('ada', 'bob', 'eve')
+  const [team, member] = [readers('team'), 'g, bob, team\n']
+  for (const [policy, allowed] of [
+    [`${team}${member}p, newcomer, key:*, raed`, ['bob']],
+    [`${team}p, ada, key:*, raed`, ['ada']],
+    [`${readers('ada', 'eve')}${member}p team key:* read`, ['ada', 'bob']],
+    ['the wrong file', ['ada', 'bob']],
+  ] as const) {
+    const node = await open(t, users, readers('ada') + team + member)
+    await node.reload(users, policy)
+    assert.deepEqual(node.allowed(), allowed, policy)
+  }
+})
+
+it('a second invalid edit does not bring back what the first has revoked', async t => {
+  const node = await open(t, usersOf('ada', 'bob', 'eve'), readers('ada', 'bob', 'eve'))
+  await node.reload(`${usersOf('ada', 'bob')}broken`, `${readers('ada', 'eve')}broken`)
+  await node.reload(`${usersOf('ada', 'bob')}eve`, `${readers('ada', 'eve')}p, bob`)
+  assert.deepEqual(node.allowed(), ['ada'])
+})
+
 it('truncated files change nothing, and a file with only a comment revokes everything', async t => {
   const node = await open(t, usersOf('ada'), readers('ada'))
   await node.reload('', '')

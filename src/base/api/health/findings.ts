@@ -436,7 +436,7 @@ function failedReloads(status: StatusResponse): Finding[] {
   const nodes = liveNodes(status)
   return [...new Set(nodes.flatMap(node => node.failedReloads ?? []))].map(files => ({
     code: 'reload_failed',
-    severity: 'warning',
+    severity: 'degraded',
     message: `${listText(nodes.filter(node => node.failedReloads === files).map(({ nodeId }) => nodeId))} cannot reload the ${files}, so revoked credentials may still work`,
     actions: [
       {

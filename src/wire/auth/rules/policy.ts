@@ -10,7 +10,7 @@
  */
 import { parse } from 'csv-parse/sync'
 import { actions, objectKinds, type Restriction, restrictions } from './rights.ts'
-import type { Read } from './users.ts'
+import { namesIn, type Read } from './users.ts'
 
 /** Rules and role memberships in file order, without duplicates. */
 export interface PolicyLines {
@@ -63,6 +63,27 @@ export function readPolicy(text: string, shape: PolicyShape | null): Read<Policy
     problems.push('the file has no rules; if that is intended, leave a comment line (#) in it')
   if (problems.length > 0) return { ok: false, problems }
   return { ok: true, value: { rules: [...rules.values()], members: [...members.values()], forbidden } }
+}
+
+/**
+ * Replaces the invalid lines of `text` with the lines of `previous` about the users and roles that they name, so that a typo
+ * revokes nothing. A text without any valid line is probably the wrong file, and is replaced as a whole.
+ */
+export function repairPolicy(text: string, previous: string, shape: PolicyShape | null): string {
+  const linesOf = (whole: string) => whole.split(/\r?\n/).filter(line => !ignoredLine.test(line))
+  const valid: string[] = []
+  let invalid = ''
+  for (const line of linesOf(text)) {
+    if (readPolicy(`#\n${line}`, shape).ok) valid.push(line)
+    else invalid += `${line}\n`
+  }
+  if (valid.length === 0) return previous
+  const named = namesIn(invalid)
+  const isNamed = (line: string) => {
+    const subject = cellsOf(line.trim())![1]!
+    return [...namesIn(subject)].every(word => named.has(word))
+  }
+  return ['#', ...valid, ...linesOf(previous).filter(isNamed)].join('\n')
 }
 
 /** Returns null if the line is not valid CSV. */

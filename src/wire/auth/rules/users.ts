@@ -58,6 +58,28 @@ export function readUsers(text: string): Read<Users> {
   return problems.length === 0 ? { ok: true, value: users } : { ok: false, problems }
 }
 
+/**
+ * What an invalid users file leaves of `old`: the passwords that it still has, and all passwords of a user whom an invalid line
+ * names, so that a typo locks no user out. A file that names none of the users is probably the wrong one, and revokes nothing.
+ */
+export function remainingUsers(old: Users, text: string): Users {
+  const lines = new Set(text.split('\n').map(line => line.trim()))
+  const entries = [...lines].filter(line => !line.startsWith('#')).map(line => ({ line, user: userOf(line) }))
+  const invalid = entries.flatMap(({ line, user }) => (user === null ? line : [])).join('\n')
+  const named = namesIn(invalid)
+  const remaining = new Map<string, readonly PasswordHash[]>()
+  for (const [name, hashes] of old) {
+    // A missing line break joins a name to the hash before it.
+    const isDamaged = named.has(name) || invalid.includes(`${name}:scrypt:`)
+    const kept = isDamaged ? hashes : hashes.filter(hash => lines.has(userLine(name, hash)))
+    if (kept.length > 0) remaining.set(name, kept)
+  }
+  return remaining.size > 0 || entries.some(({ user }) => old.has(user?.[0] ?? '')) ? remaining : old
+}
+
+/** The words of a text that can be the names of users or roles. */
+export const namesIn = (text: string): ReadonlySet<string> => new Set(text.split(/[^\w.@-]+/))
+
 function userOf(line: string): [string, PasswordHash] | null {
   const found = hashForm.exec(line)
   if (found === null || !userName.test(found[1]!)) return null

@@ -182,7 +182,7 @@ export const families: readonly Family[] = [
       })),
   ),
   gauge('work_failing', 'Kinds of work that keep failing on this node. The status names them.', ({ own }) =>
-    own === undefined ? null : (own.failures?.messages.length ?? 0),
+    own === undefined ? null : (own.failures?.messages.length ?? 0) + (own.failedReloads ? 1 : 0),
   ),
   gauge(
     'replicas_without_leader',

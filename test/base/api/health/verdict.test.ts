@@ -129,8 +129,12 @@ describe('the verdict', () => {
     assert.match(findings[1]!.message, /n1 .* b:1/)
   })
 
-  it('warns of credential files that nodes could not reload', () => {
-    const { findings } = verdict([{ failedReloads: 'peer secrets' }, { failedReloads: 'peer secrets' }])
+  it('is degraded by credential files that nodes could not reload', () => {
+    const { state, findings } = verdict([
+      { failedReloads: 'peer secrets' },
+      { failedReloads: 'peer secrets' },
+    ])
+    assert.equal(state, 'degraded')
     assert.deepEqual(
       findings.map(({ code, message }) => `${code}: ${message}`),
       ['reload_failed: n1 and n2 cannot reload the peer secrets, so revoked credentials may still work'],
