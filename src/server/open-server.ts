@@ -101,7 +101,9 @@ export function openServer(
     ...(tls === null ? {} : { certificates: tls.server }),
     ...(access.control === null ? {} : { access: access.control }),
     isTrusted: trustIn(settings.trustedNetworks),
+    balancerPort: settings.balancerPort,
     members: {
+      ownId: settings.nodeId,
       addresses: () => new Map(node.nodes.known.map(id => [id, node.nodes.lastAddressOf(id)!])),
       mayOmitSecret: () => levelIn(node.controller.metadata) < featureLevels.peerSecretAlone,
     },
@@ -141,7 +143,7 @@ export async function listen(
   ] as const)
     if (port !== 0) await server.listen(settings.host, port, protocol)
   if (security.access.control?.hasRules !== true && !security.haveCertificates)
-    log.info('clients are not authenticated, so only this machine and the trusted networks are served', {
+    log.info('clients are not authenticated, so only localhost and the trusted networks are served', {
       trusted_networks: settings.trustedNetworks.join() || 'none',
     })
 }

@@ -63,6 +63,7 @@ export function createServer(given: ServerOptions): Server {
     forbidden = [],
     isTrusted,
     members,
+    balancerPort,
     ...settings
   } = given
   const options: ProtocolOptions = { ...settings, node: service }
@@ -94,6 +95,7 @@ export function createServer(given: ServerOptions): Server {
     forbidden,
     isTrusted,
     members,
+    balancerPort,
   })
   const grpc = new GrpcService(options, connections)
   const http = httpService(options, service, connections)

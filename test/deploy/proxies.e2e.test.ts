@@ -6,7 +6,7 @@ import { after, describe, it } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { Redis } from 'ioredis'
 import { Client, requestOf } from '../support/cluster-client.ts'
-import { Cluster, eventually } from '../support/cluster-harness.ts'
+import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { scale } from '../support/scale.ts'
 import { proxyNames, type RunningProxy, startProxy } from './proxies.ts'
@@ -22,7 +22,11 @@ const balancerPortOf = ({ flags }: NodeProcess) => flags[flags.indexOf('--balanc
 describe('the shipped configurations of nginx and HAProxy', { skip }, () => {
   const proxies: RunningProxy[] = []
   after(() => Promise.all(proxies.map(each => each.process.kill())))
-  const shared = Cluster.shared({ shardCount: scale(4, 16), portFlags: ['--balancer-port'] })
+  const shared = Cluster.shared({
+    shardCount: scale(4, 16),
+    flags: [...fastFlags, '--trusted-networks', '127.0.0.1'],
+    portFlags: ['--balancer-port'],
+  })
   const throughEach = (test: (proxy: RunningProxy) => Promise<unknown>) =>
     Promise.all(
       proxies.map(proxy =>

@@ -5,6 +5,12 @@ import type { Settings } from './table.ts'
 
 const hasClientCa = ({ serverTlsCaFile, tlsCaPath }: Settings) => serverTlsCaFile !== '' || tlsCaPath !== ''
 
+const authenticates = (settings: Settings) =>
+  settings.usersFile !== '' || settings.aclPolicyFile !== '' || hasClientCa(settings)
+
+export const servesOnlyLocalhost = (settings: Settings) =>
+  settings.trustedNetworks.length === 0 && !authenticates(settings)
+
 /** A security setting either takes effect or stops the start. */
 export function ineffectiveSettings(settings: Settings): string[] {
   const { trustedNetworks, usersFile, aclPolicyFile, peerTlsCertFile, backupKeyFile, backupDir } = settings
@@ -25,29 +31,31 @@ export function ineffectiveSettings(settings: Settings): string[] {
 const isLocal = (host: string) => host === 'localhost' || isLoopback(host)
 
 /**
- * Finds settings with which a node starts, but rejects other machines that it is probably meant to serve. That is an error if
- * the settings mention another machine and nothing admits it, and otherwise a warning.
+ * Finds settings with which a node starts, but rejects callers that it is probably meant to serve. That is an error if the
+ * settings mention a load balancer or another address and nothing admits it, and otherwise a warning.
  */
 export function missingTrust(
   settings: Settings,
   allowsAnonymous: boolean,
 ): { errors: string[]; notes: string[] } {
-  const { host, seed, clusterDns, advertiseAddr, advertiseClientAddr, usersFile, aclPolicyFile } = settings
-  const isAuthenticated = usersFile !== '' || aclPolicyFile !== '' || hasClientCa(settings)
-  if (isLocal(host) || settings.trustedNetworks.length > 0 || (isAuthenticated && !allowsAnonymous))
+  const { host, seed, clusterDns, advertiseAddr, advertiseClientAddr } = settings
+  const isAuthenticated = authenticates(settings)
+  const hasBalancer = settings.balancerPort !== 0
+  if (settings.trustedNetworks.length > 0 || (isAuthenticated && !allowsAnonymous))
     return { errors: [], notes: [] }
+  if (isLocal(host) && !hasBalancer) return { errors: [], notes: [] }
   const missing = 'trusted_networks (TRUSTED_NETWORKS) is not set'
   if (isAuthenticated)
     return {
       errors: [],
-      notes: [`${missing}, so the rules for anonymous apply only to the node's own machine`],
+      notes: [`${missing}, so the rules for anonymous apply only to direct connections to localhost`],
     }
-  const text = `${missing}, and without authentication a node serves only its own machine: list the networks of its clients and peers, or set users_file or tls_ca_path`
+  const text = `${missing}, and without authentication a node serves only direct connections to localhost: list the networks of its clients, proxies and peers, or set users_file or tls_ca_path`
   const hosts = [...seed, clusterDns, advertiseAddr, advertiseClientAddr].flatMap(
     each => splitAddress(each)?.host ?? [],
   )
   const isNetworked = !isUnspecified(host) || !hosts.every(isLocal)
-  return isNetworked && settings.peerSecretFile === ''
+  return hasBalancer || (isNetworked && settings.peerSecretFile === '')
     ? { errors: [text], notes: [] }
     : { errors: [], notes: [text] }
 }

@@ -15,8 +15,8 @@ import { loadNodeCertificates, type NodeCertificateFiles } from '../../base/net/
 import { addressErrors, hostsOf } from './addresses.ts'
 import { readSettingsFile, type SettingsFile } from './file.ts'
 import { configNotes, type Found, notesOn, valuesIn, valuesInAll } from './file-values.ts'
-import { joinAddress, splitAddress, splitBindAddress } from './forms.ts'
-import { ineffectiveSettings } from './security.ts'
+import { isUnspecified, joinAddress, splitAddress, splitBindAddress } from './forms.ts'
+import { ineffectiveSettings, servesOnlyLocalhost } from './security.ts'
 import {
   entries,
   fallbackText,
@@ -281,11 +281,13 @@ function complete(settings: Settings): Settings {
   }
   const { host, advertised } = hostsOf(settings)
   const advertiseAddr = withPort(settings.advertiseAddr || joinAddress(advertised, settings.port))
+  // Kafka clients and others reconnect to this address, and the node would reject them at any other.
+  const isLocal = settings.advertiseAddr === '' && isUnspecified(host) && servesOnlyLocalhost(settings)
   return {
     ...settings,
     host,
     advertiseAddr,
-    advertiseClientAddr: withPort(settings.advertiseClientAddr || advertiseAddr),
+    advertiseClientAddr: withPort(settings.advertiseClientAddr || (isLocal ? '127.0.0.1' : advertiseAddr)),
     seed: settings.seed.map(withPort),
     bootstrapWaitMs: settings.given.has('bootstrapWaitMs')
       ? settings.bootstrapWaitMs

@@ -88,7 +88,7 @@ export const table = {
     address,
     '',
     'Address that clients outside the cluster’s network use to reach this node.',
-    { fallbackText: 'advertise_addr' },
+    { fallbackText: 'advertise_addr, or 127.0.0.1 if no address is set and only localhost is served' },
   ),
   internalNetworks: setting(
     'internal_networks',
@@ -147,7 +147,7 @@ export const table = {
   ),
   balancerPort: extraPort(
     'balancer_port',
-    'Additional port for load balancers. It serves the same protocols as the main port, but refuses connections while the node starts or stops. 0 disables it.',
+    'Additional port for load balancers. It serves the same protocols as the main port, but refuses connections while the node starts or stops. Its callers need credentials or a trusted network, even on localhost. 0 disables it.',
   ),
   httpPort: extraPort(
     'http_port',
@@ -416,7 +416,7 @@ export const table = {
     'trusted_networks',
     trustedNetworks,
     [] as readonly string[],
-    'Networks from which clients and peers are served without authentication. The node’s own machine always is. local-subnets stands for the subnets of its interfaces.',
+    'Networks from which clients and peers are served without authentication. Direct connections to localhost always are. local-subnets stands for the subnets of its interfaces.',
   ),
   tlsCertPath: path(
     'tls_cert_path',

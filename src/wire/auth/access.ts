@@ -25,7 +25,9 @@ export interface Origin {
   /** Address and port. */
   readonly from: string
   readonly address: string
-  /** Whether the caller has a valid certificate, or is on this machine or in a trusted network. */
+  /** How an error names the caller: by its address, and as a proxy if it is one. */
+  readonly name: string
+  /** Whether the caller has a valid certificate or a trusted address. */
   readonly isTrusted: boolean
 }
 
@@ -34,8 +36,8 @@ export interface Identity {
   readonly user: string
   /** Whether it comes from a certificate with OU=admin. */
   readonly isAdmin: boolean
-  /** The address of a caller without credentials, if that address is not trusted. */
-  readonly untrustedAddress?: string
+  /** The origin's name for a caller without credentials, if its address is not trusted. */
+  readonly untrustedOrigin?: string
   /** Equal for identities whose other fields are equal. */
   readonly key: string
 }
@@ -143,8 +145,8 @@ export class AccessControl {
   }
 
   /** The identity of a caller that gives no password. */
-  connected({ from, address, isTrusted }: Origin, certificate: Caller | null): Identity {
-    if (!isTrusted) return { ...anonymousIdentity, untrustedAddress: address, key: `untrusted ${address}` }
+  connected({ from, name, isTrusted }: Origin, certificate: Caller | null): Identity {
+    if (!isTrusted) return { ...anonymousIdentity, untrustedOrigin: name, key: `untrusted ${name}` }
     if (certificate === null) return anonymousIdentity
     this.onEvent({ event: 'login', who: certificate.user, what: 'certificate', from })
     return identityOf('certificate', certificate.user, certificate.isAdmin)
@@ -198,7 +200,7 @@ export class AccessControl {
   }
 
   /** Throws UNAUTHENTICATED. */
-  private rightsOf({ by, user, isAdmin, untrustedAddress }: Identity): Rights {
+  private rightsOf({ by, user, isAdmin, untrustedOrigin }: Identity): Rights {
     const { rules } = this.files
     const reject = (why: string): never => {
       throw new RoundhouseError('UNAUTHENTICATED', { why })
@@ -209,9 +211,9 @@ export class AccessControl {
     // An admin's certificate allows everything unless the policy names its user, whatever the model.
     if (isAdmin && rules?.names.has(user) !== true) return allRights
     const own = rules?.rightsOf(user) ?? null
-    if (own !== null && untrustedAddress !== undefined)
+    if (own !== null && untrustedOrigin !== undefined)
       reject(
-        `provide a user name and password, or a certificate: the rules for anonymous apply only to this node's machine and to --trusted-networks (TRUSTED_NETWORKS), and not to ${untrustedAddress}`,
+        `provide a user name and password, or a certificate: the rules for anonymous apply only to direct connections to localhost and to --trusted-networks (TRUSTED_NETWORKS), and not to ${untrustedOrigin}`,
       )
     if (own !== null) return own
     if (by === 'nothing') reject('provide a user name and password, or a certificate')

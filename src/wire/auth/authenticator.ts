@@ -36,9 +36,11 @@ export interface AuthenticatorOptions extends NodePorts {
   /** Whether the node has a CA for client certificates. */
   readonly checksCertificates: boolean
   readonly access: AccessControl | null
-  /** Defaults to this machine alone. */
+  /** Defaults to the loopback interface alone. */
   readonly isTrusted?: IsTrusted | undefined
   readonly members?: Members | undefined
+  /** Every connection to this port counts as a proxy's. */
+  readonly balancerPort?: number | undefined
 }
 
 /** Principals that are cached between connections. An evicted one keeps working for the connections that have it. */
@@ -46,7 +48,7 @@ const principalsMax = 1_000
 
 export function authenticator(options: AuthenticatorOptions): Authenticate {
   const { clock, checksCertificates, access, peerService, forbidden = [] } = options
-  const { isTrusted = trustIn([]), members = noMembers } = options
+  const { isTrusted = trustIn([]), members = noMembers, balancerPort } = options
   const services = new LRUCache<string, NodeService>({ max: principalsMax })
   /** Returns the node for a caller whom the event log names as `actor`. */
   const portsOf = (actor: string): NodePorts => {
@@ -67,13 +69,30 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
     // The listener closes a connection whose certificate is no longer valid (wire/shared/revocations.ts).
     const { caller = null, error = null } = checksCertificates ? checkCertificate(socket, clock.wall()) : {}
     const address = unmapped(socket.remoteAddress ?? 'an unknown address')
-    const origin = { from, address, isTrusted: caller !== null || isTrusted(socket) }
     const secrets = new UsedSecrets(clock, hasOtherCalls)
     socket.once('close', () => secrets.close())
-    if (access?.hasRules === true)
-      return new UserCredentials(options, access, principalOf, origin, caller, secrets)
-    if (error !== null) return fixedCredentials(rejectedPrincipal(options, error), error)
-    const actor = caller === null ? `a client at ${address}` : caller.user || caller.name
-    return openCredentials({ node: portsOf(actor), access, members, origin, caller, secrets })
+    const credentialsOf = (isProxied: boolean, isTrusted: boolean): Credentials => {
+      const origin = { from, address, name: isProxied ? `a proxy at ${address}` : address, isTrusted }
+      if (access?.hasRules === true)
+        return new UserCredentials(options, access, principalOf, origin, caller, secrets)
+      if (error !== null) return fixedCredentials(rejectedPrincipal(options, error), error)
+      const node = portsOf(caller === null ? `a client at ${address}` : caller.user || caller.name)
+      // A proxy on a member's machine is not that member.
+      return openCredentials({
+        node,
+        access,
+        members: isProxied ? noMembers : members,
+        origin,
+        caller,
+        secrets,
+      })
+    }
+    const isProxied = balancerPort !== undefined && socket.localPort === balancerPort
+    if (caller !== null || isTrusted(socket, true)) return credentialsOf(isProxied, true)
+    if (isProxied || !isTrusted(socket, false)) return credentialsOf(isProxied, false)
+    let proxied: Credentials | undefined
+    return Object.assign(credentialsOf(false, true), {
+      proxied: () => (proxied ??= credentialsOf(true, false)),
+    })
   }
 }

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Principal } from './principal.ts'
+import { proxyHeaders } from './trusted-networks.ts'
 
 /** What one connection has proved. */
 export interface Credentials {
@@ -13,10 +14,22 @@ export interface Credentials {
   connected(): Principal
   /** The principal of one HTTP or gRPC request, by its headers. Throws or rejects if they are not accepted. */
   ofRequest(authorization: string | undefined, peerProof?: string): Principal | Promise<Principal>
+  /** The credentials for a request that has one of `proxyHeaders`. Absent if they are the same. */
+  readonly proxied?: () => Credentials
   /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
   login(user: string, password: string): Principal | Promise<Principal>
   /** Names a password or peer secret that the connection relies on and that has been removed; null if there is none. */
   whyUntrusted(): string | null
+}
+
+/** The credentials that apply to one HTTP or gRPC request. */
+export function credentialsOfRequest(
+  credentials: Credentials,
+  hasHeader: (name: string) => boolean,
+): Credentials {
+  return credentials.proxied !== undefined && proxyHeaders.some(hasHeader)
+    ? credentials.proxied()
+    : credentials
 }
 
 /** Credentials that nothing which the caller sends can change. */

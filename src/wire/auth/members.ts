@@ -1,8 +1,9 @@
 /**
- * Recognizes the members of a cluster without users or rules by their addresses, so that replication depends on no setting
- * that release 0.13.0 lacks or ignores.
+ * Recognizes the members of a cluster without users or rules by their addresses, so that their replication does not
+ * depend on `trusted_networks`.
  *
- * Any process on a member's machine passes this check. It gains nothing by that, because the member serves its own machine.
+ * Any process on another member's machine passes this check. It gains nothing by that, because it can reach that member over
+ * loopback. The node's own address does not count, because a rootless container's port forwarder connects from it.
  */
 import { splitAddress } from '../../base/net/address.ts'
 import { names } from '../../base/net/names.ts'
@@ -10,17 +11,20 @@ import { isIn } from '../../base/net/networks.ts'
 import type { PeerService } from '../../cluster/node/ports.ts'
 
 export interface Members {
+  /** The ID of this node. */
+  readonly ownId: string
   /** The peer address of each member, by node ID. Empty until this node has joined and has read its metadata. */
   addresses(): ReadonlyMap<string, string>
   /** Whether a member may run release 0.13.0, which sends the peer secret only if it has users or rules. */
   mayOmitSecret(): boolean
 }
 
-export const noMembers: Members = { addresses: () => new Map(), mayOmitSecret: () => false }
+export const noMembers: Members = { ownId: '', addresses: () => new Map(), mayOmitSecret: () => false }
 
 /** Resolves at the first match, so that the name of a lost member cannot delay the others. */
 export function isMemberAddress(members: Members, ip: string): Promise<boolean> {
-  const matches = [...members.addresses().values()].map(async address => {
+  const others = [...members.addresses()].filter(([nodeId]) => nodeId !== members.ownId)
+  const matches = others.map(async ([, address]) => {
     const found = await names.resolveOrRecall(splitAddress(address).host)
     const ips = found.map(each => each.address)
     return isIn(ips, ip) || Promise.reject()

@@ -29,7 +29,7 @@ export function openCredentials({
   secrets,
 }: OpenConnection): Credentials {
   if (origin.isTrusted && access === null) return fixedCredentials(trustedPrincipal(node, caller))
-  const why = untrustedReason(origin.address)
+  const why = untrustedReason(origin.name)
   const rejection = origin.isTrusted ? null : new RoundhouseError('UNAUTHENTICATED', { why })
   const client =
     rejection === null

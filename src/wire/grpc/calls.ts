@@ -24,6 +24,7 @@ import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
 import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
+import { credentialsOfRequest } from '../auth/credentials.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
@@ -246,7 +247,11 @@ export class GrpcCalls implements RequestService {
     let principal: Principal | Promise<Principal>
     try {
       const authorization = need === 'health' ? undefined : headerOf(headers, 'authorization')
-      principal = connection.credentials.ofRequest(authorization, peerProof)
+      const credentials = credentialsOfRequest(
+        connection.credentials,
+        name => headerOf(headers, name) !== undefined,
+      )
+      principal = credentials.ofRequest(authorization, peerProof)
     } catch (error) {
       return deny(error)
     }

@@ -4,6 +4,7 @@ import { viewHeader } from '../../base/api/slow-calls.ts'
 import { isError } from '../../base/errors.ts'
 import { extended } from '../../base/lib/extended.ts'
 import { isExpected } from '../../base/net/grpc/status.ts'
+import { credentialsOfRequest } from '../auth/credentials.ts'
 import type { Need } from '../auth/principal.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
@@ -115,7 +116,10 @@ export class HttpService {
         return rejection
       }
     }
-    const { credentials } = connection
+    const credentials = credentialsOfRequest(
+      connection.credentials,
+      name => request.header(name) !== undefined,
+    )
     const need = needOf(found?.route, request)
     const principal = await credentials.ofRequest(
       need === 'anyone' ? undefined : request.header('authorization'),

@@ -24,8 +24,10 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly certificates?: CertificateWatch<NodeCertificates>
   /** The users, rules and peer secrets. Without users or rules, every client that is admitted may do everything. */
   readonly access?: AccessControl
-  /** Admits callers without credentials. Defaults to those on this machine. */
+  /** Admits callers without credentials. Defaults to direct connections over loopback. */
   readonly isTrusted?: IsTrusted
+  /** Every connection to this port counts as a proxy's. */
+  readonly balancerPort?: number
   readonly members?: Members
   /** Called for rejected calls and connections, with a rate limit. */
   readonly onRejected?: (rejection: Rejection) => void

@@ -42,3 +42,15 @@ it('a node advertises an address that it listens on', () => {
   for (const wrong of [{ HOST: '0.0.0.0' }, { HOST: 'fd00::7', ADVERTISE_ADDR: '10.0.0.7' }])
     assert.throws(() => readSettings({}, { ...env, ...wrong }), /different IP versions/)
 })
+
+it('a node that serves only localhost sends its clients there', () => {
+  const read = (env: Record<string, string>) => readSettings({}, { NODE_ID: 'n1', PORT: '9000', ...env })
+  assert.equal(read({}).advertiseClientAddr, '127.0.0.1:9000')
+  for (const env of [
+    { TRUSTED_NETWORKS: '10.0.0.0/8' },
+    { USERS_FILE: 'users' },
+    { HOST: '::1' },
+    { ADVERTISE_ADDR: 'n1' },
+  ])
+    assert.equal(read(env).advertiseClientAddr, read(env).advertiseAddr)
+})

@@ -90,6 +90,7 @@ describe('config check', () => {
     for (const line of [seed, 'HOST=10.0.0.1', 'CLUSTER_DNS=nodes', 'ADVERTISE_ADDR=n1:8080'])
       assert.equal(await check(line), 'error', line)
     assert.equal(await check('PORT=8081'), 'warning')
+    assert.equal(await check('HOST=127.0.0.1', 'BALANCER_PORT=8090'), 'error')
     assert.equal(await check(seed, secret), 'warning')
     assert.equal(await check(seed, secret, policyFor('anonymous')), 'warning')
     assert.equal(await check(seed, secret, policyFor('ada')), 'ok')
