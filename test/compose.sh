@@ -419,7 +419,7 @@ leftover=$(container node4)
 quiet compose up -d --no-build
 so 'health --wait returns' watched health --wait --nodes 3 --node "127.0.0.1:$p1"
 so 'the cluster is new' [ "$cluster" != "$(look "$p1" s.cluster_id)" ]
-is 'its keys' 0 "$(roundhouse run DBSIZE --node "127.0.0.1:$p2" -o json | tr -dc 0-9)"
+is 'its keys' 0 "$(roundhouse run DBSIZE --node "127.0.0.1:$p2" | tr -dc 0-9)"
 # Compose 1 also removes the services of other profiles.
 if [ -n "$leftover" ]; then
   is 'node4 of the earlier cluster' running "$(inspect '{{.State.Status}}' node4)"

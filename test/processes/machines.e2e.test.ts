@@ -67,7 +67,9 @@ it('without trusted networks, members replicate, and other machines can neither 
   const succeeds = (words: readonly string[]) => run(words).then(Boolean, () => false)
   await until('a write through b succeeds', () => succeeds(cli(b, 'set k v --node 10.77.0.2:8080')), 90_000)
   assert.equal(await run(cli(a, 'get k --node 127.0.0.1:8080')), 'v\n')
-  await assert.rejects(run(cli(b, 'get k --node 10.77.0.1:8080')), remedies)
+  // The port forwarder of a rootless container connects from the machine's own address.
+  for (const machine of [a, b])
+    await assert.rejects(run(cli(machine, 'get k --node 10.77.0.1:8080')), remedies)
   await assert.rejects(
     run(cli(b, `serve --node-id c --port 8081 --advertise-addr 10.77.0.2 ${seed}`)),
     remedies,
