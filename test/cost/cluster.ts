@@ -129,7 +129,7 @@ function loadWithoutThread(loader: FileLoader): void {
 
 function countMessages(peers: GrpcPeers): () => number {
   let count = 0
-  const { send, sendRound, execute } = peers
+  const { send, sendRound, submit } = peers
   peers.send = function (node, trafficClass, frame) {
     count += frame.length
     send.call(this, node, trafficClass, frame)
@@ -138,9 +138,9 @@ function countMessages(peers: GrpcPeers): () => number {
     count++
     sendRound.call(this, node, frame)
   }
-  peers.execute = function (address, call) {
+  peers.submit = function (address, outgoing) {
     count++
-    return execute.call(this, address, call)
+    submit.call(this, address, outgoing)
   }
   return () => count
 }

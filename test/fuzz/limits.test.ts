@@ -1,4 +1,5 @@
 /** Input that would decode to many times its size must be rejected before memory is allocated for it. */
+
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Metadata, Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
@@ -10,6 +11,7 @@ import { systemClock } from '../../src/base/lib/clock.ts'
 import { Prng } from '../../src/base/lib/prng.ts'
 import { encodeMessage, hasMoreFields } from '../../src/base/net/grpc/proto-io.ts'
 import { statusOf } from '../../src/base/net/grpc/status.ts'
+import { executeAt } from '../../src/cluster/node/ports.ts'
 import { draft } from '../../src/core/raft/types.ts'
 import { FileSnapshot } from '../../src/storage/state/snapshots/snapshot-files.ts'
 import { clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
@@ -199,7 +201,7 @@ describe('input from a peer', () => {
       const location = { session: null, read: 'linearizable', forward: true, hops: 1, shard: null } as const
       const unknown = { code: 'OUTCOME_UNKNOWN' }
       await assert.rejects(
-        peers.execute(address, { command: 'SET', args, ...location, timeoutMs: 5_000 }),
+        executeAt(peers, address, { command: 'SET', args, ...location, timeoutMs: 5_000 }),
         unknown,
       )
       await assert.rejects(peers.request(address, 'join', '{}', 5_000), unknown)

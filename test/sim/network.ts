@@ -1,13 +1,13 @@
 import { RemoteError, RoundhouseError } from '../../src/base/errors.ts'
 import type { Bytes } from '../../src/base/lib/bytes.ts'
 import {
-  type Call,
-  type CallResult,
   execute,
   type Heartbeat,
   type Identity,
+  type OutgoingCall,
   type PeerService,
   type Peers,
+  passOutcome,
   type Transfer,
   type WrongNode,
 } from '../../src/cluster/node/ports.ts'
@@ -437,9 +437,13 @@ class SimPeers implements Peers {
     )
   }
 
-  execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
+  submit(address: string, outgoing: OutgoingCall): void {
+    const { call, graceMs } = outgoing
     const timeoutMs = call.timeoutMs + graceMs
-    return this.exchange('execute', address, timeoutMs, service => execute(service, call))
+    passOutcome(
+      this.exchange('execute', address, timeoutMs, service => execute(service, call)),
+      outgoing,
+    )
   }
 
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {

@@ -281,17 +281,37 @@ export interface WrongNode {
   readonly reached: string
 }
 
+/** One attempt to run a call at another node. The transport keeps no other record of it. */
+export interface OutgoingCall extends CallReceiver {
+  /** Its `hops` is already incremented. */
+  readonly call: Call
+  /** Once the call has been sent, its response is awaited for this long beyond its timeout. */
+  readonly graceMs: number
+  /** The end of that timeout on the node's monotonic clock. The transport sets it. */
+  deadline: number
+}
+
+/** Forwards a call for a caller that wants a promise. */
+export function executeAt(
+  peers: Pick<Peers, 'submit'>,
+  address: string,
+  call: Call,
+  graceMs = 0,
+): Promise<CallResult> {
+  return execute(
+    { submit: (_, { receive }) => peers.submit(address, { call, graceMs, deadline: 0, receive }) },
+    call,
+  )
+}
+
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   /** Only `node` accepts it, or without `node`, any member of this cluster. */
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number, node?: string): Promise<Heartbeat>
-  /**
-   * Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. Once it has
-   * been sent, its response is awaited for `graceMs` beyond its timeout.
-   */
-  execute(address: string, call: Call, graceMs?: number): Promise<CallResult>
+  /** Forwards a call. UNREACHABLE means that it was definitely not executed. The outcome may arrive before this returns. */
+  submit(address: string, outgoing: OutgoingCall): void
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes>
   /** Called when a reconnect to a node is refused, which proves that its process is down and leads no shard. */
   onRefused(listener: (node: string) => void): void

@@ -16,7 +16,7 @@ import { Fifo } from '../../base/lib/fifo.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import type { Stream } from '../../base/net/http2/stream.ts'
-import type { Call, CallResult } from '../../cluster/node/ports.ts'
+import type { OutgoingCall } from '../../cluster/node/ports.ts'
 import { encodedBytesMax } from '../../core/commands/machine/call-codec.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeResponses, inFlightCallsMax, PackedWriter } from './call-messages.ts'
@@ -31,17 +31,8 @@ export const callStreamLimits = {
 
 export interface CallStreamOptions extends Destination, CallHeaders {
   /** Takes over a call that this stream has not sent, and will not. */
-  readonly passOn: (pending: PendingCall) => void
+  readonly passOn: (outgoing: OutgoingCall) => void
   readonly onClosed: () => void
-}
-
-export interface PendingCall {
-  readonly call: Call
-  readonly deadline: number
-  /** See `Peers.execute`. */
-  readonly graceMs: number
-  readonly resolve: (result: CallResult) => void
-  readonly reject: (error: Error) => void
 }
 
 export class CallStream {
@@ -52,9 +43,9 @@ export class CallStream {
   private readonly reader = new GrpcReader(encodedBytesMax, () =>
     malformedFrame('an uncompressed response within the size limit'),
   )
-  private readonly unsent = new Fifo<PendingCall>()
+  private readonly unsent = new Fifo<OutgoingCall>()
   /** In-flight calls by ID. A null entry has timed out here but still counts toward the peer's limit. */
-  private readonly sent = new ChurnMap<number, PendingCall | null>()
+  private readonly sent = new ChurnMap<number, OutgoingCall | null>()
   private lastId = 0
   private isFlushDue = false
   private closeReason = ''
@@ -77,10 +68,10 @@ export class CallStream {
     return this.state === 'ending' || this.connection.isSpent
   }
 
-  /** Must not be called if the stream is spent. See `Peers.execute`. */
-  add(pending: PendingCall): void {
-    if (this.state === 'closed') pending.reject(this.connection.unreachable(this.closeReason))
-    else this.unsent.push(pending)
+  /** Must not be called if the stream is spent. See `Peers.submit`. */
+  add(outgoing: OutgoingCall): void {
+    if (this.state === 'closed') outgoing.receive(this.connection.unreachable(this.closeReason))
+    else this.unsent.push(outgoing)
     if (this.state === 'open') this.flushSoon()
   }
 
@@ -102,7 +93,7 @@ export class CallStream {
     const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
       why: `a call at ${this.options.address}: ${reason}`,
     })
-    for (const pending of this.sent.values()) pending?.reject(unknown)
+    for (const outgoing of this.sent.values()) outgoing?.receive(unknown)
     this.sent.clear()
   }
 
@@ -138,10 +129,10 @@ export class CallStream {
     if (this.sent.size === 0) this.activeAtMs = nowMs
     const message = new PackedWriter()
     while (this.maySend && !message.isFull) {
-      const pending = this.unsent.shift()!
-      if (this.rejectIfExpired(pending, nowMs)) continue
-      this.sent.set(++this.lastId, pending)
-      message.call(this.lastId, pending.deadline - nowMs, pending.call)
+      const outgoing = this.unsent.shift()!
+      if (this.rejectIfExpired(outgoing, nowMs)) continue
+      this.sent.set(++this.lastId, outgoing)
+      message.call(this.lastId, outgoing.deadline - nowMs, outgoing.call)
     }
     writeMessage(this.stream!, message.finish())
   }
@@ -152,10 +143,8 @@ export class CallStream {
     try {
       for (let message = this.reader.next(); message !== null; message = this.reader.next())
         for (const { id, outcome } of decodeResponses(message)) {
-          const pending = this.sent.get(id)
+          this.sent.get(id)?.receive(outcome)
           this.sent.delete(id)
-          if (outcome instanceof Error) pending?.reject(outcome)
-          else pending?.resolve(outcome)
         }
     } catch (error) {
       if (!isError(error)) throw error
@@ -174,13 +163,13 @@ export class CallStream {
     else if (isQuiet || this.connection.isDraining) this.end()
     while (this.unsent.length > 0 && this.rejectIfExpired(this.unsent.first!, nowMs)) this.unsent.shift()
     let isAwaited = false
-    for (const [id, pending] of this.sent.entries()) {
-      if (pending === null) continue
-      if (pending.deadline + pending.graceMs > nowMs) isAwaited = true
+    for (const [id, outgoing] of this.sent.entries()) {
+      if (outgoing === null) continue
+      if (outgoing.deadline + outgoing.graceMs > nowMs) isAwaited = true
       else {
         this.sent.set(id, null)
-        const afterMs = Math.round(pending.call.timeoutMs)
-        pending.reject(new RoundhouseError('DEADLINE', { afterMs, what: `a call at ${address}` }))
+        const afterMs = Math.round(outgoing.call.timeoutMs)
+        outgoing.receive(new RoundhouseError('DEADLINE', { afterMs, what: `a call at ${address}` }))
       }
     }
     if (this.state === 'ending' && !isAwaited) this.close('the stream has ended')
@@ -204,10 +193,10 @@ export class CallStream {
   /**
    * Rejects an unsent call if its deadline has passed, and returns whether it did. The call was definitely not applied.
    */
-  private rejectIfExpired({ deadline, reject }: PendingCall, nowMs: number): boolean {
-    if (deadline > nowMs) return false
+  private rejectIfExpired(outgoing: OutgoingCall, nowMs: number): boolean {
+    if (outgoing.deadline > nowMs) return false
     const why = `the call could not be sent to ${this.options.address} in time`
-    reject(
+    outgoing.receive(
       this.state === 'dialing' ? this.connection.unreachable(why) : new RoundhouseError('NOT_READY', { why }),
     )
     return true

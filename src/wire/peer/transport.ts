@@ -14,10 +14,9 @@ import { extended } from '../../base/lib/extended.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type {
-  Call,
-  CallResult,
   Heartbeat,
   Identity,
+  OutgoingCall,
   Peers,
   Transfer,
   WrongNode,
@@ -34,7 +33,7 @@ import {
 } from './addressee.ts'
 import type { Verdict } from './admission.ts'
 import { BulkStream } from './bulk.ts'
-import { CallStream, type PendingCall } from './call-stream.ts'
+import { CallStream } from './call-stream.ts'
 import { type Destination, PeerConnection } from './connection.ts'
 import type { TrafficClass } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
@@ -286,19 +285,17 @@ export class GrpcPeers implements Peers {
     return this.options.oldReleases?.errorAt(address) ?? null
   }
 
-  execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
-    const deadline = this.options.clock.now() + call.timeoutMs
-    return new Promise((resolve, reject) =>
-      this.forward(address, { call, deadline, graceMs, resolve, reject }),
-    )
+  submit(address: string, outgoing: OutgoingCall): void {
+    outgoing.deadline = this.options.clock.now() + outgoing.call.timeoutMs
+    this.forward(address, outgoing)
   }
 
-  private forward(address: string, pending: PendingCall): void {
+  private forward(address: string, outgoing: OutgoingCall): void {
     const unusable = this.errorAt(address)
     const known = this.callStreams.get(address)
-    if (unusable !== null) pending.reject(unusable)
-    else if (known?.isSpent === false) known.add(pending)
-    else this.dialCalls(address).add(pending)
+    if (unusable !== null) outgoing.receive(unusable)
+    else if (known?.isSpent === false) known.add(outgoing)
+    else this.dialCalls(address).add(outgoing)
   }
 
   private dialCalls(address: string): CallStream {
@@ -307,7 +304,7 @@ export class GrpcPeers implements Peers {
       addressee: this.addresseeAt(address),
       proof: this.proofFor(address),
       clusterId: this.options.identity().clusterId,
-      passOn: pending => this.forward(address, pending),
+      passOn: outgoing => this.forward(address, outgoing),
       onClosed: () => this.unclosed.delete(stream),
     })
     this.callStreams.set(address, stream)

@@ -1,14 +1,16 @@
 /** The setting of a scripted scenario about effects: a healed cluster, and the leader of one shard. */
+
 import { sessionId } from '../../../src/base/api/sessions.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
-import type { Call, Peers } from '../../../src/cluster/node/ports.ts'
+import { type Call, executeAt, type Peers } from '../../../src/cluster/node/ports.ts'
 import { batchCommand } from '../../../src/cluster/node/routing/batch-codec.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { leaderRunLimits } from '../../../src/cluster/shard/jobs/leader-runs.ts'
 import type { LongRunner } from '../../../src/cluster/shard/jobs/long-runner.ts'
 import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
 import type { SessionUse } from '../../../src/core/keyspace/sessions.ts'
+import { peersOf } from '../../support/call-target.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
@@ -74,17 +76,17 @@ export async function withLostResponse<Result>(
   play: () => Promise<Result>,
 ): Promise<Result> {
   const { peers } = (node!.router.shards as unknown as { readonly options: { peers: Peers } }).options
-  const { execute } = peers
-  peers.execute = async (address, call, ...rest) => {
-    const result = await execute.call(peers, address, call, ...rest)
-    if (call.command !== batchCommand || peers.execute === execute) return result
-    peers.execute = execute
+  const submit = peers.submit.bind(peers)
+  peers.submit = peersOf(async (address, call, graceMs) => {
+    const result = await executeAt({ submit }, address, call, graceMs)
+    if (call.command !== batchCommand || peers.submit === submit) return result
+    peers.submit = submit
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response is lost' })
-  }
+  }).submit
   try {
     return await play()
   } finally {
-    peers.execute = execute
+    peers.submit = submit
   }
 }
 

@@ -6,7 +6,7 @@ import { describe, it, type TestContext } from 'node:test'
 import { Metadata } from '@grpc/grpc-js'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import { plainCall } from '../../../src/cluster/node/ports.ts'
+import { executeAt, plainCall } from '../../../src/cluster/node/ports.ts'
 import { AccessControl } from '../../../src/wire/auth/access.ts'
 import { loadRules } from '../../../src/wire/auth/casbin.ts'
 import { noPeerProof } from '../../../src/wire/auth/peer-proof.ts'
@@ -161,7 +161,7 @@ describe('peers', () => {
     const forwarded = { ...plainCall('GET', [Buffer.from('k')], 30_000), hops: 1 }
     return [
       await outcomeOf(member!.request(address, 'sync', '{}', 30_000)),
-      (await outcomeOf(member!.execute(address, forwarded))) === 'ok' ? 'ok' : 'failed',
+      (await outcomeOf(executeAt(member!, address, forwarded))) === 'ok' ? 'ok' : 'failed',
       await outcomeOf(newNode!.request(address, 'join', '{}', 30_000)),
     ].join(' ')
   }

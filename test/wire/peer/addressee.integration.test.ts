@@ -11,7 +11,7 @@ import { Prng } from '../../../src/base/lib/prng.ts'
 import { lookupInProcess, names } from '../../../src/base/net/names.ts'
 import { loadCertificates } from '../../../src/base/net/tls/certificates.ts'
 import { isUntrusted } from '../../../src/base/net/tls/problem.ts'
-import type { Identity, WrongNode } from '../../../src/cluster/node/ports.ts'
+import { executeAt, type Identity, type WrongNode } from '../../../src/cluster/node/ports.ts'
 import { View } from '../../../src/core/gossip/view.ts'
 import { GrpcPeers } from '../../../src/wire/peer/transport.ts'
 import { CertificateDirectory } from '../../base/net/tls/certificates.ts'
@@ -89,7 +89,7 @@ describe('a connection that reaches the wrong node', () => {
       peers.send('n1', 'control', [heartbeat(1)])
       await until('the link is reported', () => reports.length > 0)
       await assert.rejects(peers.request(address, 'sync', '{}', 5_000), { code: 'UNREACHABLE' })
-      await assert.rejects(peers.execute(address, call()), { code: 'UNREACHABLE' })
+      await assert.rejects(executeAt(peers, address, call()), { code: 'UNREACHABLE' })
       await assert.rejects(peers.fetchChunk(address, transfer, 5_000), { code: 'UNREACHABLE' })
       // A heartbeat tells a node with the same ID that it may have lost its directory.
       const isNamesake = other.nodeId === 'n1'
@@ -105,7 +105,7 @@ describe('a connection that reaches the wrong node', () => {
       await reachesRight()
       assert.equal(await peers.request(address, 'sync', '{}', 5_000), 'right')
       assert.deepEqual([...(await peers.fetchChunk(address, transfer, 5_000))], [7])
-      await peers.execute(address, call())
+      await executeAt(peers, address, call())
       await peers.heartbeat(address, gossip, 5_000, 'n1')
       assert.deepEqual([right.service.calls.length, right.heartbeats], [1, 1])
     })

@@ -8,7 +8,7 @@ import { Packed } from '../../../src/base/gen/roundhouse/v1/peer.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import { type Call, type CallResult, plainCall } from '../../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, executeAt, plainCall } from '../../../src/cluster/node/ports.ts'
 import { inFlightCallsMax, PackedWriter } from '../../../src/wire/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../../src/wire/peer/call-stream.ts'
 import { connectionLimits } from '../../../src/wire/peer/connection.ts'
@@ -30,7 +30,7 @@ function dialed(t: TestContext, address: string) {
   const peers = new GrpcPeers({ identity, addressOf: () => null, clock, random: new Prng(1) })
   const added = t.mock.method(CallStream.prototype, 'add')
   t.after(() => peers.close())
-  const send = (call: Call) => peers.execute(address, call)
+  const send = (call: Call) => executeAt(peers, address, call)
   const call = (text: string, timeoutMs = 5_000) =>
     send(plainCall('ECHO', [fromUtf8(text)], timeoutMs)).then(
       ({ reply }) => (reply.kind === 'value' ? toUtf8(reply.value) : reply.kind),
@@ -80,6 +80,18 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(node.service.calls.at(-1), { ...sent, hops: 1, forward: false })
   })
 
+  it('carries the calls of one turn in one message, whatever their shards', async t => {
+    const { node, send } = await opened(t)
+    const messages = t.mock.method(PackedWriter.prototype, 'finish')
+    const shards = Array.from({ length: 16 }, (_, shard) => shard)
+    await Promise.all(shards.map(shard => send({ ...plainCall('ECHO', [fromUtf8('a')], 5_000), shard })))
+    assert.deepEqual(
+      node.service.calls.slice(1).map(({ shard }) => shard),
+      shards,
+    )
+    assert.equal(messages.mock.callCount(), 2, 'one request and one response')
+  })
+
   it('runs no call at a node of another cluster', async t => {
     const { node } = await opened(t)
     const forwardFrom = (clusterId: string) => {
@@ -91,7 +103,7 @@ describe('the stream of forwarded calls', () => {
         random: new Prng(1),
       })
       const call = plainCall('GET', [fromUtf8('k')], 60_000)
-      return peers.execute(node.address, call).finally(() => peers.close())
+      return executeAt(peers, node.address, call).finally(() => peers.close())
     }
     const before = node.service.calls.length
     await assert.rejects(forwardFrom('another'), { code: 'UNREACHABLE', message: /wrong cluster/ })

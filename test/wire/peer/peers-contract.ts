@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { RemoteError, RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
-import type { Call, CallResult, Peers } from '../../../src/cluster/node/ports.ts'
+import { type Call, type CallResult, executeAt, type Peers } from '../../../src/cluster/node/ports.ts'
 import type { PeerMessage } from '../../../src/cluster/shard/ports.ts'
 import type { MemberRecord } from '../../../src/core/gossip/member.ts'
 import { draft } from '../../../src/core/raft/types.ts'
@@ -109,14 +109,14 @@ export function peersContract(start: () => Promise<PeerRig>): void {
   it('reports a process that has exited, and calls to it are definitely not executed', async () => {
     const refused: string[] = []
     peers.onRefused(node => refused.push(node))
-    await peers.execute(h.address, call())
+    await executeAt(peers, h.address, call())
     await h.stop()
     await until('it is refused', () => {
       peers.send('n1', 'control', [heartbeat(1)])
       return refused.length > 0
     })
     assert.deepEqual([...new Set(refused)], ['n1'])
-    assert.equal((await failing(peers.execute(h.address, call()))).code, 'UNREACHABLE')
+    assert.equal((await failing(executeAt(peers, h.address, call()))).code, 'UNREACHABLE')
   })
 
   describe('a peer that receives a request', () => {
@@ -193,7 +193,7 @@ export function peersContract(start: () => Promise<PeerRig>): void {
         forward: false,
         shard: 3,
       })
-      await peers.execute(h.address, sent)
+      await executeAt(peers, h.address, sent)
       const got = h.service.calls.at(-1)!
       assert.deepEqual(
         got.args.map(each => [...each]),
@@ -210,7 +210,7 @@ export function peersContract(start: () => Promise<PeerRig>): void {
 
     it('gets the arguments of a keyless command, including an empty one or none', async () => {
       for (const args of [[], [''], ['', 'b'], ['a', 'b']]) {
-        await peers.execute(h.address, call({ command: 'PING', args: args.map(fromUtf8) }))
+        await executeAt(peers, h.address, call({ command: 'PING', args: args.map(fromUtf8) }))
         assert.deepEqual(h.service.calls.at(-1)!.args.map(toUtf8), args)
       }
     })
@@ -241,7 +241,7 @@ export function peersContract(start: () => Promise<PeerRig>): void {
       it(`returns the reply ${name.slice(0, 60)} unchanged`, async () => {
         h.service.onExecute = async () => ({ reply, revision: 2 ** 45, lagMs: 3 })
         assert.deepEqual(
-          plainBytes(await peers.execute(h.address, call())),
+          plainBytes(await executeAt(peers, h.address, call())),
           plainBytes({ reply, revision: 2 ** 45, lagMs: 3 }),
         )
       })
@@ -250,7 +250,7 @@ export function peersContract(start: () => Promise<PeerRig>): void {
     it('returns its error unchanged', async () => {
       const rejection = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
       h.service.onExecute = () => Promise.reject(rejection)
-      const error = await failing(peers.execute(h.address, call()))
+      const error = await failing(executeAt(peers, h.address, call()))
       assert.ok(error instanceof RemoteError)
       assert.deepEqual(
         [error.code, error.kind, error.message],
@@ -260,7 +260,7 @@ export function peersContract(start: () => Promise<PeerRig>): void {
 
     it('leaves the outcome unknown if it does not respond in time', async () => {
       h.service.onExecute = () => new Promise(() => {})
-      const error = await failing(peers.execute(h.address, call({ timeoutMs: 200 }), 50))
+      const error = await failing(executeAt(peers, h.address, call({ timeoutMs: 200 }), 50))
       assert.deepEqual([error.code, h.service.calls.length], ['DEADLINE', 1])
     })
   })

@@ -9,6 +9,7 @@ import { type Clock, systemClock } from '../../../src/base/lib/clock.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { disposable } from '../../../src/base/lib/disposable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { executeAt } from '../../../src/cluster/node/ports.ts'
 import type { PeerMessage } from '../../../src/cluster/shard/ports.ts'
 import { draft } from '../../../src/core/raft/types.ts'
 import { inFlightCallsMax } from '../../../src/wire/peer/call-messages.ts'
@@ -291,14 +292,14 @@ describe('a peer', () => {
   describe('that receives a forwarded call', () => {
     it('leaves the outcome unknown if it fails without a reason', async () => {
       h.service.onExecute = () => Promise.reject(new TypeError('a fault'))
-      assert.equal((await failing(peers.execute(h.address, call()))).code, 'OUTCOME_UNKNOWN')
+      assert.equal((await failing(executeAt(peers, h.address, call()))).code, 'OUTCOME_UNKNOWN')
       h.unexpected.length = 0
     })
 
     it('leaves the outcome unknown if the connection breaks during the call', async () => {
       const own = await startServer()
       own.service.onExecute = () => new Promise(() => {})
-      const result = failing(peers.execute(own.address, call({ timeoutMs: 10_000 })))
+      const result = failing(executeAt(peers, own.address, call({ timeoutMs: 10_000 })))
       await until('the call arrives', () => own.service.calls.length === 1)
       await own.server.close(0)
       const error = await result

@@ -18,8 +18,7 @@ import {
 import type { Journal } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { ArchiveStatus } from '../control/ports.ts'
-import type { Session } from '../ports.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { type Call, type CallResult, executeAt, plainCall, type Session } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { confirmMsMax, LocalLogs } from './local-logs.ts'
@@ -138,7 +137,7 @@ export class Archives {
       if (node === nodeId) return await this.logs.read(request.positions, bytesMax, wanted)
       if (isDown(node)) return []
       try {
-        const { reply } = await peers.execute(requireAddress(node, addressOf(node)), call)
+        const { reply } = await executeAt(peers, requireAddress(node, addressOf(node)), call)
         return reply.kind === 'value' ? decodeExcerpts(reply.value) : []
       } catch {
         // Its logs are read in a later call, from it or from their next leaders.

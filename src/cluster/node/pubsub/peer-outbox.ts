@@ -11,8 +11,7 @@ import { visitEach } from '../../../base/lib/fan-out.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { reportIn } from '../../../core/commands/machine/call-codec.ts'
-import type { CallResult, Peers } from '../ports.ts'
-import { type OtherNodes, plainCall } from '../ports.ts'
+import { type CallResult, executeAt, type OtherNodes, type Peers, plainCall } from '../ports.ts'
 import { costInReport } from '../slow-log/timeline.ts'
 import { Backlog } from './backlog.ts'
 import type { Message } from './ports.ts'
@@ -120,7 +119,7 @@ export class PeerOutbox {
     for (const { kind, channel, message } of batch)
       args.push(namespaces[kind === 'sharded' ? kind : 'channel'], channel, message)
     const call = { ...plainCall(deliverCommand, args, outboxLimits.responseMs), forward: false, hops: 1 }
-    return this.options.peers.execute(this.address, call, graceMs).catch(() => null)
+    return executeAt(this.options.peers, this.address, call, graceMs).catch(() => null)
   }
 }
 

@@ -5,13 +5,14 @@ import { prices } from '../../../base/lib/prices.ts'
 import { type Outcome, reportIn } from '../../../core/commands/machine/call-codec.ts'
 import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
-import type { CallResult } from '../ports.ts'
+import type { Call, OutgoingCall, Peers } from '../ports.ts'
 import { costInReport, hasSpans, spansOfReport } from '../slow-log/timeline.ts'
 import { bytesOf } from './call-batch.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 
 export interface ForwardedCallsOptions {
+  readonly peers: Pick<Peers, 'submit'>
   readonly clock: Clock
   readonly delays: Delays
   readonly timeoutMsMax: number
@@ -34,15 +35,20 @@ export interface ForwardedCallsOptions {
   readonly onBacklog: (shard: number) => void
 }
 
-/** A call that is waiting for another node's response. */
-interface ForwardedCall {
+/** The node that an attempt goes to. */
+export interface Leader {
+  readonly node: string
+  readonly address: string
+  /** The presumed leader at that time. It differs from `node` if it has already rejected the call. */
+  readonly likeliest: string | null
+}
+
+/** An attempt that is waiting for another node's response. The response can arrive after the next attempt has started. */
+interface Attempt extends OutgoingCall, Omit<Leader, 'address'> {
   readonly located: LocatedCall
   /** The calls that were sent together, starting with `located`. */
   readonly batch: readonly LocatedCall[]
   readonly isRepeatable: boolean
-  readonly node: string
-  /** The presumed leader when the call was sent. */
-  readonly likeliest: string | null
   readonly leaderTerm: number
   readonly sentMs: number
   readonly resolve: (outcome: CallOutcome) => void
@@ -58,7 +64,7 @@ interface ForwardedCall {
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
 const responseMsMax = 300
 /** The longest wait beyond a call's timeout, for a shard that stays busy. */
-export const forwardedGraceMs = 300_000
+const graceMs = 300_000
 /** A connection moves one flow-control window per round trip, and a round trip between overloaded nodes can take seconds. */
 const bytesPerMsMin = 256
 
@@ -72,7 +78,7 @@ const bytesPerMsMin = 256
  */
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
-  private readonly byShard = new Map<number, ChurnMap<number, ForwardedCall>>()
+  private readonly byShard = new Map<number, ChurnMap<number, Attempt>>()
   /** By node. The leader knows nothing of a call that is still on its way, or whose response is. */
   private readonly backlogs = new Map<string, Backlog>()
   /** The results of `bytesTo` in the current review. */
@@ -83,12 +89,12 @@ export class ForwardedCalls {
     this.options = options
   }
 
-  /** Resolves with the response, or with a failure once it can no longer be expected. */
-  waitFor(
-    response: Promise<CallResult>,
+  /** Sends the call that stands for the batch. Resolves with the response, or with a failure once it can no longer be expected. */
+  send(
+    call: Call,
     batch: readonly LocatedCall[],
     isRepeatable: boolean,
-    { node, likeliest }: Pick<ForwardedCall, 'node' | 'likeliest'>,
+    { node, address, likeliest }: Leader,
   ): Promise<CallOutcome> {
     return new Promise(resolve => {
       const located = batch[0]!
@@ -96,7 +102,14 @@ export class ForwardedCalls {
       const id = ++this.lastId
       const leaderTerm = this.options.leaderTerm(shard)
       const sentMs = this.options.clock.now()
-      const each: ForwardedCall = {
+      const attempt: Attempt = {
+        call,
+        graceMs,
+        deadline: 0,
+        receive: outcome => {
+          waiting.delete(id)
+          this.received(attempt, outcome)
+        },
         located,
         batch,
         isRepeatable,
@@ -111,31 +124,28 @@ export class ForwardedCalls {
         missingMs: null,
       }
       const waiting = this.byShard.get(shard) ?? this.addShard(shard)
-      waiting.set(id, each)
-      response.then(
-        result => {
-          waiting.delete(id)
-          const nowMs = this.options.clock.now()
-          this.backlogOf(node).noteCompleted(nowMs - sentMs)
-          this.options.delays.forwards.note(nowMs - sentMs, nowMs)
-          this.explain(each, result)
-          resolve(applied(result))
-        },
-        error => {
-          waiting.delete(id)
-          this.explain(each, error)
-          if (node === likeliest && leaderTerm > 0 && hasCode(error, 'UNREACHABLE')) this.noteLost(each)
-          resolve(failureOf(error))
-        },
-      )
+      waiting.set(id, attempt)
+      this.options.peers.submit(address, attempt)
     })
+  }
+
+  private received(attempt: Attempt, outcome: Outcome): void {
+    const { node, likeliest, leaderTerm, sentMs, resolve } = attempt
+    if (!(outcome instanceof Error)) {
+      const nowMs = this.options.clock.now()
+      this.backlogOf(node).noteCompleted(nowMs - sentMs)
+      this.options.delays.forwards.note(nowMs - sentMs, nowMs)
+    }
+    this.explain(attempt, outcome)
+    if (node === likeliest && leaderTerm > 0 && hasCode(outcome, 'UNREACHABLE')) this.noteLost(attempt)
+    resolve(outcome instanceof Error ? failureOf(outcome) : applied(outcome))
   }
 
   /**
    * Tells the calls where the round trip went. What the leader has not reported counts as the network. A report that arrives
    * after the timeout still reaches the entry in the slow log.
    */
-  private explain(call: ForwardedCall, outcome: Outcome | null): void {
+  private explain(call: Attempt, outcome: Outcome | null): void {
     const { clock, delays } = this.options
     const nowMs = clock.now()
     const report = outcome === null ? undefined : reportIn(outcome)
@@ -147,17 +157,17 @@ export class ForwardedCalls {
   }
 
   /** A leader reports one cost for a whole batch. */
-  private charge({ batch }: ForwardedCall, leaderUs: number): void {
+  private charge({ batch }: Attempt, leaderUs: number): void {
     const us = prices.forward + Math.round(leaderUs / batch.length)
     for (let i = 0; i < batch.length; i++) batch[i]!.trace?.charge(us)
   }
 
-  private noteLost(call: ForwardedCall): void {
+  private noteLost(call: Attempt): void {
     const span = spanOf('no_leader', call.located.shard, call.sentMs, this.options.clock.now())
     this.add(call, { ...span, lostLeader: call.node })
   }
 
-  private add({ batch, located }: ForwardedCall, span: Span): void {
+  private add({ batch, located }: Attempt, span: Span): void {
     const { delays } = this.options
     for (const { trace } of batch) trace?.add(span)
     // These causes concern only some keys or calls of the shard.
@@ -172,7 +182,7 @@ export class ForwardedCalls {
     return this.backlogs.get(node)!
   }
 
-  private isLate(call: ForwardedCall, nowMs: number): boolean {
+  private isLate(call: Attempt, nowMs: number): boolean {
     const { located, node, sentMs, deposedMs } = call
     const { shard, timeoutMs } = located
     if (nowMs < located.deadline && nowMs < sentMs + timeoutMs / 2) return false
@@ -202,8 +212,8 @@ export class ForwardedCalls {
     return bytes
   }
 
-  private addShard(shard: number): ChurnMap<number, ForwardedCall> {
-    const waiting = new ChurnMap<number, ForwardedCall>()
+  private addShard(shard: number): ChurnMap<number, Attempt> {
+    const waiting = new ChurnMap<number, Attempt>()
     this.byShard.set(shard, waiting)
     return waiting
   }

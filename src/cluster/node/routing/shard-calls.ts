@@ -30,7 +30,7 @@ import {
   retryReserveMs,
 } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
-import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
+import { ForwardedCalls, type Leader } from './forwarded-calls.ts'
 import type { LeaderWaits } from './leader-waits.ts'
 import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
@@ -127,6 +127,7 @@ export class ShardCalls {
       hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
       heldSinceMs: (shard, node) => this.busy.heldSinceMs(shard, node),
       onBacklog: shard => this.busy.note(shard),
+      peers: options.peers,
       clock,
       timeoutMsMax: options.timeoutMsMax,
       delays: options.host.delays,
@@ -608,8 +609,7 @@ export class ShardCalls {
       timeoutMs,
       startWithinMs: located.startLeftMs?.(),
     }
-    const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
-    return this.forwarded.waitFor(sent, batch, batch.every(isRepeatable), leader)
+    return this.forwarded.send(call, batch, batch.every(isRepeatable), leader)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
@@ -678,13 +678,6 @@ function mayBePipelined(located: LocatedCall): boolean {
 
 function isRepeatable({ command, call }: LocatedCall): boolean {
   return command.access === 'read' || call.session !== null || command.isIdempotent === true
-}
-
-interface Leader {
-  readonly node: string
-  readonly address: string
-  /** The presumed leader. It differs from `node` if it has already rejected the call. */
-  readonly likeliest: string | null
 }
 
 /** Returns the first call's outcome. The other calls pick up their outcomes when they are next, or are retried then. */

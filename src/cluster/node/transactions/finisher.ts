@@ -29,7 +29,7 @@ import {
   writeParticipants,
   writeShards,
 } from '../../../core/keyspace/transactions/rows.ts'
-import { type BatchReport, type Call, type CallResult, plainCall } from '../ports.ts'
+import { type BatchReport, type Call, type CallResult, executeAt, plainCall } from '../ports.ts'
 import type { HeldFinishes, LockGate } from './lock-gate.ts'
 import type { Steps } from './steps.ts'
 
@@ -133,7 +133,7 @@ export class Finisher implements HeldFinishes {
         resolve(result?.reply.kind === 'success')
       }
       this.unanswered.set(end, node)
-      peers.execute(address, call).then(end, () => end())
+      executeAt(peers, address, call).then(end, () => end())
     })
   }
 

@@ -13,6 +13,7 @@ import { loadCertificates } from '../../../../src/base/net/tls/certificates.ts'
 import { TlsChannelCredentials } from '../../../../src/base/net/tls/channel.ts'
 import { loadNodeCertificates, pathsOf } from '../../../../src/base/net/tls/node-certificates.ts'
 import { isUntrusted } from '../../../../src/base/net/tls/problem.ts'
+import { executeAt } from '../../../../src/cluster/node/ports.ts'
 import { draft } from '../../../../src/core/raft/types.ts'
 import { nodeCredentials } from '../../../../src/wire/peer/tls.ts'
 import { GrpcPeers } from '../../../../src/wire/peer/transport.ts'
@@ -371,7 +372,7 @@ describe('a forwarded call', () => {
         forward: true,
         hops: 1,
       } as const
-      await assert.rejects(peers.execute(server.address, { ...call, shard: null, timeoutMs: 2_000 }), {
+      await assert.rejects(executeAt(peers, server.address, { ...call, shard: null, timeoutMs: 2_000 }), {
         code: 'UNREACHABLE',
         message: reason,
       })

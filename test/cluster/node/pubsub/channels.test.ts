@@ -4,9 +4,10 @@ import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
-import type { Peers } from '../../../../src/cluster/node/ports.ts'
+import type { Call, Peers } from '../../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../../src/cluster/node/pubsub/channels.ts'
 import type { Subscriber } from '../../../../src/cluster/node/pubsub/ports.ts'
+import { peersOf } from '../../../support/call-target.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 /** Nodes a, b, … keyed by address. The nodes in `down` do not respond. */
@@ -15,7 +16,7 @@ function cluster(...names: string[]) {
   const down = new Set<string>()
   const clock = Object.assign(new ManualClock(), { immediately: queueMicrotask })
   const calls: string[] = []
-  const execute: Peers['execute'] = async (address, call) => {
+  const execute = async (address: string, call: Call) => {
     calls.push(`${address} ${call.args.length / 3}`)
     if (down.has(address)) throw new RoundhouseError('UNREACHABLE', { address, why: 'it is down' })
     return nodes.get(address)!.received(call)
@@ -30,7 +31,7 @@ function cluster(...names: string[]) {
   const log = { ...silentLogger, warn: (_: string, facts?: unknown) => void warnings.push(facts) }
   for (const name of names) {
     const others = () => names.filter(each => each !== name)
-    nodes.set(name, new Channels({ clock, others, peers: { execute, request } as Peers, log }))
+    nodes.set(name, new Channels({ clock, others, peers: { ...peersOf(execute), request } as Peers, log }))
   }
   const publish = (name: string, channel: string, message: string, isSharded = false) =>
     nodes.get(name)!.publish(fromLatin1(channel), fromLatin1(message), isSharded)

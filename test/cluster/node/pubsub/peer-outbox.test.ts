@@ -4,8 +4,9 @@ import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { fromLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { sleep } from '../../../../src/base/lib/clock.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
-import type { CallResult, Peers } from '../../../../src/cluster/node/ports.ts'
+import type { Call, CallResult, Peers } from '../../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../../src/cluster/node/pubsub/channels.ts'
+import { peersOf } from '../../../support/call-target.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 const never = new Promise<CallResult>(() => {})
@@ -24,7 +25,7 @@ function setUp() {
     remote.received += length
     remote.workedMs += 20
   })
-  const execute: Peers['execute'] = (_, call, graceMs = 0) => {
+  const execute = (_: string, call: Call, graceMs: number) => {
     const afterMs = call.timeoutMs + graceMs
     const timeout = sleep(clock, afterMs).then(() => {
       throw new RoundhouseError('DEADLINE', { afterMs, what: 'a call' })
@@ -34,7 +35,7 @@ function setUp() {
   const local = new Channels({
     clock,
     others: () => (remote.isDown ? [] : ['b']),
-    peers: { execute } as Peers,
+    peers: peersOf(execute) as Peers,
     log: silentLogger,
     backlogBytesMax: 1_500_000,
     overloadBytes: 20_000_000,

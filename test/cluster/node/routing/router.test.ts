@@ -48,6 +48,7 @@ import {
 import { commands, parseCall } from '../../../../src/core/commands/table.ts'
 import { limits } from '../../../../src/core/keyspace/limits.ts'
 import type { NodeRecord } from '../../../../src/core/metadata/metadata.ts'
+import { peersOf } from '../../../support/call-target.ts'
 import { setLimits } from '../../../support/limits/shrink.ts'
 import { idleSlowLog } from '../idle-slow-log.ts'
 
@@ -135,12 +136,12 @@ class Bench {
       readsAtFollower: () => false,
       touch: () => {},
     }
-    const peers: Pick<Peers, 'execute' | 'request'> = {
+    const peers: Pick<Peers, 'submit' | 'request'> = {
       request: async () => JSON.stringify({ isBusy: await this.isBusy, oldestMs: this.oldestMs?.() }),
-      execute: (address, call) => {
+      ...peersOf((address, call) => {
         this.remote.push({ address, call })
         return this.forwarded(address, call)
-      },
+      }),
     }
     this.router = new Router({
       host: host as unknown as Host,

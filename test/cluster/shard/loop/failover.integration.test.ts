@@ -85,7 +85,7 @@ describe('a node that has refused a connection', () => {
     const led = [...victim.node!.host.all()].find(({ isLeader, group }) => isLeader && group !== metaGroup)!
     const called = machines.find(({ node }) => node!.host.group(led.group) === undefined)!
     const spies = machines.flatMap(({ node }) =>
-      (['execute', 'request', 'heartbeat'] as const).map(name => t.mock.method(node!.options.peers, name)),
+      (['submit', 'request', 'heartbeat'] as const).map(name => t.mock.method(node!.options.peers, name)),
     )
     victim.crash()
     network.resetConnections(victim.endpoint)
