@@ -1,10 +1,10 @@
-/** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
+/** Fuzzes the bundles of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
 import { type ErrorCode, RoundhouseError } from '../../src/base/errors.ts'
 import { ByteWriter } from '../../src/base/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
 import { type Call, plainCall } from '../../src/cluster/node/ports.ts'
-import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/cluster/node/routing/batch-codec.ts'
+import { decodeBundle, decodeOutcomes, encodeOutcomes } from '../../src/cluster/node/routing/bundle-codec.ts'
 import { decodeNotice, encodeNotice } from '../../src/cluster/node/transactions/finisher.ts'
 import { type Outcome, withReport, writeCall } from '../../src/core/commands/machine/call-codec.ts'
 import {
@@ -122,16 +122,16 @@ export const forwardingFamilies: readonly Family[] = [
     decodeResponses,
   ),
   family(
-    'write-batches',
+    'write-bundles',
     () => {
       const writer = new ByteWriter()
       for (const call of calls) writeCall(writer, call)
       return writer.finish()
     },
-    bytes => decodeBatch({ args: [bytes], timeoutMs: 1 }),
+    bytes => decodeBundle({ args: [bytes], timeoutMs: 1 }),
   ),
   family(
-    'batch-outcomes',
+    'bundle-outcomes',
     () => (encodeOutcomes(outcomes).reply as { value: Bytes }).value,
     value => {
       const found = decodeOutcomes({ kind: 'value', value }, outcomes.length)

@@ -2,7 +2,7 @@
 import type { Mutation } from './mutations.ts'
 
 const applier = 'src/core/commands/effects/applier.ts'
-const batch = 'src/cluster/shard/jobs/computed-batch.ts'
+const series = 'src/cluster/shard/jobs/computed-series.ts'
 const phases = 'src/cluster/shard/replica/phases.ts'
 const runs = 'src/cluster/shard/jobs/leader-runs.ts'
 
@@ -16,7 +16,7 @@ export const effectsMutations: readonly Mutation[] = [
   },
   {
     name: 'effects-ignore-session',
-    reason: 'Two copies of a script in one batch are both applied.',
+    reason: 'Two copies of a script in one series are both applied.',
     file: applier,
     find: "if (check.kind === 'new') return null",
     replace: "if (check.kind !== 'rejected') return null",
@@ -38,8 +38,8 @@ export const effectsMutations: readonly Mutation[] = [
   },
   {
     name: 'batch-forgets-earlier-writes',
-    reason: 'A script does not see the writes of the scripts before it in its batch.',
-    file: 'src/cluster/shard/jobs/batch-runner.ts',
+    reason: 'A script does not see the writes of the scripts before it in its series.',
+    file: 'src/cluster/shard/jobs/series-runner.ts',
     find: 'runner.keep()',
     replace: '',
   },
@@ -67,7 +67,7 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'unchanged-script-not-stored',
     reason: 'A retry of a script that changed nothing runs again, and writes.',
-    file: batch,
+    file: series,
     find: 'session !== null && caller.isOnlyCopy !== true',
     replace: 'false',
   },
@@ -82,14 +82,14 @@ export const effectsMutations: readonly Mutation[] = [
     name: 'retried-script-follows-successor',
     reason:
       'A forwarded script changes nothing and is not stored. Its retry runs after the next write of its pipeline.',
-    file: batch,
+    file: series,
     find: ' || this.laterWrites.size > 0',
     replace: '',
   },
   {
     name: 'script-reports-uncommitted-expiry',
     reason: 'A script reports a key as expired, and a leader with a slower clock brings it back.',
-    file: batch,
+    file: series,
     find: ' || effects.needsClock',
     replace: '',
   },
@@ -125,7 +125,7 @@ export const effectsMutations: readonly Mutation[] = [
     name: 'leader-settled-during-script',
     reason: 'A stale read at the leader sees a key expire, and a long script then renews it.',
     file: 'src/cluster/shard/replica/replica.ts',
-    find: ' && !hasBatch(this.phase)',
+    find: ' && !hasSeries(this.phase)',
     replace: '',
   },
   {

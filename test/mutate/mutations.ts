@@ -711,8 +711,8 @@ export const mutations: readonly Mutation[] = [
     name: 'round-confirms-later-reads',
     reason: 'A round confirms reads that arrived after it had started.',
     file: 'src/cluster/shard/reads/read-rounds.ts',
-    find: 'replica.reads.confirm(batch, index,',
-    replace: 'replica.reads.confirm(replica.reads.lastBatch, index,',
+    find: 'replica.reads.confirm(wave, index,',
+    replace: 'replica.reads.confirm(replica.reads.lastWave, index,',
   },
   {
     name: 'joint-round-by-half',

@@ -3,7 +3,7 @@ import type { Mutation } from './mutations.ts'
 
 const calls = 'src/cluster/node/routing/shard-calls.ts'
 const local = 'src/cluster/node/routing/replica-calls.ts'
-const computed = 'src/cluster/shard/jobs/computed-batch.ts'
+const computed = 'src/cluster/shard/jobs/computed-series.ts'
 const order = 'src/cluster/node/total-order/total-order.ts'
 const gate = 'src/cluster/node/transactions/lock-gate.ts'
 const batch = 'src/cluster/node/total-order/batch.ts'
@@ -11,29 +11,29 @@ const batch = 'src/cluster/node/total-order/batch.ts'
 export const pipelineMutations: readonly Mutation[] = [
   {
     name: 'batch-passes-a-read',
-    reason: 'A batch leaves out a read and includes the writes behind it, so the read sees later writes.',
-    file: 'src/cluster/node/routing/call-batch.ts',
-    find: '    batch.push(call)',
-    replace: '    if (!isRead(call)) batch.push(call)',
+    reason: 'A bundle leaves out a read and includes the writes behind it, so the read sees later writes.',
+    file: 'src/cluster/node/routing/bundle.ts',
+    find: '    bundle.push(call)',
+    replace: '    if (!isRead(call)) bundle.push(call)',
   },
   {
     name: 'batched-read-runs-early',
     reason:
-      'A read in a batch is served beside the log instead of at its place, and misses the writes before it.',
+      'A read in a bundle is served beside the log instead of at its place, and misses the writes before it.',
     file: local,
     find: "command.access === 'read' && readSession === null",
     replace: "command.access === 'read'",
   },
   {
     name: 'batched-read-runs-late',
-    reason: 'No session stores the reply of a read in a batch, so its retry sees the writes behind it.',
+    reason: 'No session stores the reply of a read in a bundle, so its retry sees the writes behind it.',
     file: local,
     find: 'session: readSession ?? call.session',
     replace: 'session: readSession === null ? call.session : null',
   },
   {
     name: 'batched-read-unconfirmed',
-    reason: 'A read in a batch returns what a leader has computed, although its entry is lost.',
+    reason: 'A read in a bundle returns what a leader has computed, although its entry is lost.',
     file: computed,
     find: 'this.callers.push(caller)',
     replace:
@@ -56,7 +56,7 @@ export const pipelineMutations: readonly Mutation[] = [
   {
     name: 'lost-batch-is-refused',
     reason:
-      'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
+      'When a bundle gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
     file: calls,
     find: "if (outcome.status === 'unknown') noteUnknown(located, outcome)",
     replace: '',

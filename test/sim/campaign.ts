@@ -15,7 +15,7 @@ import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
-import { checkMixedBatches } from './effects/mixed-batches.ts'
+import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
 import { missFlush } from './erasures/unswept-flush.ts'
 import { wrongEventLog } from './event-log.ts'
@@ -482,7 +482,7 @@ async function run(
     const wrong =
       race ??
       (await checkEffects(cluster, new Prng(seed))) ??
-      (await checkMixedBatches(cluster, new Prng(seed))) ??
+      (await checkMixedBundles(cluster, new Prng(seed))) ??
       (await checkRetries(cluster, new Prng(seed))) ??
       (swarm.transactions === null ? null : await retryGuarded(cluster, new Prng(~seed))) ??
       (seed % seedsPerMissedFlush === 0 ? await missFlush(cluster) : null)

@@ -10,7 +10,7 @@ import type { Call, CallResult } from './ports.ts'
 import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
 import type { Router } from './router.ts'
-import { batchCommand } from './routing/batch-codec.ts'
+import { bundleCommand } from './routing/bundle-codec.ts'
 import { noticeCommand, placedCommand, recordedCommand } from './transactions/finisher.ts'
 
 type Handler = (call: Call) => Promise<CallResult>
@@ -26,7 +26,7 @@ export function peerCommands(router: Router, channels: Channels, archives: Archi
     [recordedCommand, call => finisher.serveRecorded(call)],
     [deliverCommand, call => channels.received(call)],
     [readLogsCommand, call => archives.serve(call)],
-    [batchCommand, call => router.held.during(() => router.shards.serveBatch(call))],
+    [bundleCommand, call => router.held.during(() => router.shards.serveBundle(call))],
     ...[...stepsByName.keys()].map(name => [name, serveStep] as const),
   ])
 }

@@ -1,5 +1,5 @@
 /**
- * The messages of Peer.Calls. Each is a roundhouse.v1.Packed that holds a batch of calls or outcomes
+ * The messages of Peer.Calls. Each is a roundhouse.v1.Packed that holds many calls or outcomes
  * (commands/machine/call-codec.ts). An outcome carries the ID of its call, so a slow shard does not delay other
  * shards.
  *

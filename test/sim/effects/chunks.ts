@@ -62,8 +62,8 @@ export async function watchLargeWrite(scene: Scene): Promise<string | null> {
       deadline: Number.POSITIVE_INFINITY,
       settle: result => check('a read', result.ok ? result.replies[0] : null),
     })
-    reads.closeBatch()
-    reads.confirm(reads.lastBatch, replica.appliedIndex)
+    reads.closeWave()
+    reads.confirm(reads.lastWave, replica.appliedIndex)
     reads.serveApplied(Number.POSITIVE_INFINITY)
   })
   return wrong

@@ -81,7 +81,7 @@ async function intrude(scene: Scene): Promise<string | null> {
   return isCertain && [...read.text].sort().join('') !== 'ab' ? `${key} has the writes ${read.text}` : null
 }
 
-/** Two copies of a call are in one batch, and another script follows them. */
+/** Two copies of a call are in one series, and another script follows them. */
 async function repeatInBatch(scene: Scene): Promise<string | null> {
   const { cluster, leader, key, run, newSession } = scene
   await store(scene, append)

@@ -4,7 +4,7 @@ import { sessionId } from '../../../src/base/api/sessions.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
 import { type Call, executeAt, type Peers } from '../../../src/cluster/node/ports.ts'
-import { batchCommand } from '../../../src/cluster/node/routing/batch-codec.ts'
+import { bundleCommand } from '../../../src/cluster/node/routing/bundle-codec.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { leaderRunLimits } from '../../../src/cluster/shard/jobs/leader-runs.ts'
 import type { LongRunner } from '../../../src/cluster/shard/jobs/long-runner.ts'
@@ -70,7 +70,7 @@ export async function sendPipeline(
   return sent
 }
 
-/** Runs `play` while the node loses the response to the next batch that it forwards. */
+/** Runs `play` while the node loses the response to the next bundle that it forwards. */
 export async function withLostResponse<Result>(
   { node }: SimMachine,
   play: () => Promise<Result>,
@@ -79,7 +79,7 @@ export async function withLostResponse<Result>(
   const submit = peers.submit.bind(peers)
   peers.submit = peersOf(async (address, call, graceMs) => {
     const result = await executeAt({ submit }, address, call, graceMs)
-    if (call.command !== batchCommand || peers.submit === submit) return result
+    if (call.command !== bundleCommand || peers.submit === submit) return result
     peers.submit = submit
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response is lost' })
   }).submit

@@ -108,7 +108,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     '(retained-rows:freeShareMax|snapshot-maker:copiesShareMax|segmented-log:segmentLimits.trimmedShare)',
     'state-repack:readerLagMax',
     'tracking:trackingLimits.itemBytes',
-    'call-batch:*.readOverheadBytes',
+    'bundle:*.readOverheadBytes',
     '*:(textMax|errorCharsMax|shardsNamedMax|shardsShownMax|ringNodesMax)',
   ],
   'The simulator chooses it together with the workload that it must fit (sim/swarm.ts and sim/campaign.ts).':

@@ -11,10 +11,10 @@ type Reservation = Map<number, Ticket>
 /**
  * Gives the calls of one client stream their positions on each shard. Calls on different shards run concurrently.
  *
- * A call starts once its predecessors on the shard have settled, and takes the calls that wait behind it along in its batch
- * (call-batch.ts). Two kinds of calls need not wait at all:
+ * A call starts once its predecessors on the shard have settled, and takes the calls that wait behind it along in its bundle
+ * (bundle.ts). Two kinds of calls need not wait at all:
  * - Plain writes to a locally led shard. The replica's queue and the Raft log preserve their order. If one
- *   must be sent again, those behind it are withdrawn, as in a batch.
+ *   must be sent again, those behind it are withdrawn, as in a bundle.
  * - Consecutive reads of one replica, because this stream changes nothing between them. The replica
  *   usually serves them in order. A read that has overtaken another is repeated (ordered-reads.ts).
  *
@@ -182,7 +182,7 @@ export class Ticket {
   /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
   next: Ticket | null = null
-  /** The LocatedCall while it waits for `previous` or for a retry. An earlier call may add it to its batch (call-batch.ts). */
+  /** The LocatedCall while it waits for `previous` or for a retry. An earlier call may add it to its bundle (bundle.ts). */
   waiting: object | null = null
   private readonly queue: ShardQueue
   private readonly publishing: PublishTicket
@@ -225,8 +225,8 @@ export class Ticket {
     return this.before === null
   }
 
-  startAttempt(isInBatch = false): void {
-    this.hasStartedInOrder = isInBatch || this.isFirst
+  startAttempt(isInBundle = false): void {
+    this.hasStartedInOrder = isInBundle || this.isFirst
     this.unversioned = this.queue.unversioned
   }
 

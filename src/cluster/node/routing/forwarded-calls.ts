@@ -7,7 +7,7 @@ import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
 import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
 import type { Call, OutgoingCall, Peers } from '../ports.ts'
 import { costInReport, hasSpans, spansOfReport } from '../slow-log/timeline.ts'
-import { bytesOf } from './call-batch.ts'
+import { bytesOf } from './bundle.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 
@@ -47,7 +47,7 @@ export interface Leader {
 interface Attempt extends OutgoingCall, Omit<Leader, 'address'> {
   readonly located: LocatedCall
   /** The calls that were sent together, starting with `located`. */
-  readonly batch: readonly LocatedCall[]
+  readonly bundle: readonly LocatedCall[]
   readonly isRepeatable: boolean
   readonly leaderTerm: number
   readonly sentMs: number
@@ -89,15 +89,15 @@ export class ForwardedCalls {
     this.options = options
   }
 
-  /** Sends the call that stands for the batch. Resolves with the response, or with a failure once it can no longer be expected. */
+  /** Sends the call that stands for the bundle. Resolves with the response, or with a failure once it can no longer be expected. */
   send(
     call: Call,
-    batch: readonly LocatedCall[],
+    bundle: readonly LocatedCall[],
     isRepeatable: boolean,
     { node, address, likeliest }: Leader,
   ): Promise<CallOutcome> {
     return new Promise(resolve => {
-      const located = batch[0]!
+      const located = bundle[0]!
       const { shard } = located
       const id = ++this.lastId
       const leaderTerm = this.options.leaderTerm(shard)
@@ -111,7 +111,7 @@ export class ForwardedCalls {
           this.received(attempt, outcome)
         },
         located,
-        batch,
+        bundle,
         isRepeatable,
         node,
         likeliest,
@@ -156,10 +156,10 @@ export class ForwardedCalls {
     for (const span of spansOfReport(report ?? [], trip)) this.add(call, span)
   }
 
-  /** A leader reports one cost for a whole batch. */
-  private charge({ batch }: Attempt, leaderUs: number): void {
-    const us = prices.forward + Math.round(leaderUs / batch.length)
-    for (let i = 0; i < batch.length; i++) batch[i]!.trace?.charge(us)
+  /** A leader reports one cost for a whole bundle. */
+  private charge({ bundle }: Attempt, leaderUs: number): void {
+    const us = prices.forward + Math.round(leaderUs / bundle.length)
+    for (let i = 0; i < bundle.length; i++) bundle[i]!.trace?.charge(us)
   }
 
   private noteLost(call: Attempt): void {
@@ -167,9 +167,9 @@ export class ForwardedCalls {
     this.add(call, { ...span, lostLeader: call.node })
   }
 
-  private add({ batch, located }: Attempt, span: Span): void {
+  private add({ bundle, located }: Attempt, span: Span): void {
     const { delays } = this.options
-    for (const { trace } of batch) trace?.add(span)
+    for (const { trace } of bundle) trace?.add(span)
     // These causes concern only some keys or calls of the shard.
     if (span.cause === 'lock' || span.cause === 'earlier_calls') return
     if (span.cause !== 'execution') delays.share(span)
@@ -207,7 +207,7 @@ export class ForwardedCalls {
     let bytes = 0
     for (const waiting of this.byShard.values())
       for (const call of waiting.values())
-        if (call.node === node) for (const each of call.batch) bytes += bytesOf(each)
+        if (call.node === node) for (const each of call.bundle) bytes += bytesOf(each)
     this.reviewedBytes.set(node, bytes)
     return bytes
   }

@@ -31,17 +31,17 @@ export interface LocatedCall extends Part {
   readonly startLeftMs: (() => number) | null
   /** The next attempt is a read at the local follower. */
   isAtFollower: boolean
-  /** The outcome of an attempt that was made early, as part of a batch. */
+  /** The outcome of an attempt that was made early, as part of a bundle. */
   outcome: CallOutcome | null
   /** The first attempt that may have been applied. */
   unknown: Failure | null
-  /** For a read that has been part of a batch: its number in a session of this node (read-sessions.ts). */
+  /** For a read that has been part of a bundle: its number in a session of this node (read-sessions.ts). */
   sequence: SequenceNumber | null
-  /** Set if the current attempt of a read is part of a batch. */
+  /** Set if the current attempt of a read is part of a bundle. */
   readSession: SessionUse | null
-  /** Set while an earlier call has this one in its batch. It resolves when the batch has a response. */
+  /** Set while an earlier call has this one in its bundle. It resolves when the bundle has a response. */
   carried: Promise<unknown> | null
-  /** A leader has declined to run the read in a batch. */
+  /** A leader has declined to run the read in a bundle. */
   isDeclined: boolean
   /** The size of a reply that was dropped, which the next attempt reserves (reply-budget.ts). Otherwise 0. */
   replyBytes: number

@@ -1,6 +1,6 @@
-/** The node's sessions for reads in batches (call-batch.ts). */
+/** The node's sessions for reads in bundles (bundle.ts). */
 import { originOf, Sessions, sessionId } from '../../../base/api/sessions.ts'
-import { isRead } from './call-batch.ts'
+import { isRead } from './bundle.ts'
 import type { ShardContext } from './context.ts'
 import type { LocatedCall } from './located-call.ts'
 
@@ -21,13 +21,13 @@ export class ReadSessions {
     this.sessions = new Sessions(() => timeMs?.() || clock.wall(), undefined, newId)
   }
 
-  /** Gives each read of the batch its session. If too many reads are pending, it ends the batch in front of one. */
-  assign(batch: LocatedCall[]): void {
-    for (const [i, located] of batch.entries()) {
+  /** Gives each read of the bundle its session. If too many reads are pending, it ends the bundle in front of one. */
+  assign(bundle: LocatedCall[]): void {
+    for (const [i, located] of bundle.entries()) {
       if (!isRead(located)) continue
       located.sequence ??= this.sessions.take()
       if (located.sequence === null) {
-        batch.length = Math.max(1, i)
+        bundle.length = Math.max(1, i)
         return
       }
       const { id, sequence } = located.sequence
@@ -36,7 +36,7 @@ export class ReadSessions {
   }
 }
 
-/** Must be called once no batch will be sent with the read again. */
+/** Must be called once no bundle will be sent with the read again. */
 export function endReadSession(located: LocatedCall): void {
   located.sequence?.settle()
   located.sequence = located.readSession = null

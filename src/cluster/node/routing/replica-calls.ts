@@ -1,4 +1,4 @@
-/** Hands calls and batches to the local replica of their shard. Nothing is retried here. */
+/** Hands calls and bundles to the local replica of their shard. Nothing is retried here. */
 
 import { type ErrorKind, hasCode, isError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -15,7 +15,7 @@ import { isBatchStep } from '../../shard/writes/brief-steps.ts'
 import type { ReadClaim, Settled, Write } from '../../shard/writes/proposal.ts'
 import type { CallResult } from '../ports.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
-import { callBatchLimits, isBatch, isComputed } from './call-batch.ts'
+import { bundleLimits, isBundle, isComputed } from './bundle.ts'
 import { applied, type CallOutcome, failureOf, notSent } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 import type { ReplyBudget } from './reply-budget.ts'
@@ -31,7 +31,7 @@ export interface ReplicaCallsOptions {
   readonly fitted: (located: LocatedCall, outcome: CallOutcome) => CallOutcome
 }
 
-/** What ties a call to the others of its batch or pipeline. */
+/** What ties a call to the others of its bundle or pipeline. */
 type Position = Pick<Write, 'isWithdrawn' | 'onComputed' | 'orderKey'>
 
 const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
@@ -46,17 +46,17 @@ export class ReplicaCalls {
   }
 
   /**
-   * Proposes the calls in order, and withdraws all behind the one that stops the batch. That one may be sent again, and it
+   * Proposes the calls in order, and withdraws all behind the one that stops the bundle. That one may be sent again, and it
    * must not be applied after its successor.
    */
-  startAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
+  startAll(replica: Replica, bundle: readonly LocatedCall[]): Promise<CallOutcome[]> {
     return new Promise(resolve => {
-      const outcomes = new Array<CallOutcome>(batch.length)
-      const needsResults = isBatch(batch) && isComputed(batch)
-      let left = batch.length
-      let stoppedAt = batch.length
+      const outcomes = new Array<CallOutcome>(bundle.length)
+      const needsResults = isBundle(bundle) && isComputed(bundle)
+      let left = bundle.length
+      let stoppedAt = bundle.length
       let replyBytes = 0
-      for (const [i, located] of batch.entries()) {
+      for (const [i, located] of bundle.entries()) {
         const settle = (outcome: CallOutcome) => {
           if (outcome.status !== 'applied') stoppedAt = Math.min(stoppedAt, i)
           outcomes[i] = outcome
@@ -66,9 +66,9 @@ export class ReplicaCalls {
           ? undefined
           : (resultBytes: number, mustStop: boolean) => {
               replyBytes += resultBytes
-              if (mustStop || replyBytes > callBatchLimits.replyBytes) stoppedAt = Math.min(stoppedAt, i)
+              if (mustStop || replyBytes > bundleLimits.replyBytes) stoppedAt = Math.min(stoppedAt, i)
             }
-        const orderKey = located.call.order ?? batch
+        const orderKey = located.call.order ?? bundle
         this.start(replica, located, settle, { isWithdrawn: () => stoppedAt < i, onComputed, orderKey })
       }
     })

@@ -5,7 +5,7 @@
  * read waits for a reservation of that size, and runs again. Until then it holds no memory.
  *
  * A write cannot run again, so its reply is always kept, and its shard never waits. A pipeline of such writes reserves memory for
- * each batch (shard-calls.ts). Otherwise only the hard limits of the connections bound them (wire/shared/connections.ts).
+ * each bundle (shard-calls.ts). Otherwise only the hard limits of the connections bound them (wire/shared/connections.ts).
  *
  * Clients that do not read must not stop the others:
  *

@@ -14,9 +14,9 @@ import type { Pauses } from '../pauses.ts'
 import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
-import { batchCommand, decodeBatch, decodeOutcomes, encodeBatch, encodeOutcomes } from './batch-codec.ts'
+import { bundleLimits, bundleOf, isBundle, isRead, mayBeBundled, returnsData } from './bundle.ts'
+import { bundleCommand, decodeBundle, decodeOutcomes, encodeBundle, encodeOutcomes } from './bundle-codec.ts'
 import { BusyShards, isPatient } from './busy-shards.ts'
-import { batchOf, callBatchLimits, isBatch, isRead, mayBeBatched, returnsData } from './call-batch.ts'
 import type { Ticket } from './call-order.ts'
 import {
   afterUnknown,
@@ -66,8 +66,8 @@ const retryPauseMs = { min: 5, max: 100 }
 /** A call waits this long for news of a leader before it guesses. A guess may hit a frozen node, and wait there. */
 const newsMs = 500
 const dropped = notSent(new RoundhouseError('NOT_READY', { why: 'the reply was waiting for memory' }))
-/** The call has not run in its batch, and is sent again at once. */
-const postponed = notSent(new RoundhouseError('NOT_READY', { why: 'the call was left out of its batch' }))
+/** The call has not run in its bundle, and is sent again at once. */
+const postponed = notSent(new RoundhouseError('NOT_READY', { why: 'the call was left out of its bundle' }))
 
 /**
  * Picks the node for each attempt: the most likely leader, then each of the others. It restarts when a new leader is
@@ -165,7 +165,7 @@ export class ShardCalls {
     const ticket = kept?.ticket ?? call.order?.enter(shard, term, isReading, isAtFollower) ?? null
     if (kept !== undefined) kept.ticket = ticket
     if (call.isStationary === true && replica !== undefined) {
-      // A read behind a write is forwarded in that write's batch.
+      // A read behind a write is forwarded in that write's bundle.
       if (isReading && ticket?.previous == null) replica.work.stationaryReads++
       else replica.work.stationaryWrites++
     }
@@ -211,7 +211,7 @@ export class ShardCalls {
   private async runInOrder(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
     const { command, call } = located
     try {
-      // A write yields once even without a predecessor, so that calls from the same socket read can join its batch.
+      // A write yields once even without a predecessor, so that calls from the same socket read can join its bundle.
       if (
         ticket !== null &&
         located.outcome === null &&
@@ -221,7 +221,7 @@ export class ShardCalls {
         await ticket.previous
         // Reads in a row wake together, and the first may have taken this one along.
         while (located.carried !== null) await located.carried
-        // After a lost response it runs only at its place in a batch, because the writes behind it may have been applied.
+        // After a lost response it runs only at its place in a bundle, because the writes behind it may have been applied.
         if (isRead(located) && located.outcome === null && located.unknown !== null) await ticket.retry()
         ticket.waiting = null
         if (located.outcome === null && this.isOver(located))
@@ -357,13 +357,13 @@ export class ShardCalls {
       this.counters.retried++
       const before = ticket?.retry() ?? null
       const span = hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW') ? null : this.noLeaderSpan(shard)
-      // A change of leader rejects a whole pipeline. Its first write takes the others into its batch.
+      // A change of leader rejects a whole pipeline. Its first write takes the others into its bundle.
       if (ticket !== null) ticket.waiting = located
       await leaderWaits.pause(shard, changes, pauseMs)
       if (span !== null) this.noteNoLeader(located, { ...span, toMs: clock.now() })
       if (before !== null) await before
       if (ticket !== null) ticket.waiting = null
-      // Such a batch may have been applied, whatever happened to the call's own last attempt.
+      // Such a bundle may have been applied, whatever happened to the call's own last attempt.
       if (located.outcome === null && this.isOver(located, reserveMs))
         return endWith(located, located.unknown ?? outOfTime(located, failure))
     }
@@ -397,7 +397,7 @@ export class ShardCalls {
   private fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome {
     const { command, call } = located
     if (command.access !== 'read' || outcome.status !== 'applied' || located.replyBytes > 0) return outcome
-    // A read in a batch has a small reply.
+    // A read in a bundle has a small reply.
     if (located.readSession !== null) return outcome
     const isOfClient =
       call.trace !== undefined && (command.isInternal !== true || command.name === internalNames.read)
@@ -507,35 +507,35 @@ export class ShardCalls {
       this.staleReadsHeld++
       return read.then(outcomeOf, error => failureOf(error)).finally(() => this.staleReadsHeld--)
     }
-    const batch = this.takeBatch(located, ticket)
+    const bundle = this.takeBundle(located, ticket)
     // A deadline cannot be renewed once it has been passed on, and a call that has waited in line may have only a moment left.
     const nowMs = this.options.clock.now()
-    for (const each of batch) this.renew(each, nowMs)
-    const isAlone = !isBatch(batch)
+    for (const each of bundle) this.renew(each, nowMs)
+    const isAlone = !isBundle(bundle)
     const isLocal = replica !== null && (replica.isLeader || (isAlone && located.isAtFollower))
     if (isAlone && !isLocal) {
       located.isAtFollower = false
       return this.forwardAlone(this.findLeader(located, search), located)
     }
     const sent = isLocal
-      ? this.local.startAll(replica, batch)
-      : this.forwardBatch(this.findLeader(located, search), batch)
-    const settled = sent.then(outcomes => shareOut(batch, outcomes))
-    for (let i = 1; i < batch.length; i++) batch[i]!.carried = settled
+      ? this.local.startAll(replica, bundle)
+      : this.forwardBundle(this.findLeader(located, search), bundle)
+    const settled = sent.then(outcomes => shareOut(bundle, outcomes))
+    for (let i = 1; i < bundle.length; i++) bundle[i]!.carried = settled
     return settled
   }
 
-  private takeBatch(located: LocatedCall, ticket: Ticket | null): LocatedCall[] {
+  private takeBundle(located: LocatedCall, ticket: Ticket | null): LocatedCall[] {
     located.readSession = null
     if (ticket === null) return [located]
-    const batch = batchOf(located, ticket, {
+    const bundle = bundleOf(located, ticket, {
       commands: this.options.commands,
       readBytes: located.call.order!.readBytes,
       isOver: each => this.isOver(each),
     })
-    if (batch.length > 1 || located.unknown !== null) this.readSessions.assign(batch)
-    for (let i = 1, next = ticket.next; i < batch.length; i++, next = next!.next) next!.startAttempt(true)
-    return batch
+    if (bundle.length > 1 || located.unknown !== null) this.readSessions.assign(bundle)
+    for (let i = 1, next = ticket.next; i < bundle.length; i++, next = next!.next) next!.startAttempt(true)
+    return bundle
   }
 
   private forwardAlone(leader: Leader, located: LocatedCall): Promise<CallOutcome> {
@@ -543,14 +543,14 @@ export class ShardCalls {
     return isRead(located) ? sent.then(outcome => this.fitted(located, outcome)) : sent
   }
 
-  private async forwardBatch(leader: Leader, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
-    this.counters.forwarded += batch.length - 1
-    const outcome = await this.forward(leader, batch, batchCommand, [encodeBatch(batch)])
+  private async forwardBundle(leader: Leader, bundle: readonly LocatedCall[]): Promise<CallOutcome[]> {
+    this.counters.forwarded += bundle.length - 1
+    const outcome = await this.forward(leader, bundle, bundleCommand, [encodeBundle(bundle)])
     if (outcome.status === 'applied')
-      return decodeOutcomes(outcome.result.reply, batch.length).map(each =>
+      return decodeOutcomes(outcome.result.reply, bundle.length).map(each =>
         each instanceof Error ? failureOf(each) : applied(each),
       )
-    return batch.map(() => outcome)
+    return bundle.map(() => outcome)
   }
 
   /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
@@ -588,11 +588,11 @@ export class ShardCalls {
 
   private forward(
     leader: Leader,
-    batch: readonly LocatedCall[],
+    bundle: readonly LocatedCall[],
     command: string,
     args: readonly Bytes[],
   ): Promise<CallOutcome> {
-    const located = batch[0]!
+    const located = bundle[0]!
     const { shard, deadline } = located
     const { session, read, database } = located.call
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
@@ -609,16 +609,16 @@ export class ShardCalls {
       timeoutMs,
       startWithinMs: located.startLeftMs?.(),
     }
-    return this.forwarded.send(call, batch, batch.every(isRepeatable), leader)
+    return this.forwarded.send(call, bundle, bundle.every(isRepeatable), leader)
   }
 
-  /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
-  async serveBatch(call: Call): Promise<CallResult> {
+  /** Serves a forwarded bundle. Nothing is retried here, because the sending node maintains the order. */
+  async serveBundle(call: Call): Promise<CallResult> {
     const shard = call.shard ?? 0
     const replica = this.options.host.group(shard)
     if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
       throw new RoundhouseError('HOP_LIMIT', { shard })
-    const batch = decodeBatch(call).map(each => {
+    const bundle = decodeBundle(call).map(each => {
       const { command, args } = parseSpanningCall(
         each.command,
         each.args,
@@ -629,23 +629,23 @@ export class ShardCalls {
       return locate({ shard, command, args }, each, this.options)
     })
     // The writes get one response, so they wait for the same.
-    for (const each of batch) each.trace = call.trace
+    for (const each of bundle) each.trace = call.trace
     call.trace?.visit(shard)
-    this.checkBatch(batch)
-    for (const [i, each] of batch.entries()) {
+    this.checkBundle(bundle)
+    for (const [i, each] of bundle.entries()) {
       if (isRead(each)) each.readSession = each.call.session
-      each.successor = batch[i + 1]?.call.session ?? null
+      each.successor = bundle[i + 1]?.call.session ?? null
     }
-    const outcomes = await this.local.startAll(replica, batch)
+    const outcomes = await this.local.startAll(replica, bundle)
     return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
   }
 
-  private checkBatch(batch: readonly LocatedCall[]): void {
+  private checkBundle(bundle: readonly LocatedCall[]): void {
     const { commands, pauses } = this.options
-    const sessionless = batch.filter(({ call }) => call.session === null)
-    if (sessionless.some(isRead) || !batch.every(each => mayBeBatched(each, commands)))
+    const sessionless = bundle.filter(({ call }) => call.session === null)
+    if (sessionless.some(isRead) || !bundle.every(each => mayBeBundled(each, commands)))
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'batch',
+        what: 'bundle',
         accepted: 'key writes, and key reads with sessions',
       })
     // As for a single call (router.ts), the sender may have given these up.
@@ -669,11 +669,11 @@ function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
   return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
 }
 
-/** Whether a write may be proposed behind earlier ones. Only a batch stops at a further attempt, or at too much data. */
+/** Whether a write may be proposed behind earlier ones. Only a bundle stops at a further attempt, or at too much data. */
 function mayBePipelined(located: LocatedCall): boolean {
   const { kept, order } = located.call
   if (kept !== undefined) return false
-  return (order?.writesInFlight(located.shard) ?? 0) < callBatchLimits.blindWritesMax || !returnsData(located)
+  return (order?.writesInFlight(located.shard) ?? 0) < bundleLimits.blindWritesMax || !returnsData(located)
 }
 
 function isRepeatable({ command, call }: LocatedCall): boolean {
@@ -681,9 +681,9 @@ function isRepeatable({ command, call }: LocatedCall): boolean {
 }
 
 /** Returns the first call's outcome. The other calls pick up their outcomes when they are next, or are retried then. */
-function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
-  if (!isBatch(batch)) return outcomes[0]!
-  for (const [i, located] of batch.entries()) {
+function shareOut(bundle: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
+  if (!isBundle(bundle)) return outcomes[0]!
+  for (const [i, located] of bundle.entries()) {
     const outcome = outcomes[i]!
     located.carried = null
     if (outcome.status === 'unknown') noteUnknown(located, outcome)
@@ -694,10 +694,10 @@ function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[
     } else if (i > 0 && (outcome.status === 'applied' || !mayResend(outcome, isRepeatable(located))))
       located.outcome = outcome
   }
-  return batch[0]!.isDeclined ? postponed : outcomes[0]!
+  return bundle[0]!.isDeclined ? postponed : outcomes[0]!
 }
 
-/** Whether no copy of the read's batch can get past it: its session has stored that, or there is no other copy. */
+/** Whether no copy of the read's bundle can get past it: its session has stored that, or there is no other copy. */
 function isDeclined({ unknown }: LocatedCall, outcome: CallOutcome): boolean {
   if (outcome.status === 'applied') return false
   return hasCode(outcome.error, 'REPLY_TOO_LARGE') || (unknown === null && !mayResend(outcome, true))

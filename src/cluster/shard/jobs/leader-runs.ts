@@ -1,12 +1,12 @@
 /**
  * Runs scripts and other potentially long writes at the leader, and replicates their effects (commands/effects).
  *
- * A replica has one batch at a time. It starts when every entry of the log is applied, and all later writes wait until it
- * has ended. A batch is therefore computed from the rows that it will be applied to, and the writes keep their order.
- * phases.ts has the states that a batch goes through.
+ * A replica has one series at a time. It starts when every entry of the log is applied, and all later writes wait until it
+ * has ended. A series is therefore computed from the rows that it will be applied to, and the writes keep their order.
+ * phases.ts has the states that a series goes through.
  *
- * Building the next batch on uncommitted effects would save up to a round trip, but the leader would have to predict every
- * sweep, lock and session. Waiting also makes batches grow with the load.
+ * Building the next series on uncommitted effects would save up to a round trip, but the leader would have to predict every
+ * sweep, lock and session. Waiting also makes series grow with the load.
  */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
@@ -17,7 +17,7 @@ import { type Effects, type Job, onlyResult, rejectionOf } from '../../../core/c
 import { passedMax } from '../../../core/commands/effects/passing.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import { type Delays, spanOf } from '../loop/delays.ts'
-import { batchPhaseOf, hasBatch, type Run } from '../replica/phases.ts'
+import { hasSeries, type Run, seriesPhaseOf } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import {
   latenessOf,
@@ -27,15 +27,15 @@ import {
   type UncommittedBudget,
   type Write,
 } from '../writes/proposal.ts'
+import { ComputedSeries, isUnbounded } from './computed-series.ts'
+import type { LongRunner } from './long-runner.ts'
 import {
-  BatchRunner,
-  type BatchRunnerOptions,
   type LongWrite,
   type QueuedWrites,
   rejectForSpace,
-} from './batch-runner.ts'
-import { ComputedBatch, isUnbounded } from './computed-batch.ts'
-import type { LongRunner } from './long-runner.ts'
+  SeriesRunner,
+  type SeriesRunnerOptions,
+} from './series-runner.ts'
 import { stallMs } from './stalls.ts'
 
 export const leaderRunLimits = {
@@ -44,14 +44,14 @@ export const leaderRunLimits = {
   /** How long effects wait for the log to accept their next entry. A long run has usually outlived its caller's deadline. */
   unsentMsMax: 10_000,
   /**
-   * Each batch costs its writes a commit. Where that is slow, a batch may therefore outlast its share of the turn: for this fraction of
+   * Each series costs its writes a commit. Where that is slow, a series may therefore outlast its share of the turn: for this fraction of
    * a commit, which adds little to the wait of any other call, and for at most this time.
    */
   commitShare: 1 / 4,
-  batchMsMax: 10,
+  seriesMsMax: 10,
 } as const
 
-export interface LeaderRunsOptions extends BatchRunnerOptions {
+export interface LeaderRunsOptions extends SeriesRunnerOptions {
   readonly longRunner: LongRunner
   readonly delays: Delays
   /** Schedules a turn for the replica. */
@@ -59,7 +59,7 @@ export interface LeaderRunsOptions extends BatchRunnerOptions {
 }
 
 export interface WriteQueue extends QueuedWrites {
-  readonly onProposed: (index: number, batch: ComputedBatch) => void
+  readonly onProposed: (index: number, series: ComputedSeries) => void
   readonly rejectQueued: (error: RoundhouseError) => void
   /** The node has too much uncommitted data. */
   readonly waitForSpace: () => void
@@ -77,20 +77,20 @@ export class LeaderRuns {
   private readonly replica: ReplicaView
   private readonly options: LeaderRunsOptions
   private readonly queue: WriteQueue
-  private readonly batches: BatchRunner
-  /** The thread's idle time when the last batch started. */
+  private readonly runner: SeriesRunner
+  /** The thread's idle time when the last series started. */
   private idleMs = 0
-  /** When the current batch started, on the monotonic clock, if it is a long job. */
+  /** When the current series started, on the monotonic clock, if it is a long job. */
   private longSinceMs: number | null = null
 
   constructor(replica: ReplicaView, options: LeaderRunsOptions, queue: WriteQueue) {
     this.replica = replica
     this.options = options
     this.queue = queue
-    this.batches = new BatchRunner(replica, options, queue)
+    this.runner = new SeriesRunner(replica, options, queue)
   }
 
-  /** Whether a batch can start: nothing in the log can change the rows anymore. */
+  /** Whether a series can start: nothing in the log can change the rows anymore. */
   get mayStart(): boolean {
     return this.replica.appliedIndex === this.replica.raft.lastIndex
   }
@@ -104,7 +104,7 @@ export class LeaderRuns {
   }
 
   get hasLongJob(): boolean {
-    return this.longSinceMs !== null && hasBatch(this.replica.phase)
+    return this.longSinceMs !== null && hasSeries(this.replica.phase)
   }
 
   /** Whether a long job has had the shard for `stallMs`. */
@@ -112,13 +112,13 @@ export class LeaderRuns {
     return this.hasLongJob && this.options.clock.now() - this.longSinceMs! >= stallMs
   }
 
-  /** Commits are also slow on a saturated thread, so only the time that it has been idle since the last batch counts. */
+  /** Commits are also slow on a saturated thread, so only the time that it has been idle since the last series counts. */
   private slowCommitUntilMs(): number {
     const { clock, delays } = this.options
     const idleMs = clock.idleMs?.() ?? clock.now()
     const waitMs = Math.min(delays.shortestWaitMs, idleMs - this.idleMs)
     this.idleMs = idleMs
-    return clock.now() + Math.min(leaderRunLimits.batchMsMax, leaderRunLimits.commitShare * waitMs)
+    return clock.now() + Math.min(leaderRunLimits.seriesMsMax, leaderRunLimits.commitShare * waitMs)
   }
 
   /** Runs writes from the front of the queue: at least one, and no further ones after `untilMs` unless commits are slow. */
@@ -129,19 +129,19 @@ export class LeaderRuns {
       this.queue.rejectQueued(replica.clockUnknown())
       return
     }
-    const batch = new ComputedBatch(stampMs, this.options.machine.revision + 1)
+    const series = new ComputedSeries(stampMs, this.options.machine.revision + 1)
     this.longSinceMs = null
     let long: LongWrite | null
     try {
-      long = this.batches.fill(batch, Math.max(untilMs, this.slowCommitUntilMs()))
+      long = this.runner.fill(series, Math.max(untilMs, this.slowCommitUntilMs()))
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       replica.halt(error.message)
-      reject(batch.callers, new RoundhouseError('QUARANTINED', { shard: replica.group, why: error.message }))
+      reject(series.callers, new RoundhouseError('QUARANTINED', { shard: replica.group, why: error.message }))
       return
     }
     if (long !== null) this.startLong(long)
-    else if (batch.writes.length > 0) this.finish(batch, replica.appliedIndex, null)
+    else if (series.writes.length > 0) this.finish(series, replica.appliedIndex, null)
   }
 
   private startLong({ write, job: short }: LongWrite): void {
@@ -197,53 +197,53 @@ export class LeaderRuns {
       rejectForSpace(write, replica.group)
     } else {
       if (isFailed) replica.advance({ kind: 'ended' })
-      const batch = new ComputedBatch(job.nowMs, job.revision)
-      batch.add(write, effects, table)
+      const series = new ComputedSeries(job.nowMs, job.revision)
+      series.add(write, effects, table)
       // A failure has changed nothing, and without `needsEntry` no copy of the call can run later. That is true even at a
       // replaced leader, so it needs no confirmation, which a change of leader would turn into a retry.
-      if (isFailed && !batch.needsEntry) write.settle(settledOf(batch.results[0]!))
+      if (isFailed && !series.needsEntry) write.settle(settledOf(series.results[0]!))
       else
-        this.finish(batch, isFailed ? replica.raft.lastIndex : index, replica.raft.raft.config.maxSizePerMsg)
+        this.finish(series, isFailed ? replica.raft.lastIndex : index, replica.raft.raft.config.maxSizePerMsg)
     }
   }
 
-  /** `index` is the last entry that the batch has seen. */
-  private finish(batch: ComputedBatch, index: number, chunkBytes: number | null): void {
-    if (batch.needsEntry) {
-      const origin = { index, term: this.replica.raft.term, isFreeing: batch.isFreeing }
-      const entries = entriesOf(origin, batch, chunkBytes)
-      const transfer = { batch, entries, next: entries.next(), sinceMs: this.options.clock.now() }
+  /** `index` is the last entry that the series has seen. */
+  private finish(series: ComputedSeries, index: number, chunkBytes: number | null): void {
+    if (series.needsEntry) {
+      const origin = { index, term: this.replica.raft.term, isFreeing: series.isFreeing }
+      const entries = entriesOf(origin, series, chunkBytes)
+      const transfer = { series, entries, next: entries.next(), sinceMs: this.options.clock.now() }
       this.replica.advance({ kind: 'computed', transfer })
-    } else this.confirm(batch)
+    } else this.confirm(series)
   }
 
   /** A leader that has been replaced without knowing it has computed the results from old rows (thesis §6.4). */
-  private confirm(batch: ComputedBatch): void {
-    this.replica.advance({ kind: 'unchanged', batch })
+  private confirm(series: ComputedSeries): void {
+    this.replica.advance({ kind: 'unchanged', series })
     const settle = (confirmed: Settled) => {
-      const phase = batchPhaseOf(this.replica.phase)
-      if (phase.kind !== 'confirming' || phase.batch !== batch) return
+      const phase = seriesPhaseOf(this.replica.phase)
+      if (phase.kind !== 'confirming' || phase.series !== series) return
       this.options.touch()
       if (!confirmed.ok) return this.queue.rejectQueued(this.replica.notLeader())
       this.replica.advance({ kind: 'ended' })
       // The revisions that the writes were given stay unused.
-      for (const [i, result] of batch.results.entries())
-        batch.callers[i]!.settle(
+      for (const [i, result] of series.results.entries())
+        series.callers[i]!.settle(
           settledOf({ ...result, revision: Math.min(result.revision, confirmed.index) }),
         )
     }
-    const deadline = batch.callers.reduce((latest, each) => Math.max(latest, each.deadline), 0)
+    const deadline = series.callers.reduce((latest, each) => Math.max(latest, each.deadline), 0)
     this.replica.enqueueRead({ command: confirmation, args: [], deadline, settle })
   }
 
-  /** Proposes as many entries of the batch as the log and the turn have space for. Their bytes are subtracted from `budget`. */
+  /** Proposes as many entries of the series as the log and the turn have space for. Their bytes are subtracted from `budget`. */
   send(budget: UncommittedBudget): void {
     const { raft } = this.replica
     for (let { phase } = this.replica; phase.kind === 'sending' && this.maySend; phase = this.replica.phase) {
       const { transfer, passed } = phase
       const { value, done: isLast } = transfer.next
       // The disks' reserves are not meant for a whole large write. The next entry deletes the chunks so far.
-      if (isLast !== true && !transfer.batch.isFreeing && this.queue.isOutOfSpace()) {
+      if (isLast !== true && !transfer.series.isFreeing && this.queue.isOutOfSpace()) {
         for (const write of this.abort()) rejectForSpace(write, this.replica.group)
         return
       }
@@ -258,7 +258,7 @@ export class LeaderRuns {
       budget.bytesLeft -= value.length
       if (isLast === true) {
         this.replica.advance({ kind: 'proposed', index: raft.lastIndex })
-        this.queue.onProposed(raft.lastIndex, transfer.batch)
+        this.queue.onProposed(raft.lastIndex, transfer.series)
       } else {
         transfer.next = transfer.entries.next()
         const nowMs = this.options.clock.now()
@@ -271,16 +271,16 @@ export class LeaderRuns {
     }
   }
 
-  /** Fails a batch that cannot be sent. A leader stays in office while its followers respond, even if they store nothing. */
+  /** Fails a series that cannot be sent. A leader stays in office while its followers respond, even if they store nothing. */
   expire(nowMs: number): void {
     const { phase } = this.replica
     if (phase.kind !== 'sending' || nowMs < phase.transfer.sinceMs + leaderRunLimits.unsentMsMax) return
     const why = `the call timed out waiting for space in the log of shard ${this.replica.group}`
-    // The later writes must not overtake those of the batch.
+    // The later writes must not overtake those of the series.
     this.queue.rejectQueued(new RoundhouseError('NOT_READY', { why }))
   }
 
-  /** Ends the batch whose last entry has been applied. Returns false if it was aborted before. */
+  /** Ends the series whose last entry has been applied. Returns false if it was aborted before. */
   end(index: number): boolean {
     const { phase } = this.replica
     const isCurrent = phase.kind === 'committing' && phase.index === index
@@ -288,18 +288,18 @@ export class LeaderRuns {
     return isCurrent
   }
 
-  /** Ends the batch, and returns its writes unless their last entry has been proposed. They will never be applied. */
+  /** Ends the series, and returns its writes unless their last entry has been proposed. They will never be applied. */
   abort(): readonly Write[] {
-    const phase = batchPhaseOf(this.replica.phase)
+    const phase = seriesPhaseOf(this.replica.phase)
     this.replica.advance({ kind: 'ended' })
     switch (phase.kind) {
       case 'running':
         phase.run.cancel()
         return [phase.run.write]
       case 'sending':
-        return phase.transfer.batch.callers
+        return phase.transfer.series.callers
       case 'confirming':
-        return phase.batch.callers
+        return phase.series.callers
       default:
         return []
     }

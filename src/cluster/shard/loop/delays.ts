@@ -2,7 +2,7 @@
  * Records what calls wait for, for the slow log (node/slow-log).
  *
  * The code that makes a call wait reports a *span* when the wait ends. Waits that every call has, such as for the journal, are
- * timed per entry or per batch of reads, and become spans only if they reach `floorMs`. A fast call therefore allocates none.
+ * timed per entry or per wave of reads, and become spans only if they reach `floorMs`. A fast call therefore allocates none.
  *
  * A call in a queue has no span of its own. It is delayed by whatever delays the calls in front of it, so the latest spans of
  * each shard are also kept here.

@@ -29,7 +29,7 @@ import { Recovery } from './recovery.ts'
 import { Replicas } from './replicas.ts'
 import { isProbe, Transfers } from './transfers.ts'
 
-const isBatchDue = (replica: Replica) => replica.writes.isBatchDue
+const isSeriesDue = (replica: Replica) => replica.writes.isSeriesDue
 
 /** A follower without readers learns of a commit with the next append, or after this long. */
 const lateCommitMs = 20
@@ -400,11 +400,11 @@ export class Host implements Loop {
     }
     const isHeartbeat = isTick && this.ticks % this.options.raft.heartbeatTicks === 0
     const untilMs = this.budget.take('shards')
-    if (dirty.some(isBatchDue)) {
+    if (dirty.some(isSeriesDue)) {
       // A script can take a whole turn, and heartbeats must not wait for it.
       if (isHeartbeat || isAfterStall) this.ready.sendFrames(true)
-      this.runBatches(
-        dirty.filter(each => isBatchDue(each) && !this.held.has(each)),
+      this.runDueSeries(
+        dirty.filter(each => isSeriesDue(each) && !this.held.has(each)),
         untilMs,
       )
     }
@@ -474,13 +474,13 @@ export class Host implements Loop {
   }
 
   /**
-   * Batches may use the whole share, because each costs its shard a round trip, however short it is. The shards that they do not
+   * Series of jobs may use the whole share, because each costs its shard a round trip, however short it is. The shards that they do not
    * reach go first in the next turn.
    */
-  private runBatches(due: Replica[], untilMs: number): void {
+  private runDueSeries(due: Replica[], untilMs: number): void {
     const { clock } = this.options
-    for (const replica of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
-      replica.runBatch(untilMs, this.catchUp.budgetOf(replica))
+    for (const replica of due.sort((a, b) => a.writes.seriesStartedMs - b.writes.seriesStartedMs)) {
+      replica.runSeries(untilMs, this.catchUp.budgetOf(replica))
       if (clock.now() >= untilMs) return
     }
   }

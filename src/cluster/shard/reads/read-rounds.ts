@@ -44,8 +44,8 @@ const overdue = { factor: 3, checkMs: 5 }
 /** One group's part of a round. */
 interface ReadQuery {
   readonly replica: Replica
-  /** The last batch of reads that had arrived when the round started. */
-  readonly batch: number
+  /** The last wave of reads that had arrived when the round started. */
+  readonly wave: number
   readonly term: number
   /** The replicas that were in the term after the round had started. */
   readonly agreed: number[]
@@ -106,7 +106,7 @@ export class ReadRounds {
 
   /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */
   add(replica: Replica): void {
-    if (!replica.reads.closeBatch()) return
+    if (!replica.reads.closeWave()) return
     if (!this.isAvailable || replica.raft.isSoleVoter) replica.reads.fallBack()
     else if (replica.isLeader) this.leaders = appended(this.leaders, replica)
     else this.enqueue(replica, false)
@@ -139,7 +139,7 @@ export class ReadRounds {
     const index = raft.completeCommit
     const query: ReadQuery = {
       replica,
-      batch: reads.lastBatch,
+      wave: reads.lastWave,
       term: raft.term,
       agreed: [id],
       index,
@@ -211,11 +211,11 @@ export class ReadRounds {
       const round = this.rounds.get(number)
       if (round === undefined) return false
       if (nowMs < round.startedMs + overdue.factor * round.expectedMs + overdue.checkMs) return true
-      for (const { replica, batch } of round.requests.flatMap(({ queries }) => queries))
-        if (replica.isLeader && replica.reads.isUnconfirmed(batch)) waiting.add(replica)
+      for (const { replica, wave } of round.requests.flatMap(({ queries }) => queries))
+        if (replica.isLeader && replica.reads.isUnconfirmed(wave)) waiting.add(replica)
       return false
     })
-    // The new round starts after all closed batches have arrived, so it may confirm them like any other.
+    // The new round starts after all closed waves have arrived, so it may confirm them like any other.
     if (this.isAvailable) for (const replica of waiting) this.enqueue(replica, false)
     if (this.narrow.length > 0) this.scheduleCheck()
   }
@@ -293,9 +293,9 @@ export class ReadRounds {
       if (isAgreed) query.agreed.push(cells[position * queryCells]!)
       else this.latencies.doubt(from, nowMs)
       if (isConfirmed(query)) {
-        const { replica, batch, index, confirmation } = query
+        const { replica, wave, index, confirmation } = query
         query.awaited = 0
-        replica.reads.confirm(batch, index, confirmation?.stampMs ?? null)
+        replica.reads.confirm(wave, index, confirmation?.stampMs ?? null)
         this.loop.dirty.add(replica)
       } else if (query.awaited === 0) this.fallBack(query)
       if (query.awaited === 0) round.undecided--
@@ -303,8 +303,8 @@ export class ReadRounds {
     if (round.undecided === 0) this.rounds.delete(number)
   }
 
-  private fallBack({ replica, batch }: ReadQuery): void {
-    if (!replica.reads.isUnconfirmed(batch)) return
+  private fallBack({ replica, wave }: ReadQuery): void {
+    if (!replica.reads.isUnconfirmed(wave)) return
     replica.reads.fallBack()
     this.loop.dirty.add(replica)
   }

@@ -27,13 +27,13 @@ export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions,
 }
 
 /** The reads of one turn. */
-interface Batch {
+interface Wave {
   readonly number: number
   reads: readonly Read[]
   ticks: number
-  /** Once the batch is confirmed, it may be served when this index is applied. */
+  /** Once the wave is confirmed, it may be served when this index is applied. */
   index: number
-  /** If a follower serves the batch, the leader's clock at a moment after the reads arrived. */
+  /** If a follower serves the wave, the leader's clock at a moment after the reads arrived. */
   leaderMs: number | null
   /** Its reads have waited for their rows, and do not wait again. */
   readonly isLoaded: boolean
@@ -53,8 +53,8 @@ export class Reads {
   private readonly replica: ReplicaView
   private readonly options: ReadsOptions
   private queued: Read[] = []
-  private requested: Batch[] = []
-  private confirmed: Batch[] = []
+  private requested: Wave[] = []
+  private confirmed: Wave[] = []
   /** Confirmed reads that run again, after the clock entry if one is in flight (`awaitClock`). */
   private awaitingClock: Read[] = []
   /** The index of the clock entry in flight, or 0. */
@@ -69,10 +69,10 @@ export class Reads {
   private readonly longOnDisk = new WeakSet<Read>()
   /** Set when reads are confirmed. The applier clears it. */
   hasArrivals = false
-  /** The number of the latest batch. */
-  lastBatch = 0
-  /** The latest batch that Raft was asked to confirm. */
-  private lastRaftBatch = 0
+  /** The number of the latest wave. */
+  lastWave = 0
+  /** The latest wave that Raft was asked to confirm. */
+  private lastRaftWave = 0
   /** When the previous read ended. It starts as a double so that V8 does not deoptimize on the first timestamp. */
   servedMs = Number.NEGATIVE_INFINITY
   private readonly budget: TurnBudget
@@ -122,8 +122,8 @@ export class Reads {
     return this.pausedUntilMs === null
   }
 
-  /** Whether a batch up to `number` waits for its confirmation. */
-  isUnconfirmed(number = this.lastBatch): boolean {
+  /** Whether a wave up to `number` waits for its confirmation. */
+  isUnconfirmed(number = this.lastWave): boolean {
     return this.requested.length > 0 && this.requested[0]!.number <= number
   }
 
@@ -131,11 +131,11 @@ export class Reads {
     this.queued = appended(this.queued, read)
   }
 
-  /** Turns the queued reads into a batch. Returns false if there are none. */
-  closeBatch(): boolean {
+  /** Turns the queued reads into a wave. Returns false if there are none. */
+  closeWave(): boolean {
     if (this.queued.length === 0) return false
-    const batch = {
-      number: ++this.lastBatch,
+    const wave = {
+      number: ++this.lastWave,
       reads: this.queued,
       ticks: 0,
       index: 0,
@@ -144,13 +144,13 @@ export class Reads {
       closedMs: this.options.delays.turnMs,
       leader: this.replica.lastLeader,
     }
-    this.requested = appended(this.requested, batch)
+    this.requested = appended(this.requested, wave)
     this.queued = []
     return true
   }
 
   /**
-   * Confirms the batches without a round. A leader uses Raft's ReadIndex, which waits for the first commit of a term,
+   * Confirms the waves without a round. A leader uses Raft's ReadIndex, which waits for the first commit of a term,
    * repeats lost heartbeats and reveals a newer term. A follower has its reads forwarded.
    */
   fallBack(): void {
@@ -158,33 +158,33 @@ export class Reads {
     if (!raft.isLeader) {
       this.pausedUntilMs = this.options.clock.now() + followerPauseMs
       this.failWaiting()
-    } else if (this.lastRaftBatch < this.lastBatch) {
-      this.lastRaftBatch = this.lastBatch
-      if (raft.readIndex(fromLatin1(String(this.lastBatch))) === 'dropped') this.failWaiting()
+    } else if (this.lastRaftWave < this.lastWave) {
+      this.lastRaftWave = this.lastWave
+      if (raft.readIndex(fromLatin1(String(this.lastWave))) === 'dropped') this.failWaiting()
     }
   }
 
-  /** Records that the batches up to `number` may be served once `index` is applied. */
+  /** Records that the waves up to `number` may be served once `index` is applied. */
   confirm(number: number, index: number, leaderMs: number | null = null): void {
     while (this.isUnconfirmed(number)) {
-      const batch = this.requested.shift()!
-      batch.index = index
-      batch.leaderMs = leaderMs
+      const wave = this.requested.shift()!
+      wave.index = index
+      wave.leaderMs = leaderMs
       const { confirmations, turnMs } = this.options.delays
-      confirmations.note(turnMs - batch.closedMs, turnMs)
-      this.explain(batch)
-      this.confirmed = appended(this.confirmed, batch)
+      confirmations.note(turnMs - wave.closedMs, turnMs)
+      this.explain(wave)
+      this.confirmed = appended(this.confirmed, wave)
       this.hasArrivals = true
     }
   }
 
-  /** Whether the batch lacks its confirmation or, at a follower, the leader's entries. */
-  private awaitsReplicas({ index, leaderMs }: Batch): boolean {
+  /** Whether the wave lacks its confirmation or, at a follower, the leader's entries. */
+  private awaitsReplicas({ index, leaderMs }: Wave): boolean {
     return index === 0 || (leaderMs !== null && index > this.replica.appliedIndex)
   }
 
-  /** If the batch has been slow, tells its reads that it has waited for other replicas until this turn. */
-  private explain({ reads, closedMs, leader }: Batch): void {
+  /** If the wave has been slow, tells its reads that it has waited for other replicas until this turn. */
+  private explain({ reads, closedMs, leader }: Wave): void {
     const { delays } = this.options
     if (delays.turnMs - closedMs < delays.floorMs) return
     const { group } = this.replica
@@ -208,26 +208,26 @@ export class Reads {
       if (this.awaitingClock.length > 0) this.serveAsLeader(this.awaitingClock.splice(0), null)
     }
     while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex) {
-      const batch = this.confirmed.shift()!
-      const { reads, leaderMs } = batch
+      const wave = this.confirmed.shift()!
+      const { reads, leaderMs } = wave
       const served =
         leaderMs === null
-          ? this.serveAsLeader(reads, batch, untilMs)
-          : this.serveAsFollower(batch, leaderMs, untilMs)
+          ? this.serveAsLeader(reads, wave, untilMs)
+          : this.serveAsFollower(wave, leaderMs, untilMs)
       if (served === null) continue
       // A confirmed read may be served at any later index.
-      if (served < reads.length) this.confirmed.unshift({ ...batch, reads: reads.slice(served) })
+      if (served < reads.length) this.confirmed.unshift({ ...wave, reads: reads.slice(served) })
       return this.confirmed.length === 0
     }
     return true
   }
 
   /** Returns true if the read waits for its rows. It then returns to the confirmed ones, which may be served at any later index. */
-  private waitsForRows(read: Read, batch: Batch): boolean {
-    return !batch.isLoaded && this.options.prefetcher.isCold(this.replica, 'read') && this.load(read, batch)
+  private waitsForRows(read: Read, wave: Wave): boolean {
+    return !wave.isLoaded && this.options.prefetcher.isCold(this.replica, 'read') && this.load(read, wave)
   }
 
-  private load(read: Read, batch: Batch): boolean {
+  private load(read: Read, wave: Wave): boolean {
     const isLoading = this.options.prefetcher.read(this.replica, read, isLong => {
       // It may have been settled meanwhile.
       if (!this.loading.has(read)) return
@@ -235,7 +235,7 @@ export class Reads {
       if (isLong && mayMoveToThread(read.command, read.args)) this.longOnDisk.add(read)
       // Its index is applied, so it goes in front of those that wait for theirs.
       const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
-      this.confirmed.splice(position, 0, { ...batch, reads: [read], ticks: 0, isLoaded: true })
+      this.confirmed.splice(position, 0, { ...wave, reads: [read], ticks: 0, isLoaded: true })
       this.hasArrivals = true
       this.options.touch()
     })
@@ -257,14 +257,14 @@ export class Reads {
   }
 
   /** Returns the number of reads served if the time is up, and otherwise null. */
-  private serveAsFollower(batch: Batch, leaderMs: number, untilMs: number): number | null {
+  private serveAsFollower(wave: Wave, leaderMs: number, untilMs: number): number | null {
     const { machine, clock } = this.options
     this.servedMs = clock.now()
     // Expiry follows the leader's clock, so that a key and its TTL look the same through every node.
     const wallNowMs = Math.max(leaderMs, machine.logClockMs)
-    for (let i = 0; i < batch.reads.length; i++) {
-      const read = batch.reads[i]!
-      const result = this.waitsForRows(read, batch) ? null : this.run(read, wallNowMs)
+    for (let i = 0; i < wave.reads.length; i++) {
+      const read = wave.reads[i]!
+      const result = this.waitsForRows(read, wave) ? null : this.run(read, wallNowMs)
       if (result === null || result.kind === 'reply' || result.kind === 'outlasted') {
         if (result?.kind === 'reply')
           read.settle({ ok: true, replies: [result.reply], index: result.revision })
@@ -273,7 +273,7 @@ export class Reads {
         continue
       }
       // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
-      this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
+      this.confirmed.unshift({ ...wave, reads: wave.reads.slice(i) })
       this.failWaiting()
       if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
         this.replica.halt(result.error.message)
@@ -285,13 +285,13 @@ export class Reads {
   /** Returns what `serveAsFollower` returns. */
   private serveAsLeader(
     reads: readonly Read[],
-    batch: Batch | null,
+    wave: Wave | null,
     untilMs = Number.POSITIVE_INFINITY,
   ): number | null {
     const wallNowMs = this.replica.stampMs()
     this.servedMs = this.options.clock.now()
     for (let i = 0; i < reads.length; i++) {
-      if (batch === null || !this.waitsForRows(reads[i]!, batch)) this.serve(reads[i]!, wallNowMs)
+      if (wave === null || !this.waitsForRows(reads[i]!, wave)) this.serve(reads[i]!, wallNowMs)
       if (this.mustPause(reads[i]!, untilMs)) return i + 1
     }
     return null
@@ -360,13 +360,13 @@ export class Reads {
 
   /** Like `failAll`, but the reads in threads continue. They need no leader any more, and might never end if others could restart them. */
   failWaiting(aborted: readonly Read[] = []): void {
-    const batches = [...this.confirmed, ...this.requested]
-    for (const batch of batches) if (this.awaitsReplicas(batch)) this.explain(batch)
+    const waves = [...this.confirmed, ...this.requested]
+    for (const wave of waves) if (this.awaitsReplicas(wave)) this.explain(wave)
     const reads = [
       ...aborted,
       ...this.awaitingClock,
       ...this.loading.keys(),
-      ...batches.flatMap(batch => batch.reads),
+      ...waves.flatMap(wave => wave.reads),
       ...this.queued,
     ]
     this.queued = []
@@ -394,21 +394,21 @@ export class Reads {
       read.settle({ ok: false, error, isDefinite: true })
       return false
     }
-    for (const batch of [...this.confirmed, ...this.requested]) {
-      if (this.awaitsReplicas(batch) && batch.reads.some(({ deadline }) => deadline <= nowMs))
-        this.explain(batch)
-      batch.reads = batch.reads.filter(read => isInTime(read, this.replica.rules.read === 'wait'))
-      batch.ticks++
+    for (const wave of [...this.confirmed, ...this.requested]) {
+      if (this.awaitsReplicas(wave) && wave.reads.some(({ deadline }) => deadline <= nowMs))
+        this.explain(wave)
+      wave.reads = wave.reads.filter(read => isInTime(read, this.replica.rules.read === 'wait'))
+      wave.ticks++
     }
-    this.requested = this.requested.filter(batch => batch.reads.length > 0)
-    this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
+    this.requested = this.requested.filter(wave => wave.reads.length > 0)
+    this.confirmed = this.confirmed.filter(wave => wave.reads.length > 0)
     this.awaitingClock = this.awaitingClock.filter(read => isInTime(read, true))
     for (const read of this.loading.keys().filter(({ deadline }) => deadline <= nowMs)) {
       this.stopLoading(read)
       read.settle({ ok: false, error: slowDiskError(this.replica.group), isDefinite: true })
     }
     const isLate = this.replica.raft.isLeader
-      ? this.requested.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
+      ? this.requested.some(({ number, ticks }) => number > this.lastRaftWave && ticks >= leaderTicksMax)
       : ((this.confirmed[0] ?? this.requested[0])?.ticks ?? 0) >= followerTicksMax
     if (isLate) this.fallBack()
   }

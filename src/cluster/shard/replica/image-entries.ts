@@ -23,7 +23,7 @@ export class ImageEntries {
     this.machine = machine
   }
 
-  /** Use `Images.propose`, which retains the image. Like a sweep, the entry would outdate a batch in progress. */
+  /** Use `Images.propose`, which retains the image. Like a sweep, the entry would outdate a series in progress. */
   propose(image: Image): boolean {
     const timestampMs =
       this.replica.isLeader && this.replica.rules.upkeep === 'go' ? this.replica.stampMs() : null

@@ -2,7 +2,7 @@
  * What a replica may do next: a pure state machine, and one table of what happens to each kind of request in each phase.
  * replica.ts holds the phase, and reports the events. docs/internals/replica.md has the same tables in words.
  *
- * A leader runs a batch of jobs, such as scripts, by itself and replicates their effects (leader-runs.ts). A follower and a
+ * A leader runs a series of jobs, such as scripts, by itself and replicates their effects (leader-runs.ts). A follower and a
  * leader without jobs stay `open`.
  *
  * ```
@@ -12,11 +12,11 @@
  *  any of these ── partlyApplied ── the same again        open ── installing ── open        any ── halted
  * ```
  *
- * Invariant: from the start of a batch until its last entry is in the log, nothing enters the log that a job could read.
+ * Invariant: from the start of a series until its last entry is in the log, nothing enters the log that a job could read.
  */
 import { BrokenInvariant } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { ComputedBatch } from '../jobs/computed-batch.ts'
+import type { ComputedSeries } from '../jobs/computed-series.ts'
 import type { Write } from '../writes/proposal.ts'
 
 /** A job in another thread. */
@@ -25,57 +25,57 @@ export interface Run {
   cancel: () => void
 }
 
-/** The entries of a batch that are not proposed yet. */
+/** The entries of a series that are not proposed yet. */
 export interface Transfer {
-  readonly batch: ComputedBatch
+  readonly series: ComputedSeries
   readonly entries: Generator<Bytes, Bytes>
   next: IteratorResult<Bytes, Bytes>
   /** When `next` started to wait, on the monotonic clock. */
   sinceMs: number
 }
 
-/** `passed` counts the entries that have entered the log since the batch read the rows. */
-export type BatchPhase =
+/** `passed` counts the entries that have entered the log since the series read the rows. */
+export type SeriesPhase =
   | { readonly kind: 'open' }
-  /** A job is first in the queue. Its batch starts when every entry of the log is applied. */
+  /** A job is first in the queue. Its series starts when every entry of the log is applied. */
   | { readonly kind: 'waiting' }
   | { readonly kind: 'running'; readonly run: Run; readonly passed: number }
   | { readonly kind: 'sending'; readonly transfer: Transfer; readonly passed: number }
-  /** The batch's last entry is in the log at `index`. */
+  /** The last entry of the series is in the log at `index`. */
   | { readonly kind: 'committing'; readonly index: number }
-  /** The batch has changed nothing, and a quorum is confirming the leader. */
-  | { readonly kind: 'confirming'; readonly batch: ComputedBatch }
+  /** The series has changed nothing, and a quorum is confirming the leader. */
+  | { readonly kind: 'confirming'; readonly series: ComputedSeries }
 
 export type Phase =
-  | BatchPhase
+  | SeriesPhase
   /** Only a part of the next entry is in the rows. */
-  | { readonly kind: 'partlyApplied'; readonly interrupted: BatchPhase }
+  | { readonly kind: 'partlyApplied'; readonly interrupted: SeriesPhase }
   /** A snapshot is replacing the rows. */
   | { readonly kind: 'installing' }
   | { readonly kind: 'halted'; readonly reason: string }
 
-export type BatchEvent =
+export type SeriesEvent =
   | { readonly kind: 'jobQueued' }
-  /** No job waits for the log anymore: its batch is starting, or it has left the queue. */
+  /** No job waits for the log anymore: its series is starting, or it has left the queue. */
   | { readonly kind: 'jobDequeued' }
   | { readonly kind: 'runStarted'; readonly run: Run }
   | { readonly kind: 'entryPassed' }
   | { readonly kind: 'computed'; readonly transfer: Transfer }
-  | { readonly kind: 'unchanged'; readonly batch: ComputedBatch }
+  | { readonly kind: 'unchanged'; readonly series: ComputedSeries }
   | { readonly kind: 'proposed'; readonly index: number }
-  /** The batch has its results, or is given up, as after a change of leader. */
+  /** The series has its results, or is given up, as after a change of leader. */
   | { readonly kind: 'ended' }
 
 export type Event =
-  | BatchEvent
+  | SeriesEvent
   | { readonly kind: 'applyPaused' }
   | { readonly kind: 'applyCompleted' }
   | { readonly kind: 'installStarted' }
   | { readonly kind: 'installCompleted' }
   | { readonly kind: 'halted'; readonly reason: string }
 
-export const open: BatchPhase = { kind: 'open' }
-const waiting: BatchPhase = { kind: 'waiting' }
+export const open: SeriesPhase = { kind: 'open' }
+const waiting: SeriesPhase = { kind: 'waiting' }
 
 /** Throws BrokenInvariant if the event cannot happen in the phase. */
 export function nextPhase(phase: Phase, event: Event): Phase {
@@ -95,24 +95,24 @@ function afterEvent(phase: Exclude<Phase, { kind: 'halted' }>, event: Event): Ph
     case 'applyCompleted':
       return phase.kind === 'partlyApplied' ? phase.interrupted : null
     case 'installStarted':
-      // The snapshot also replaces a partly applied entry. A batch must have ended, or its callers would get no result.
-      return phase.kind !== 'installing' && batchPhaseOf(phase).kind === 'open'
+      // The snapshot also replaces a partly applied entry. A series must have ended, or its callers would get no result.
+      return phase.kind !== 'installing' && seriesPhaseOf(phase).kind === 'open'
         ? { kind: 'installing' }
         : null
     case 'installCompleted':
       return phase.kind === 'installing' ? open : null
     default: {
       if (phase.kind === 'installing') return event.kind === 'ended' ? phase : null
-      if (phase.kind !== 'partlyApplied') return afterBatchEvent(phase, event)
-      // No batch may start on a part of an entry.
+      if (phase.kind !== 'partlyApplied') return afterSeriesEvent(phase, event)
+      // No series may start on a part of an entry.
       const mayHappen = event.kind === 'ended' || event.kind === 'jobDequeued'
-      const interrupted = mayHappen ? afterBatchEvent(phase.interrupted, event) : null
+      const interrupted = mayHappen ? afterSeriesEvent(phase.interrupted, event) : null
       return interrupted && { kind: 'partlyApplied', interrupted }
     }
   }
 }
 
-function afterBatchEvent(phase: BatchPhase, event: BatchEvent): BatchPhase | null {
+function afterSeriesEvent(phase: SeriesPhase, event: SeriesEvent): SeriesPhase | null {
   const isComputing = phase.kind === 'open' || phase.kind === 'running'
   switch (event.kind) {
     case 'jobQueued':
@@ -127,7 +127,7 @@ function afterBatchEvent(phase: BatchPhase, event: BatchEvent): BatchPhase | nul
       if (!isComputing) return null
       return { kind: 'sending', transfer: event.transfer, passed: 'passed' in phase ? phase.passed : 0 }
     case 'unchanged':
-      return isComputing ? { kind: 'confirming', batch: event.batch } : null
+      return isComputing ? { kind: 'confirming', series: event.series } : null
     case 'proposed':
       return phase.kind === 'sending' ? { kind: 'committing', index: event.index } : null
     case 'ended':
@@ -135,15 +135,15 @@ function afterBatchEvent(phase: BatchPhase, event: BatchEvent): BatchPhase | nul
   }
 }
 
-/** How far the leader's batch has come, also while an entry is partly applied. */
-export function batchPhaseOf(phase: Phase): BatchPhase {
+/** How far the leader's series has come, also while an entry is partly applied. */
+export function seriesPhaseOf(phase: Phase): SeriesPhase {
   if (phase.kind === 'partlyApplied') return phase.interrupted
   return phase.kind === 'installing' || phase.kind === 'halted' ? open : phase
 }
 
-/** Whether a batch has read the rows and has no result yet. */
-export function hasBatch(phase: Phase): boolean {
-  const { kind } = batchPhaseOf(phase)
+/** Whether a series has read the rows and has no result yet. */
+export function hasSeries(phase: Phase): boolean {
+  const { kind } = seriesPhaseOf(phase)
   return kind !== 'open' && kind !== 'waiting'
 }
 
@@ -157,11 +157,11 @@ export interface Rules {
   readonly step: 'go' | 'wait' | 'yield' | 'reject'
   /**
    * RESOLVE, which releases such locks without their coordinator, and VERIFY. No job reads what they change, so they can
-   * `pass` a batch: they enter the log in front of its remaining entries, with a timestamp that does not advance the clock.
+   * `pass` a series: they enter the log in front of its remaining entries, with a timestamp that does not advance the clock.
    */
   readonly resolve: 'go' | 'wait' | 'pass' | 'reject'
   readonly verify: 'go' | 'pass' | 'reject'
-  /** Sweeps and clock entries. They would delay a batch that is about to start, and outdate one that has. */
+  /** Sweeps and clock entries. They would delay a series that is about to start, and outdate one that has. */
   readonly upkeep: 'go' | 'wait' | 'reject'
   /** A read that may be stale is rejected instead of waiting. */
   readonly read: 'go' | 'wait' | 'reject'

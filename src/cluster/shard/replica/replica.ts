@@ -43,7 +43,7 @@ import {
 } from './configuration.ts'
 import { ImageEntries } from './image-entries.ts'
 import { Marks } from './marks.ts'
-import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
+import { type Event, hasSeries, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
 import type { ReplicaOptions } from './replica-options.ts'
 import { Work } from './work.ts'
 
@@ -286,7 +286,7 @@ export class Replica {
 
   /** Whether this is the leader, and every write that has a timestamp is applied. */
   get isSettledLeader(): boolean {
-    return this.appliedIndex === this.raft.lastIndex && this.isCaughtUpLeader && !hasBatch(this.phase)
+    return this.appliedIndex === this.raft.lastIndex && this.isCaughtUpLeader && !hasSeries(this.phase)
   }
 
   get isStalled(): boolean {
@@ -433,8 +433,8 @@ export class Replica {
     this.writes.propose(budget)
   }
 
-  runBatch(untilMs: number, budget: UncommittedBudget): void {
-    this.writes.runBatch(untilMs, budget)
+  runSeries(untilMs: number, budget: UncommittedBudget): void {
+    this.writes.runSeries(untilMs, budget)
   }
 
   clockUnknown(): RoundhouseError {

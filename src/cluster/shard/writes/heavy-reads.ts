@@ -9,7 +9,7 @@ import type { CommandTable } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../../core/commands/machine/machine.ts'
 import { BriefRun, Outlasted, SupervisedRows } from '../../../core/commands/scripts/supervision.ts'
-import { mayShareBatch, runsAtLeader } from '../jobs/computed-batch.ts'
+import { mayShareSeries, runsAtLeader } from '../jobs/computed-series.ts'
 import type { Write } from './proposal.ts'
 
 /** `machine` is null while its rows cannot be read. A transaction that may read a lot then counts as one that does. */
@@ -21,7 +21,7 @@ export function hasHeavyReads(write: Write, table: CommandTable, machine: StateM
     reads ??= []
     reads.push(operation)
   }
-  if (reads === null || runsAtLeader(write, table) || !mayShareBatch(write, table)) return false
+  if (reads === null || runsAtLeader(write, table) || !mayShareSeries(write, table)) return false
   return machine === null || outlasts(reads, write, table, machine)
 }
 

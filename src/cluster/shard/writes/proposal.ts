@@ -18,7 +18,7 @@ export interface Write {
   readonly database?: number | undefined
   /** No other copy of the request has been sent, and none will be once this one has a response. */
   readonly isOnlyCopy?: boolean
-  /** The `session` object of the next write of a forwarded batch. If their response is lost, both are sent again. */
+  /** The `session` object of the next write of a forwarded bundle. If their response is lost, both are sent again. */
   readonly successor?: SessionUse | null
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined

@@ -19,14 +19,14 @@ import { isStepwise, notStepwise, writesKeyTwice } from '../../../core/commands/
 import type { EntryResult } from '../../../core/commands/shared/entry-result.ts'
 import { prepare } from '../../../core/commands/transactions/commands.ts'
 import type { Entry } from '../../../core/raft/types.ts'
-import { mayShareBatch, runsAtLeader } from '../jobs/computed-batch.ts'
+import { mayShareSeries, runsAtLeader } from '../jobs/computed-series.ts'
 import { LeaderRuns, type LeaderRunsOptions } from '../jobs/leader-runs.ts'
 import { holdsLocks, stalledError } from '../jobs/stalls.ts'
 import { type Backlog, backlogMsMin } from '../loop/backlog.ts'
 import { spanOf } from '../loop/delays.ts'
 import { acceptsWrite, type ShardSpace } from '../loop/full-disk.ts'
 import type { Configuration } from '../replica/configuration.ts'
-import { batchPhaseOf, hasBatch } from '../replica/phases.ts'
+import { hasSeries, seriesPhaseOf } from '../replica/phases.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { checkBrief, isBatchStep } from './brief-steps.ts'
 import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
@@ -58,7 +58,7 @@ interface Proposed {
   rows: number
 }
 
-/** The most plain writes that join a batch in front of its first script. That saves the script a round trip. */
+/** The most plain writes that join a series in front of its first script. That saves the script a round trip. */
 const leadingWritesMax = 32
 
 /**
@@ -85,8 +85,8 @@ export class Writes {
   isWaitingForSpace = false
   /** Null until a database of the shard gets a limit. */
   sizeLimits: SizeLimits | null = null
-  /** When the last batch started, on the monotonic clock. */
-  batchStartedMs = 0
+  /** When the last series started, on the monotonic clock. */
+  seriesStartedMs = 0
   /** Since when writes have waited for space, or null. */
   private throttledSinceMs: number | null = null
   /** The times of the proposed entries are up to date as far as these indexes. */
@@ -104,7 +104,7 @@ export class Writes {
         return this.envelopeOf(write, { wallMs, random: options.random })
       },
       isOutOfSpace: () => this.space !== 'enough',
-      mayShareBatch: write => this.mayShareBatch(write),
+      mayShareSeries: write => this.mayShareSeries(write),
       isDatabaseFull: database => this.sizeLimits?.isFull(database) === true,
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
@@ -118,7 +118,7 @@ export class Writes {
 
   /** Whether a write is not settled, or an entry that this replica proposed has not been applied or replaced yet. */
   get isWaiting(): boolean {
-    return this.proposed.size + this.queuedCount > 0 || hasBatch(this.replica.phase)
+    return this.proposed.size + this.queuedCount > 0 || hasSeries(this.replica.phase)
   }
 
   /** Whether the next turn can propose or run something. */
@@ -128,7 +128,7 @@ export class Writes {
     return this.replica.phase.kind === 'waiting' ? this.runs.mayStart : this.runs.maySend
   }
 
-  get isBatchDue(): boolean {
+  get isSeriesDue(): boolean {
     return this.replica.phase.kind === 'waiting' && this.isReady
   }
 
@@ -180,10 +180,10 @@ export class Writes {
   }
 
   /** For the same reason, a stepwise batch that writes a key twice does not join the jobs of others. */
-  private mayShareBatch(write: Write): boolean {
+  private mayShareSeries(write: Write): boolean {
     const { table } = this.options
     const { operations } = write
-    if (!mayShareBatch(write, table)) return false
+    if (!mayShareSeries(write, table)) return false
     return !isStepwise(operations) || this.isJob(write) || !writesKeyTwice(operations, table)
   }
 
@@ -207,7 +207,7 @@ export class Writes {
     budget.bytesLeft -= raft.uncommittedBytes - before
   }
 
-  /** Removes the writes in front of the next batch from the queue. */
+  /** Removes the writes in front of the next series from the queue. */
   private takeCommands(): Write[] {
     const { queued } = this
     let count = 0
@@ -218,18 +218,18 @@ export class Writes {
       return queued
     }
     const mayJoin = count <= leadingWritesMax && this.runs.mayStart
-    return mayJoin && queued.slice(0, count).every(each => this.mayShareBatch(each))
+    return mayJoin && queued.slice(0, count).every(each => this.mayShareSeries(each))
       ? []
       : queued.splice(0, count)
   }
 
   private noteJobQueued(isQueued: boolean): void {
-    const isWaiting = batchPhaseOf(this.replica.phase).kind === 'waiting'
+    const isWaiting = seriesPhaseOf(this.replica.phase).kind === 'waiting'
     if (isQueued !== isWaiting) this.replica.advance({ kind: isQueued ? 'jobQueued' : 'jobDequeued' })
   }
 
-  /** Runs the batch that is due, until about `untilMs`, and proposes its effects. */
-  runBatch(untilMs: number, budget: UncommittedBudget): void {
+  /** Runs the series that is due, until about `untilMs`, and proposes its effects. */
+  runSeries(untilMs: number, budget: UncommittedBudget): void {
     this.noteJobQueued(false)
     if (
       this.sizeLimits !== null &&
@@ -238,7 +238,7 @@ export class Writes {
       this.waitForSpace()
       return
     }
-    this.batchStartedMs = this.options.clock.now()
+    this.seriesStartedMs = this.options.clock.now()
     const client = this.queued[0]?.orderKey
     this.runs.start(untilMs)
     if (client !== undefined) this.moveToBack(client)
@@ -252,7 +252,7 @@ export class Writes {
     const { queued } = this
     if (!queued.some(isOwn)) return
     // The lock gate has let these writes in together because no lock could get in front of them. If one now met a lock, its
-    // successors could overtake it. Only a computed batch withdraws them.
+    // successors could overtake it. Only a computed bundle withdraws them.
     const mayMeetLocks = queued.every(write => !isOwn(write) || write.onComputed !== undefined)
     const at = mayMeetLocks ? -1 : queued.findIndex(takesLocks)
     const front = at === -1 ? queued : queued.slice(0, at)
@@ -267,9 +267,9 @@ export class Writes {
     return raft.lastIndex
   }
 
-  /** Like `proposeOwn`, but the effects of the batch in progress stay valid. */
+  /** Like `proposeOwn`, but the effects of the series in progress stay valid. */
   pass(envelope: Envelope, writes: Write[] = []): number | null {
-    assert(mayPass(envelope), 'an entry that a job may read passes a batch')
+    assert(mayPass(envelope), 'an entry that a job may read passes a series')
     // A later clock would let reads report the expiry of a key that the job has seen alive, and may have renewed.
     const index = this.proposeOwn({ ...envelope, timestampMs: this.options.machine.logClockMs }, writes)
     if (index !== null) this.replica.advance({ kind: 'entryPassed' })
@@ -500,7 +500,7 @@ export class Writes {
     reject(this.takeQueued(), error)
   }
 
-  /** Ends the batch, and removes the writes that are not in the log. The caller must reject them. */
+  /** Ends the series, and removes the writes that are not in the log. The caller must reject them. */
   takeQueued(): Write[] {
     const writes = [...this.runs.abort(), ...this.queued, ...this.loading.takeAll()]
     this.queued = []

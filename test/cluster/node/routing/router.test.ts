@@ -21,8 +21,8 @@ import {
   plainCall,
 } from '../../../../src/cluster/node/ports.ts'
 import { Router } from '../../../../src/cluster/node/router.ts'
-import { batchCommand, responseBytesMax } from '../../../../src/cluster/node/routing/batch-codec.ts'
-import { callBatchLimits } from '../../../../src/cluster/node/routing/call-batch.ts'
+import { bundleLimits } from '../../../../src/cluster/node/routing/bundle.ts'
+import { bundleCommand, responseBytesMax } from '../../../../src/cluster/node/routing/bundle-codec.ts'
 import { CallChain } from '../../../../src/cluster/node/routing/call-chain.ts'
 import { CallOrder } from '../../../../src/cluster/node/routing/call-order.ts'
 import { LeaderWaits } from '../../../../src/cluster/node/routing/leader-waits.ts'
@@ -218,8 +218,7 @@ class Bench {
   }
 }
 
-const withoutBatches = () =>
-  setLimits(new Map([['cluster/node/routing/call-batch:callBatchLimits.callsMax', 1]]))
+const withoutBundles = () => setLimits(new Map([['cluster/node/routing/bundle:bundleLimits.callsMax', 1]]))
 
 /** Returns the responses in order, and then repeats the last one. */
 function inTurn<T>(...responses: readonly (() => T)[]): () => T {
@@ -793,7 +792,7 @@ describe('an unknown outcome', () => {
   })
 
   it('does not use up the timeout of the calls that wait behind it', async t => {
-    t.after(withoutBatches())
+    t.after(withoutBundles())
     const bench = new Bench()
     bench.forwarded = () => new Promise(resolve => bench.clock.after(400, () => resolve(result('there'))))
     const order = new CallOrder()
@@ -805,7 +804,7 @@ describe('an unknown outcome', () => {
   })
 
   it('does not shorten the timeout that the next call is forwarded with', async t => {
-    t.after(withoutBatches())
+    t.after(withoutBundles())
     const bench = new Bench()
     bench.forwarded = () => new Promise(resolve => bench.clock.after(4_999, () => resolve(result('there'))))
     const order = new CallOrder()
@@ -1038,7 +1037,7 @@ describe('a node under load', () => {
 
 describe('the calls of one stream', () => {
   it('run sequentially on a shard with a remote leader', async t => {
-    t.after(withoutBatches())
+    t.after(withoutBundles())
     const bench = new Bench()
     const order = new CallOrder()
     const first = deferred<CallResult>()
@@ -1202,7 +1201,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
       return settled
     })
     const deliver = (call: Call) =>
-      call.command === batchCommand ? leader.router.shards.serveBatch(call) : execute(leader.router, call)
+      call.command === bundleCommand ? leader.router.shards.serveBundle(call) : execute(leader.router, call)
     bench.forwarded = (_, call) => deliver(call)
     const send = (values: Iterable<string>) =>
       Promise.all(
@@ -1220,16 +1219,16 @@ describe('writes of one stream and session to a shard with a remote leader', () 
     return { bench, accepted, deliver, send, sent: () => bench.remote.map(({ call }) => call.command) }
   }
 
-  it('are batched with the reads between them, and each gets its own reply', async () => {
+  it('are bundled with the reads between them, and each gets its own reply', async () => {
     const { send, sent } = pair()
     assert.deepEqual(await send('abc?de'), ['a', 'b', 'c', 'abc', 'd', 'e'])
-    assert.deepEqual(sent(), [batchCommand])
+    assert.deepEqual(sent(), [bundleCommand])
   })
 
-  it('are sent in batches of limited size', async () => {
+  it('are sent in bundles of limited size', async () => {
     const { send, sent } = pair()
-    await send('x'.repeat(2 * callBatchLimits.callsMax + 1))
-    assert.deepEqual(sent(), [batchCommand, batchCommand, 'SET'])
+    await send('x'.repeat(2 * bundleLimits.callsMax + 1))
+    assert.deepEqual(sent(), [bundleCommand, bundleCommand, 'SET'])
   })
 
   it('do not overtake one that is rejected and retried', async () => {
@@ -1252,15 +1251,15 @@ describe('writes of one stream and session to a shard with a remote leader', () 
     return replies
   }
 
-  it('are batched if they were first pipelined to a local leader', async () => {
+  it('are bundled if they were first pipelined to a local leader', async () => {
     const nodes = pair()
-    const values = 'abcdefgh'.repeat(callBatchLimits.callsMax / 4)
+    const values = 'abcdefgh'.repeat(bundleLimits.callsMax / 4)
     assert.deepEqual(await sendToDeposed(nodes, values), [...values])
     assert.equal(nodes.accepted.join(''), values)
-    assert.deepEqual(nodes.sent(), [batchCommand, batchCommand])
+    assert.deepEqual(nodes.sent(), [bundleCommand, bundleCommand])
   })
 
-  it('all have an unknown outcome if the response to the batch of their retries was lost', async () => {
+  it('all have an unknown outcome if the response to the bundle of their retries was lost', async () => {
     const nodes = pair()
     nodes.bench.forwarded = inTurn(
       () => Promise.reject(unknown()),
@@ -1270,7 +1269,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
   })
 
   it('do not time out while their retries proceed one by one', async t => {
-    t.after(withoutBatches())
+    t.after(withoutBundles())
     const nodes = pair()
     nodes.bench.forwarded = (_, call) => sleep(nodes.bench.clock, 100).then(() => nodes.deliver(call))
     const values = 'abcdefgh'.repeat(10)
@@ -1299,7 +1298,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
       (await send('ab')).map(reply => reply?.at(-1)),
       ['a', 'b'],
     )
-    assert.deepEqual(sent(), [batchCommand, 'SET'])
+    assert.deepEqual(sent(), [bundleCommand, 'SET'])
   })
 })
 

@@ -40,7 +40,7 @@ async function replicaIn(kind: Kind) {
     depose()
     replica.startInstall()
   } else if (kind !== 'open') {
-    // A write that cannot join the batch gives it something to wait for.
+    // A write that cannot join the series gives it something to wait for.
     if (kind === 'waiting') send([op('TXN.FORGET', '')])
     job = send([kind === 'confirming' ? unchanged : largeWrite])
   }
@@ -99,8 +99,8 @@ const probes: readonly (readonly [name: string, column: keyof Rules, probe: (sce
       const { args } = op('GET', 'k')
       const settle = (outcome: Settled) => void outcomes.push(outcome)
       replica.enqueueRead({ command: commands.get('GET')!, args, mayFollow: true, deadline: 0, settle })
-      reads.closeBatch()
-      reads.confirm(reads.lastBatch, replica.appliedIndex)
+      reads.closeWave()
+      reads.confirm(reads.lastWave, replica.appliedIndex)
       reads.serveApplied(Number.POSITIVE_INFINITY)
       return outcomes[0] === undefined ? 'wait' : outcomes[0].ok ? 'go' : 'reject'
     },
@@ -151,7 +151,7 @@ for (const kind of kinds)
     const isInLog = kind === 'committing' || kind === 'partlyApplied'
     const rejection = (job: Settled[] | null) => (job === null || isInLog ? null : 'NOT_LEADER')
 
-    it('gives up its batch when the leader changes', async () => {
+    it('gives up its series when the leader changes', async () => {
       const { replica, job, depose } = await replicaIn(kind)
       depose()
       const stays = kind === 'partlyApplied' || kind === 'installing' || kind === 'halted'
@@ -159,7 +159,7 @@ for (const kind of kinds)
     })
 
     if (kind !== 'installing')
-      it('gives up its batch for a snapshot', async () => {
+      it('gives up its series for a snapshot', async () => {
         const { replica, job } = await replicaIn(kind)
         replica.startInstall()
         const next = kind === 'halted' ? kind : 'installing'

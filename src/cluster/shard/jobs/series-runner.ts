@@ -1,4 +1,4 @@
-/** Computes a batch on the main thread from the writes at the front of a replica's queue. leader-runs.ts replicates it. */
+/** Computes a series on the main thread from the writes at the front of a replica's queue. leader-runs.ts replicates it. */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
 import { levelMin } from '../../../base/feature-levels.ts'
@@ -16,18 +16,18 @@ import { decodeResult } from '../../../core/commands/shared/entry-result.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import type { ReplicaView } from '../replica/replica-view.ts'
 import { mustWithdraw, type Write, withdraw } from '../writes/proposal.ts'
-import { batchedReplyBytesMax, type ComputedBatch, runsAtLeader } from './computed-batch.ts'
+import { bundledReplyBytesMax, type ComputedSeries, runsAtLeader } from './computed-series.ts'
 import { runShort } from './short-runs.ts'
 
-const jobBatchLimits = {
+const jobSeriesLimits = {
   writesMax: 256,
-  /** The rows that a batch changes. It exceeds the largest value, so that the edits of one key can share a batch. */
+  /** The rows that a series changes. It exceeds the largest value, so that the edits of one key can share a series. */
   changedBytesMax: 9 * 1024 * 1024,
-  /** The size of a batch's entry, in multiples of Raft's message size. A larger write is sent in chunks of that size. */
+  /** The size of the entry of a series, in multiples of Raft's message size. A larger write is sent in chunks of that size. */
   messagesMax: 4,
 } as const
 
-export interface BatchRunnerOptions {
+export interface SeriesRunnerOptions {
   readonly machine: StateMachine
   readonly table: CommandTable
   readonly clock: Clock
@@ -41,11 +41,11 @@ export interface QueuedWrites {
   /** Throws the rejection of `Command.prepare`, and OOM. */
   readonly envelopeOf: (write: Write, stampMs: number) => Envelope
   readonly isOutOfSpace: () => boolean
-  readonly mayShareBatch: (write: Write) => boolean
+  readonly mayShareSeries: (write: Write) => boolean
   readonly isDatabaseFull: (database: number) => boolean
 }
 
-/** A write that is too long or too large for a batch. */
+/** A write that is too long or too large for a series. */
 export interface LongWrite {
   readonly write: Write
   readonly job: Job
@@ -60,43 +60,43 @@ export function startsInThread(operations: Job['operations']): boolean {
   return isLargeWrite(operations) || operations.some(({ args }) => args.length > lightUnitsMax)
 }
 
-export class BatchRunner {
+export class SeriesRunner {
   private readonly replica: ReplicaView
-  private readonly options: BatchRunnerOptions
+  private readonly options: SeriesRunnerOptions
   private readonly queue: QueuedWrites
   private runner: JobRunner | null = null
   /** The queued writes that have turned out to be long, so that they are not tried here again. */
   private readonly long = new WeakSet<Write>()
 
-  constructor(replica: ReplicaView, options: BatchRunnerOptions, queue: QueuedWrites) {
+  constructor(replica: ReplicaView, options: SeriesRunnerOptions, queue: QueuedWrites) {
     this.replica = replica
     this.options = options
     this.queue = queue
   }
 
   /**
-   * Moves writes from the queue to the batch: at least one, and no further ones after `untilMs`. If the first is long, it
+   * Moves writes from the queue to the series: at least one, and no further ones after `untilMs`. If the first is long, it
    * is returned instead. Throws CORRUPT and STORAGE_FAILED.
    */
-  fill(batch: ComputedBatch, untilMs: number): LongWrite | null {
+  fill(series: ComputedSeries, untilMs: number): LongWrite | null {
     this.runner ??= new JobRunner(this.replica.state, this.options.table)
     try {
       this.runner.start()
-      return this.runQueued(batch, this.runner, untilMs)
+      return this.runQueued(series, this.runner, untilMs)
     } finally {
       this.runner.end()
     }
   }
 
-  private runQueued(batch: ComputedBatch, runner: JobRunner, untilMs: number): LongWrite | null {
+  private runQueued(series: ComputedSeries, runner: JobRunner, untilMs: number): LongWrite | null {
     const { table, clock } = this.options
-    const bytesMax = jobBatchLimits.messagesMax * this.replica.raft.raft.config.maxSizePerMsg
+    const bytesMax = jobSeriesLimits.messagesMax * this.replica.raft.raft.config.maxSizePerMsg
     const isOutOfSpace = this.queue.isOutOfSpace()
     for (let write = this.queue.queued()[0]; write !== undefined; write = this.queue.queued()[0]) {
-      const isFirst = batch.writes.length === 0
-      const isShared = this.queue.mayShareBatch(write)
+      const isFirst = series.writes.length === 0
+      const isShared = this.queue.mayShareSeries(write)
       if (!isShared && (!isFirst || !runsAtLeader(write, table))) break
-      const job = this.jobOf(write, batch, isOutOfSpace)
+      const job = this.jobOf(write, series, isOutOfSpace)
       if (job === null) continue
       const steps = this.replica.work.startRun()
       const effects = this.resultInSession(write, job) ?? this.run(runner, write, job)
@@ -117,25 +117,25 @@ export class BatchRunner {
         rejectForSpace(write, this.replica.group)
       } else {
         runner.keep()
-        batch.add(write, effects, table)
+        series.add(write, effects, table)
       }
       const isFull =
-        batch.bytes >= bytesMax ||
-        runner.keptBytes >= jobBatchLimits.changedBytesMax ||
-        batch.writes.length === jobBatchLimits.writesMax
+        series.bytes >= bytesMax ||
+        runner.keptBytes >= jobSeriesLimits.changedBytesMax ||
+        series.writes.length === jobSeriesLimits.writesMax
       if (isFull || !isShared || clock.now() >= untilMs) break
     }
     return null
   }
 
   /** Returns null if the write was rejected and has left the queue. */
-  private jobOf(write: Write, batch: ComputedBatch, isOutOfSpace: boolean): Job | null {
+  private jobOf(write: Write, series: ComputedSeries, isOutOfSpace: boolean): Job | null {
     try {
       if (mustWithdraw(write)) {
         withdraw(this.queue.queued().shift()!)
         return null
       }
-      const { timestampMs: nowMs, nextRevision: revision } = batch
+      const { timestampMs: nowMs, nextRevision: revision } = series
       const envelope = this.queue.envelopeOf(write, nowMs)
       const { operations, isIndependent = false, database = 0, level = levelMin } = envelope
       const { logClockMs } = this.options.machine
@@ -182,12 +182,12 @@ export class BatchRunner {
     runner.drop()
     if (
       effects?.isFinal === true &&
-      effects.result.length <= batchedReplyBytesMax &&
+      effects.result.length <= bundledReplyBytesMax &&
       decodeResult(effects.result).kind === 'replies'
     )
       return { ...onlyResult(effects.result, true), needsClock: effects.needsClock }
     const declined = new RoundhouseError('REPLY_TOO_LARGE', {
-      max: batchedReplyBytesMax,
+      max: bundledReplyBytesMax,
       hint: 'read it alone',
     })
     return onlyResult(rejectionOf(declined, job.revision), true)

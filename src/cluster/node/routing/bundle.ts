@@ -1,29 +1,29 @@
 /**
- * The calls that one client has queued for a shard travel to its leader as one batch, which keeps their order by position.
+ * The calls that one client has queued for a shard travel to its leader as one bundle, which keeps their order by position.
  * Sent one at a time, a pipeline would cost a round trip and a sync per call. Each call still has its own outcome.
  *
- * A client has one batch per shard in flight, and the leader *stops* it at the first call that must be sent again: the calls
- * behind that one are withdrawn, and travel with the next batch. Whatever has been applied is therefore a prefix of the calls.
+ * A client has one bundle per shard in flight, and the leader *stops* it at the first call that must be sent again: the calls
+ * behind that one are withdrawn, and travel with the next bundle. Whatever has been applied is therefore a prefix of the calls.
  *
- * A batch of plain writes becomes entries of commands. Any other batch is *computed*: the leader runs it like scripts
+ * A bundle of plain writes becomes entries of commands. Any other bundle is *computed*: the leader runs it like scripts
  * (shard/jobs), and so knows the result of each call before it runs the next.
  *
- * A read in a batch cannot run again, because it would see the writes behind it. It therefore gets a session, which stores its
+ * A read in a bundle cannot run again, because it would see the writes behind it. It therefore gets a session, which stores its
  * reply in the same entry as those writes, or in an earlier one. The leader *declines* a read that fails, is slow or has a large
- * reply. That is stored too and stops every copy of the batch, so the read can then run like any other.
+ * reply. That is stored too and stops every copy of the bundle, so the read can then run like any other.
  */
 
 import { equalBytes, toUpperName } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable } from '../../../core/commands/command.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
-import { batchedReplyBytesMax, mayShareBatch } from '../../shard/jobs/computed-batch.ts'
+import { bundledReplyBytesMax, mayShareSeries } from '../../shard/jobs/computed-series.ts'
 import type { Ticket } from './call-order.ts'
 import type { LocatedCall, Part } from './located-call.ts'
 
-export const callBatchLimits = {
+export const bundleLimits = {
   callsMax: 256,
   argumentBytesMax: 1024 * 1024,
-  /** A computed batch stops when its replies exceed this size. */
+  /** A computed bundle stops when its replies exceed this size. */
   replyBytes: 2 * 1024 * 1024,
   /** More writes that return data are not started at once, because the size of their replies is unknown. */
   blindWritesMax: 16,
@@ -45,10 +45,10 @@ export function returnsData({ command, args }: Part): boolean {
   )
 }
 
-/** A read that may have been applied stays a batch even if it is alone, because only its session has its reply. */
-export const isBatch = (calls: readonly LocatedCall[]) => calls.length > 1 || calls[0]!.readSession !== null
+/** A read that may have been applied stays a bundle even if it is alone, because only its session has its reply. */
+export const isBundle = (calls: readonly LocatedCall[]) => calls.length > 1 || calls[0]!.readSession !== null
 
-/** A reply that does not fit in the response of a batch is lost unless a session stores it in full. */
+/** A reply that does not fit in the response of a bundle is lost unless a session stores it in full. */
 function mayLoseReply(located: LocatedCall): boolean {
   const { command, call } = located
   if (command.operations !== undefined || command.isReplyLong === true) return true
@@ -65,22 +65,24 @@ function isSameSession({ call: a }: LocatedCall, { call: b }: LocatedCall): bool
 }
 
 /** A shard may reject one session and accept another, so the writes of different sessions need their results too. */
-export function isComputed(batch: readonly LocatedCall[]): boolean {
-  if (batch.some(each => needsResult(each) || !isSameSession(each, batch[0]!))) return true
+export function isComputed(bundle: readonly LocatedCall[]): boolean {
+  if (bundle.some(each => needsResult(each) || !isSameSession(each, bundle[0]!))) return true
   return (
-    batch.length > callBatchLimits.blindWritesMax &&
-    batch.filter(returnsData).length > callBatchLimits.blindWritesMax
+    bundle.length > bundleLimits.blindWritesMax &&
+    bundle.filter(returnsData).length > bundleLimits.blindWritesMax
   )
 }
 
-export function mayBeBatched(located: LocatedCall, commands: CommandTable): boolean {
+export function mayBeBundled(located: LocatedCall, commands: CommandTable): boolean {
   const { command, args, call } = located
   if (command.keys === 'catalogue') return false
   if (isRead(located))
     return call.read === 'linearizable' && !located.isDeclined && isReadOfKeys(command, call.database)
   // Without a session, an idempotent write would be repeated after the writes behind it.
   if (call.session === null && command.isIdempotent === true) return false
-  return command.operations === undefined || mayShareBatch({ operations: command.operations(args) }, commands)
+  return (
+    command.operations === undefined || mayShareSeries({ operations: command.operations(args) }, commands)
+  )
 }
 
 /** In database 0, a read of all keys must wait for transactions that lock none of its arguments (transactions/all-keys.ts). */
@@ -97,10 +99,10 @@ function mayFollow(write: LocatedCall, next: LocatedCall, commands: CommandTable
   const operations = write.command.operations?.(write.args) ?? [
     { command: write.command.name, args: write.args },
   ]
-  return mayShareBatch({ operations }, commands)
+  return mayShareSeries({ operations }, commands)
 }
 
-export interface BatchOptions {
+export interface BundleOptions {
   readonly commands: CommandTable
   /** The expected size of the reply of a read. */
   readonly readBytes: number
@@ -109,34 +111,34 @@ export interface BatchOptions {
 
 /**
  * Returns the call and those directly behind it that can be sent with it. It leaves out so many reads in a row that storing
- * their replies would cost more than the round trip that it saves, and reads at the end unless the batch is computed anyway.
+ * their replies would cost more than the round trip that it saves, and reads at the end unless the bundle is computed anyway.
  */
-export function batchOf(first: LocatedCall, ticket: Ticket, options: BatchOptions): LocatedCall[] {
-  const batch = [first]
-  if (ticket.next === null || !mayBeBatched(first, options.commands)) return batch
+export function bundleOf(first: LocatedCall, ticket: Ticket, options: BundleOptions): LocatedCall[] {
+  const bundle = [first]
+  if (ticket.next === null || !mayBeBundled(first, options.commands)) return bundle
   // A read that has not waited for a write stays out of the log. One that is not first could overtake earlier reads.
-  if (isRead(first) && first.unknown === null && (ticket.previous === null || !ticket.isFirst)) return batch
-  const readsMax = batchedReplyBytesMax / (options.readBytes + callBatchLimits.readOverheadBytes)
+  if (isRead(first) && first.unknown === null && (ticket.previous === null || !ticket.isFirst)) return bundle
+  const readsMax = bundledReplyBytesMax / (options.readBytes + bundleLimits.readOverheadBytes)
   let bytes = bytesOf(first)
   let lastWrite = isRead(first) ? null : first
-  /** The length of the batch without the reads at its end. */
+  /** The length of the bundle without the reads at its end. */
   let length = isRead(first) && first.unknown === null ? 0 : 1
   for (
     let next: Ticket | null = ticket.next;
-    next !== null && batch.length < callBatchLimits.callsMax;
+    next !== null && bundle.length < bundleLimits.callsMax;
     next = next.next
   ) {
     const call = next.waiting as LocatedCall | null
     if (call === null || call.outcome !== null || options.isOver(call)) break
-    if (call.call.forward !== first.call.forward || !mayBeBatched(call, options.commands)) break
+    if (call.call.forward !== first.call.forward || !mayBeBundled(call, options.commands)) break
     bytes += bytesOf(call)
-    if (bytes > callBatchLimits.argumentBytesMax || batch.length - length > readsMax) break
+    if (bytes > bundleLimits.argumentBytesMax || bundle.length - length > readsMax) break
     if (!isRead(call) && lastWrite !== null && !mayFollow(lastWrite, call, options.commands)) break
-    batch.push(call)
+    bundle.push(call)
     if (!isRead(call)) lastWrite = call
-    if (!isRead(call) || call.unknown !== null) length = batch.length
+    if (!isRead(call) || call.unknown !== null) length = bundle.length
   }
-  if (batch.length === length) return batch
-  const needed = batch.slice(0, Math.max(1, length))
-  return length > 0 && batch.length - length <= readsMax && isComputed(needed) ? batch : needed
+  if (bundle.length === length) return bundle
+  const needed = bundle.slice(0, Math.max(1, length))
+  return length > 0 && bundle.length - length <= readsMax && isComputed(needed) ? bundle : needed
 }

@@ -15,13 +15,13 @@ import type { SessionUse } from '../../../core/keyspace/sessions.ts'
 import type { Write } from '../writes/proposal.ts'
 
 /** The largest reply that a session stores for a read. It is below the size that needs the reply budget. */
-export const batchedReplyBytesMax = 32 * 1024
+export const bundledReplyBytesMax = 32 * 1024
 
 /** Whether only the leader runs the write, and the other replicas store its effects. */
 export function runsAtLeader(write: Write, table: CommandTable): boolean {
   const { operations } = write
-  if (write.onComputed !== undefined && mayShareBatch(write, table)) return true
-  return isUnbounded(operations, table) || (isHeavyWrite(operations, table) && mayShareBatch(write, table))
+  if (write.onComputed !== undefined && mayShareSeries(write, table)) return true
+  return isUnbounded(operations, table) || (isHeavyWrite(operations, table) && mayShareSeries(write, table))
 }
 
 /** Whether the write has a script, a long command or very many arguments. Only the limits of a thread end it. */
@@ -31,8 +31,8 @@ export function isUnbounded(operations: Write['operations'], table: CommandTable
   return isLargeWrite(operations)
 }
 
-/** Whether the write may be one of several in a batch: it is a read, or has only scripts, guards and Redis commands on keys. */
-export function mayShareBatch(
+/** Whether the write may be one of several in a series: it is a read, or has only scripts, guards and Redis commands on keys. */
+export function mayShareSeries(
   { operations, isRead }: Pick<Write, 'operations' | 'isRead'>,
   table: CommandTable,
 ): boolean {
@@ -44,7 +44,7 @@ export function mayShareBatch(
   })
 }
 
-export class ComputedBatch implements ComputedWrites {
+export class ComputedSeries implements ComputedWrites {
   readonly timestampMs: number
   readonly revision: number
   readonly writes: ComputedWrite[] = []
@@ -54,7 +54,7 @@ export class ComputedBatch implements ComputedWrites {
   bytes = 0
   isFreeing = true
   private hasLastingWrite = false
-  /** The successors of its writes that are not in this batch. */
+  /** The successors of its writes that are not in this series. */
   private readonly laterWrites = new Set<SessionUse | null>()
 
   constructor(timestampMs: number, revision: number) {
@@ -78,7 +78,7 @@ export class ComputedBatch implements ComputedWrites {
     const result = decodeResult(effects.result)
     const bytesMax =
       caller.isRead === true
-        ? batchedReplyBytesMax
+        ? bundledReplyBytesMax
         : storedBytesMax(caller.operations, table, featureLevels.effects)
     const whole = effects.result.length <= bytesMax ? effects.result : encodeResult(result, bytesMax)
     const stored = session === null ? emptyBytes : whole

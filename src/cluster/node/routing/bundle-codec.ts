@@ -1,5 +1,5 @@
 /**
- * A batch of calls (call-batch.ts) as it is forwarded to the leader of its shard.
+ * A bundle of calls (bundle.ts) as it is forwarded to the leader of its shard.
  *
  * ```
  *  argument   the calls, concatenated (commands/machine/call-codec.ts)
@@ -20,17 +20,17 @@ import {
   writeOutcome,
 } from '../../../core/commands/machine/call-codec.ts'
 import type { Call, CallResult } from '../ports.ts'
-import { callBatchLimits } from './call-batch.ts'
+import { bundleLimits } from './bundle.ts'
 import type { LocatedCall } from './located-call.ts'
 
-export const batchCommand = 'SHARD.WRITES'
+export const bundleCommand = 'SHARD.WRITES'
 
-/** No more replies are added to a response beyond this size. Those of a computed batch always fit. */
-export const responseBytesMax = 2 * callBatchLimits.replyBytes
+/** No more replies are added to a response beyond this size. Those of a computed bundle always fit. */
+export const responseBytesMax = 2 * bundleLimits.replyBytes
 
-export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
+export function encodeBundle(bundle: readonly LocatedCall[]): Bytes {
   const writer = new ByteWriter()
-  for (const { command, args, call, shard, readSession, startLeftMs } of batch)
+  for (const { command, args, call, shard, readSession, startLeftMs } of bundle)
     writeCall(writer, {
       command: command.name,
       args,
@@ -44,18 +44,18 @@ export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
 }
 
 /** Throws INVALID_ARGUMENT. */
-export function decodeBatch({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'>): Call[] {
+export function decodeBundle({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'>): Call[] {
   const reader = new ByteReader(args[0] ?? emptyBytes)
   const calls: Call[] = []
   try {
     do calls.push(readCall(reader, timeoutMs))
-    while (!reader.isAtEnd && calls.length < callBatchLimits.callsMax)
+    while (!reader.isAtEnd && calls.length < bundleLimits.callsMax)
     reader.end()
     return calls
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    const accepted = `1 to ${callBatchLimits.callsMax} packed calls`
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'batch', accepted })
+    const accepted = `1 to ${bundleLimits.callsMax} packed calls`
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'bundle', accepted })
   }
 }
 
@@ -77,7 +77,7 @@ export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
     const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: 'the batch response has no outcome for this call',
+      why: 'the bundle response has no outcome for this call',
     })
     while (outcomes.length < count) outcomes.push(unknown)
   }

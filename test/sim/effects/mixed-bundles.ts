@@ -1,12 +1,12 @@
 /**
- * Scenarios in which something happens in the middle of a batch of reads, writes and scripts. They run on a healed cluster. Each
+ * Scenarios in which something happens in the middle of a bundle of reads, writes and scripts. They run on a healed cluster. Each
  * returns what went wrong, or null.
  */
 import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { sha1Hex } from '../../../src/base/lib/digest.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
-import { batchedReplyBytesMax } from '../../../src/cluster/shard/jobs/computed-batch.ts'
+import { bundledReplyBytesMax } from '../../../src/cluster/shard/jobs/computed-series.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'
@@ -22,7 +22,7 @@ export const plays = { repeatReads, declineLargeReads, missScript, deposeLeader 
 >
 
 /** Plays one of the scenarios. */
-export async function checkMixedBatches(cluster: SimCluster, random: Prng): Promise<string | null> {
+export async function checkMixedBundles(cluster: SimCluster, random: Prng): Promise<string | null> {
   const all = Object.entries(plays)
   const [name, play] = all[random.below(all.length)]!
   const scene = sceneOn(cluster, random, name)
@@ -41,7 +41,7 @@ async function check({ run, key }: Scene, sent: readonly Sent[]): Promise<string
   return seen === 'a,ab,abc' ? null : `a pipeline has read ${seen} from ${key}`
 }
 
-/** The response to a batch is lost. Its reads must not see the writes behind them when it is sent again. */
+/** The response to a bundle is lost. Its reads must not see the writes behind them when it is sent again. */
 async function repeatReads(scene: Scene): Promise<string | null> {
   const { other, key } = scene
   if (other?.node == null) return null
@@ -51,7 +51,7 @@ async function repeatReads(scene: Scene): Promise<string | null> {
 
 /** The same with replies that no session stores. */
 async function declineLargeReads(scene: Scene): Promise<string | null> {
-  await scene.run(callOf('SET', scene.key, '.'.repeat(batchedReplyBytesMax)))
+  await scene.run(callOf('SET', scene.key, '.'.repeat(bundledReplyBytesMax)))
   return repeatReads(scene)
 }
 
@@ -69,7 +69,7 @@ async function missScript(scene: Scene): Promise<string | null> {
   return check(scene, await sendPipeline(scene, other, calls))
 }
 
-/** A leader runs a batch after it was cut off, and the next leader accepts another write first. */
+/** A leader runs a bundle after it was cut off, and the next leader accepts another write first. */
 async function deposeLeader(scene: Scene): Promise<string | null> {
   const { cluster, leader, other, replica, key, run } = scene
   if (other === undefined || replica.configuration.confState.voters.length < 3) return null

@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto'
 import { before, describe, it, mock } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Call } from '../../../src/cluster/node/ports.ts'
-import { callBatchLimits } from '../../../src/cluster/node/routing/call-batch.ts'
+import { bundleLimits } from '../../../src/cluster/node/routing/bundle.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { replyLimits } from '../../../src/cluster/node/routing/reply-budget.ts'
-import { batchedReplyBytesMax } from '../../../src/cluster/shard/jobs/computed-batch.ts'
+import { bundledReplyBytesMax } from '../../../src/cluster/shard/jobs/computed-series.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
-import { plays } from './mixed-batches.ts'
+import { plays } from './mixed-bundles.ts'
 import { evalOf, type Scene, sceneOn, sendPipeline } from './scene.ts'
 
 describe('a pipeline of reads, writes, scripts and transactions', () => {
@@ -46,7 +46,7 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
       assert.equal(entries, 1)
     })
 
-  it('is forwarded as one batch even without a session', async () => {
+  it('is forwarded as one bundle even without a session', async () => {
     const scene = sceneOf('no session')
     const { key, other } = scene
     const order = new CallOrder()
@@ -129,7 +129,7 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
   it('keeps large replies out of the log', async () => {
     const scene = sceneOf('large replies')
     const { key, run, other, replica } = scene
-    await run(callOf('SET', key, '.'.repeat(2 * batchedReplyBytesMax)))
+    await run(callOf('SET', key, '.'.repeat(2 * bundledReplyBytesMax)))
     const { appliedBytes } = replica
     const sent = await sendPipeline(
       scene,
@@ -137,7 +137,7 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
       rounds(20, [callOf('INCR', `${key}n`), callOf('GET', key)]),
     )
     assert.deepEqual(new Set(sent.map(({ outcome }) => outcome)), new Set(['done']))
-    assert.ok(replica.appliedBytes - appliedBytes < batchedReplyBytesMax)
+    assert.ok(replica.appliedBytes - appliedBytes < bundledReplyBytesMax)
   })
 
   it('returns the error of a read, and continues', async () => {
@@ -177,7 +177,7 @@ describe('a pipeline of reads, writes, scripts and transactions', () => {
       send(leader, { ...call, order, session: { ...session, sequence: i + 1 } }),
     )
     await cluster.world.run(cluster.world.nowMs + replyLimits.reviewMs / 2)
-    assert.equal(sent.filter(({ outcome }) => outcome === 'done').length, callBatchLimits.blindWritesMax + 2)
+    assert.equal(sent.filter(({ outcome }) => outcome === 'done').length, bundleLimits.blindWritesMax + 2)
     replies.charge(-replyLimits.bytesMax)
     await settle(cluster, sent)
     assert.deepEqual(new Set(sent.map(({ outcome }) => outcome)), new Set(['done']))
