@@ -136,7 +136,8 @@ class Bench {
       readsAtFollower: () => false,
       touch: () => {},
     }
-    const peers: Pick<Peers, 'submit' | 'request'> = {
+    const peers: Pick<Peers, 'submit' | 'request' | 'onRefused'> = {
+      onRefused: () => {},
       request: async () => JSON.stringify({ isBusy: await this.isBusy, oldestMs: this.oldestMs?.() }),
       ...peersOf((address, call) => {
         this.remote.push({ address, call })
