@@ -5,9 +5,8 @@
  * else starts until it has ended. Whatever has taken effect is therefore a prefix of the calls, apart from those that have failed.
  *
  * Writes of one shard are batched too. If they overlapped, the retry of one call could follow the calls behind it.
- *
- * A batch that is rejected has applied nothing, so its calls run again in smaller batches, and finally alone.
  */
+import { BatchPlanner, type CallSize, type PlannedCall } from '../../base/api/batch-planner.ts'
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
 import { type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
@@ -20,15 +19,11 @@ import { isOutOfTime, runBatch } from './pipeline-batch.ts'
 const batchLimits = { callsMax: 1_024, argumentsMax: 4_096, bytesMax: 1024 * 1024 } as const
 /** A script counts as this many arguments more, so that about a hundred share a batch. */
 const argumentsPerScript = 32
-/** After a rejection, the size of batches grows by this factor each time that calls have started. */
-const growth = 1.25
 
-interface Member {
+interface Member extends PlannedCall {
   readonly call: CallSpec
   readonly resolve: (reply: EngineReply) => void
   readonly reject: (error: unknown) => void
-  /** Its batch has timed out, and a second one probably would too. */
-  mustRunAlone: boolean
 }
 
 export class PipelineOrder {
@@ -36,7 +31,7 @@ export class PipelineOrder {
   private readonly members: Member[] = []
   /** The position of the first call that has not ended. */
   private next = 0
-  private callsMax: number = batchLimits.callsMax
+  private readonly planner = new BatchPlanner(batchLimits, batchLimits.argumentsMax)
   /** The shards for which a call has waited in vain. Their other calls fail at once, instead of each waiting in turn. */
   private readonly outages = new Map<number, CallError>()
 
@@ -61,7 +56,7 @@ export class PipelineOrder {
   private async run(): Promise<void> {
     while (this.next < this.members.length) {
       const members = this.take()
-      this.callsMax = Math.min(batchLimits.callsMax, this.callsMax * growth)
+      this.planner.noteStarted()
       if (members.length === 0) continue
       const isOverlapping = members.length === 1 || this.areReadsOfOneShard(members)
       const left = await (isOverlapping ? this.runEach(members) : this.runBatch(members))
@@ -74,18 +69,11 @@ export class PipelineOrder {
   /** Takes the next calls that can take effect together. */
   private take(): Member[] {
     const taken: Member[] = []
-    let [count, bytes] = [0, 0]
     for (; this.next < this.members.length; this.next++) {
       const member = this.members[this.next]!
       if (this.failIfUnavailable(member)) continue
-      const { command, args } = member.call
-      count += args.length + (factsOf(command).keys === 'script' ? argumentsPerScript : 0)
-      for (const { length } of args) bytes += length
-      const fits =
-        taken.length + 1 <= this.callsMax &&
-        count <= batchLimits.argumentsMax &&
-        bytes <= batchLimits.bytesMax
-      if (taken.length > 0 && !(fits && mayJoinBatch(taken[0]!) && mayJoinBatch(member))) break
+      if (!this.planner.admits(member, sizeOf(member.call)))
+        return taken.length > 0 ? taken : [this.members[this.next++]!]
       taken.push(member)
     }
     return taken
@@ -156,25 +144,25 @@ export class PipelineOrder {
       return []
     }
     if (outcome.kind === 'rejected') {
-      this.callsMax = members.length / 2
+      this.planner.noteRejected(members)
       return members
     }
     if (outcome.kind === 'unavailable')
       for (const shard of outcome.shards) this.outages.set(shard, outcome.error)
     const left = members.filter(member => !this.failIfUnavailable(member))
     // The cause is unknown, or is a shard that only a script has used.
-    if (left.length === members.length) for (const member of members) member.mustRunAlone = true
+    if (left.length === members.length) this.planner.isolate(members)
     return left
   }
 }
 
-/** A batch must hold no lock while a call waits. An operation cannot carry an empty first argument. */
-function mayJoinBatch({ call: { command, args, keys }, mustRunAlone }: Member): boolean {
-  return (
-    !mustRunAlone &&
+function sizeOf({ command, args, keys }: CallSpec): CallSize {
+  // A batch must hold no lock while a call waits. An operation cannot carry an empty first argument.
+  const mayJoinBatch =
     keys.length > 0 &&
     args[0]!.length > 0 &&
     !unbatchedCommands.has(command) &&
     !isBlockingRead(command, args)
-  )
+  const units = args.length + (factsOf(command).keys === 'script' ? argumentsPerScript : 0)
+  return { mayJoinBatch, units, bytes: args.reduce((sum, { length }) => sum + length, 0) }
 }

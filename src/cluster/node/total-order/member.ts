@@ -1,3 +1,4 @@
+import type { CallSize, PlannedCall } from '../../../base/api/batch-planner.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
@@ -9,25 +10,22 @@ import type { Call, CallReceiver, OrderHost } from '../ports.ts'
 import { mayTouchAnyKey } from '../transactions/lock-gate.ts'
 
 /** A call that waits in a total order, or runs. */
-export interface Member {
+export interface Member extends PlannedCall {
   readonly kind: 'call'
   readonly call: Call
   readonly receiver: CallReceiver
   /** Null until it is needed, which it never is for a client that waits for each reply. */
   shape: Shape | null
-  /** It needs its revision, or its batch has timed out and a second one probably would too. */
-  mustRunAlone: boolean
   /** It is a read whose result was out of order (reads.ts). */
   isRepeated: boolean
 }
 
-/** What decides with which other calls a call can run. */
-export interface Shape {
+/** What decides with which other calls a call can run. Its `units` are those of commands/shared/work.ts. */
+export interface Shape extends CallSize {
   /** The shard of each key. It is empty if the call is malformed, which it reports when it runs. */
   readonly shards: readonly number[]
   /** The shard whose order gives the call its position among others, or null if none does. */
   readonly onlyShard: number | null
-  readonly mayJoinBatch: boolean
   /** It has a script that may publish a message. */
   readonly mayPublish: boolean
   /** It is one command that needs no trial, so each of its pieces is one step of a stepwise batch. */
@@ -36,9 +34,6 @@ export interface Shape {
   readonly writtenKeys: readonly Bytes[]
   /** The keys of a plain read in one shard that uses no others, and otherwise null. */
   readonly readKeys: readonly Bytes[] | null
-  /** Its estimated work (commands/shared/work.ts). */
-  readonly units: number
-  readonly bytes: number
 }
 
 /** The work of a script is unknown. This lets about a hundred share a batch. */

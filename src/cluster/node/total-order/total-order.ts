@@ -11,6 +11,7 @@
  * A batch takes what has arrived and never waits for more. One that is rejected has applied nothing, so its calls run again in
  * smaller batches, and finally alone. They then get the results that they would have had without batches.
  */
+import { BatchPlanner } from '../../../base/api/batch-planner.ts'
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
@@ -36,9 +37,6 @@ export interface OrderedConnection {
 /** Each shard also bounds the work and the replies of its piece (shard/writes/brief-steps.ts). */
 export const orderedBatchLimits = { callsMax: 1_024, bytesMax: 1024 * 1024 } as const
 
-/** After a rejection, the size of batches grows by this factor each time that calls have started. */
-const growth = 1.25
-
 /** The most reads that are taken out of a batch whose replies were too large. */
 const suspectsMax = 3
 
@@ -59,7 +57,7 @@ export class TotalOrder implements CallQueue {
   private firstRunning: Member | null = null
   /** The members of the running batch. */
   private batch: readonly Member[] | null = null
-  private callsMax: number = orderedBatchLimits.callsMax
+  private readonly planner = new BatchPlanner(orderedBatchLimits, lightUnitsMax)
   private isAdvanceDue = false
   private isAbandoned = false
 
@@ -108,7 +106,7 @@ export class TotalOrder implements CallQueue {
   private readonly advance = (): void => {
     this.isAdvanceDue = false
     while (this.batch === null && this.waiting.length > 0 && this.startNext());
-    if (this.waiting.length === 0) this.callsMax = orderedBatchLimits.callsMax
+    if (this.waiting.length === 0) this.planner.reset()
   }
 
   /** Returns false if the first call or message must continue to wait. */
@@ -128,7 +126,7 @@ export class TotalOrder implements CallQueue {
     if (this.connection.isBackedUp()) return false
     if (this.running > 0) return this.join()
     const members = this.waiting.length === 1 ? [first] : this.nextMembers(first)
-    this.callsMax = Math.min(orderedBatchLimits.callsMax, this.callsMax * growth)
+    this.planner.noteStarted()
     if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
     else if (!this.startReads(members)) this.startBatch(members)
     return true
@@ -149,19 +147,15 @@ export class TotalOrder implements CallQueue {
   /** Returns the calls that can take effect together, starting with `first`. */
   private nextMembers(first: Member): Member[] {
     const members: Member[] = []
-    let [units, bytes, hasMessage] = [0, 0, false]
+    let hasMessage = false
     for (const each of this.waiting) {
       if (each.kind === 'message') {
         hasMessage = true
         continue
       }
       const shape = shapeOf(each, this.host!)
-      units += shape.units
-      bytes += shape.bytes
-      const fits =
-        members.length + 1 <= this.callsMax && units <= lightUnitsMax && bytes <= orderedBatchLimits.bytesMax
       // The messages of a script would be published before the earlier one.
-      if (!fits || !shape.mayJoinBatch || each.mustRunAlone || (hasMessage && shape.mayPublish)) break
+      if (!this.planner.admits(each, shape) || (hasMessage && shape.mayPublish)) break
       members.push(each)
     }
     if (!this.isStepwise(members) && !(members.length > 0 && this.areInOneShard(members)))
@@ -211,7 +205,7 @@ export class TotalOrder implements CallQueue {
       this.resume()
       this.remove(outcomes)
       // A transaction would read such large replies once more, and then be rejected.
-      if (isFull) this.callsMax = outcomes.length
+      if (isFull) this.planner.shrinkTo(outcomes.length)
       for (const [i, member] of members.entries())
         if (i < outcomes.length) member.receiver.receive(outcomes[i]!)
         else member.isRepeated = !isFull
@@ -265,25 +259,21 @@ export class TotalOrder implements CallQueue {
         const tried = new Set(members)
         this.fail(member => (tried.has(member) ? unavailableError(member, outcome.shards) : undefined))
         // A shard that only a script has used is not among those of any call.
-        if (!members.some(member => unavailableError(member, outcome.shards))) this.isolate(members)
+        if (!members.some(member => unavailableError(member, outcome.shards))) this.planner.isolate(members)
         return
       }
       case 'timed out':
-        this.isolate(members)
+        this.planner.isolate(members)
         return
       case 'rejected': {
         // Each halving would repeat the attempt in all shards, although usually one large read is the cause.
         const suspects = members.filter(
           ({ shape }) => shape!.readKeys !== null && outcome.oversized.has(shape!.onlyShard!),
         )
-        if (suspects.length > 0 && suspects.length <= suspectsMax) this.isolate(suspects)
-        else this.callsMax = members.length / 2
+        if (suspects.length > 0 && suspects.length <= suspectsMax) this.planner.isolate(suspects)
+        else this.planner.noteRejected(members)
       }
     }
-  }
-
-  private isolate(members: readonly Member[]): void {
-    for (const member of members) member.mustRunAlone = true
   }
 
   /** Ends the waiting calls for which `errorOf` returns an error. They have taken no effect, so their position does not matter. */
