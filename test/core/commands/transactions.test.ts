@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { ByteReader } from '../../../src/base/lib/byte-reader.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../src/base/lib/bytes.ts'
 import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
@@ -116,6 +118,30 @@ describe('a prepared piece', () => {
       shard.finish(verdict, revision)
       assert.equal(shard.call('GET', 'a'), value)
     }
+  })
+
+  it('is finished without decoding it again, with the same result as at a replica that has restarted', t => {
+    const names = t.mock.method(ByteReader.prototype, 'name')
+    const finishOn = (restart: (shard: Participant) => void) => {
+      const shard = new Participant()
+      const piece = { ...pieceOf('GET a; APPEND a x; APPEND b y'), level: supportedLevel }
+      const request = { ...flags, id: shard.id, piece, primaryShard: 1, step: 1, locks: new Map() }
+      const response = readResponse(shard.step(steps.prepare, encodePrepare(request)), 1)
+      assert(!(response instanceof Error))
+      restart(shard)
+      names.mock.resetCalls()
+      shard.finish('commit', response.numbers[0]!)
+      const decoded = names.mock.calls.filter(({ result }) => result === 'APPEND').length
+      return [decoded, shard.call('GET', 'a'), shard.call('GET', 'b')]
+    }
+    assert.deepEqual(
+      finishOn(() => {}),
+      [0, 'x', 'y'],
+    )
+    assert.deepEqual(
+      finishOn(({ machine }) => machine.reload()),
+      [2, 'x', 'y'],
+    )
   })
 
   it('excludes all access to what it writes, and writes to what it reads or guards', () => {

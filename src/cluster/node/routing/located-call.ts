@@ -3,6 +3,8 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { asFurtherCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
+import { requestOf } from '../../../core/commands/transactions/commands.ts'
+import type { AnyPieceRequest } from '../../../core/commands/transactions/messages.ts'
 import type { SessionUse } from '../../../core/keyspace/sessions.ts'
 import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -15,6 +17,8 @@ export interface Part {
   readonly shard: number
   readonly command: Command
   readonly args: readonly Bytes[]
+  /** The request of a transaction's step, once it has been decoded. Every check at the leader uses this one. */
+  request?: AnyPieceRequest | null
 }
 
 /** The `shard` of a call that the router runs as several parts or steps, each of which has a record of its own. */
@@ -60,7 +64,7 @@ export interface LocatedCall extends Part {
 }
 
 export function locate(
-  { shard, command, args }: Part,
+  { shard, command, args, request = null }: Part,
   call: Call,
   { clock, timeoutMsMax }: Pick<ShardContext, 'clock' | 'timeoutMsMax'>,
 ): LocatedCall {
@@ -72,6 +76,7 @@ export function locate(
     shard,
     command,
     args,
+    request,
     call,
     timeoutMs,
     deadline: startedMs + timeoutMs,
@@ -92,6 +97,13 @@ export function locate(
     cohort: null,
     result: null,
   }
+}
+
+/** See `Part.request`. */
+export function pieceRequestOf(part: Part): AnyPieceRequest | null {
+  if (part.command.isInternal === true)
+    part.request ??= requestOf({ command: part.command.name, args: part.args })
+  return part.request ?? null
 }
 
 /** Longer than any timeout. It is finite, because a forwarded call carries it. */

@@ -145,6 +145,7 @@ export class ReplicaCalls {
       this.proposals.count++
       replica.enqueueWrite({
         operations,
+        request: located.request,
         session: readSession ?? call.session,
         level: levelIn(this.options.metadata()),
         writeMebibytes: this.options.writeMebibytes?.(),

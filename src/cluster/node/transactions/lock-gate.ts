@@ -11,13 +11,7 @@ import {
   readPiece,
   stepsByName,
 } from '../../../core/commands/transactions/commands.ts'
-import {
-  decodeCommit,
-  decodeFinish,
-  decodePrepare,
-  decodeRead,
-  hasFlag,
-} from '../../../core/commands/transactions/messages.ts'
+import { decodeFinish, hasFlag } from '../../../core/commands/transactions/messages.ts'
 import { conflict } from '../../../core/commands/transactions/participant.ts'
 import { addLock, addLocksOf } from '../../../core/commands/transactions/piece.ts'
 import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
@@ -27,7 +21,7 @@ import { spanOf } from '../../shard/loop/delays.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { ReadClaim } from '../../shard/writes/proposal.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
-import type { LocatedCall } from '../routing/located-call.ts'
+import { type LocatedCall, pieceRequestOf } from '../routing/located-call.ts'
 import { awaitedBy, isOnAllKeys } from './all-keys.ts'
 import { InheritedPieces, isCaughtUp } from './inherited-pieces.ts'
 
@@ -119,7 +113,8 @@ export class LockGate {
 
   private defer(replica: Replica, call: GatedCall): boolean {
     const { command, args, readSession } = call.located
-    const request = command === finish ? decodeFinish(args) : command === commit ? decodeCommit(args) : null
+    const request =
+      command === finish ? decodeFinish(args) : command === commit ? pieceRequestOf(call.located) : null
     // A read that is sent with writes has its place among them.
     const isChange =
       request !== null && 'verdict' in request
@@ -209,13 +204,13 @@ class ShardQueue {
   }
 
   private admit(call: GatedCall): void {
-    const { command, args } = call.located
-    // A read in a batch runs like a write, and has its place among them.
+    const { command } = call.located
+    // A read in a bundle runs like a write, and has its place among them.
     const isRead = command.access === 'read' && call.located.readSession === null
     this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
     const { database = 0 } = call.located.call
     // Only database 0 has locks.
-    const needs = database === 0 ? needsOf(command, args, this.table, isRead) : noNeeds()
+    const needs = database === 0 ? needsOf(call.located, this.table, isRead) : noNeeds()
     // Copied field by field, because spreading would cost more than the rest of the gate.
     const waiter: Waiter = {
       located: call.located,
@@ -509,9 +504,9 @@ const noNeeds = (): Needs => ({
   waitsForEarlier: false,
 })
 
-function needsOf(command: Command, args: readonly Bytes[], table: CommandTable, isRead: boolean): Needs {
-  const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
-  const request = command === prepare || command === commit || command === readPiece ? decode(args) : null
+function needsOf(located: LocatedCall, table: CommandTable, isRead: boolean): Needs {
+  const { command, args } = located
+  const request = pieceRequestOf(located)
   const own = stepsByName.has(command.name) ? [] : [{ command: command.name, args }]
   const operations = request?.piece.operations ?? command.operations?.(args) ?? own
   const locks = addLocksOf(operations, table)

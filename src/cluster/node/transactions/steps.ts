@@ -17,16 +17,14 @@ import {
   forget,
   prepare,
   readPiece,
+  requestOf,
   resolve,
   stepsByName,
 } from '../../../core/commands/transactions/commands.ts'
 import {
-  decodeCommit,
   decodeDecide,
   decodeDraw,
   decodeFinish,
-  decodePrepare,
-  decodeRead,
   encodeDecide,
   encodeFinish,
   encodeIds,
@@ -258,15 +256,13 @@ export class Steps {
       throw invalid(command.name, 'one request for one data shard')
     if (command === finish) decodeFinish(args)
     if (command === decide) decodeDecide(args)
-    const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
     const isLarge = args[0]!.length > unpausedBytesMax
     if (isLarge) await this.pause()
-    if (command === prepare || command === commit || command === readPiece)
-      for (const operation of decode(args).piece.operations) this.check(operation.command, operation.args)
-    if (command === draw)
-      for (const operation of decodeDraw(args).operations) this.check(operation.command, operation.args)
+    const request = requestOf(call)
+    const piece = command === draw ? decodeDraw(args) : request?.piece
+    for (const operation of piece?.operations ?? []) this.check(operation.command, operation.args)
     if (isLarge) await this.pause()
-    return this.shards.run({ shard, command, args }, call)
+    return this.shards.run({ shard, command, args, request }, call)
   }
 
   private check(name: string, args: readonly Bytes[]): void {

@@ -10,8 +10,8 @@ import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ReadOptions, ReadResult, StateMachine } from '../../../core/commands/machine/machine.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { BriefRun, Outlasted, SupervisedRows } from '../../../core/commands/scripts/supervision.ts'
-import { commit, prepare, readPiece } from '../../../core/commands/transactions/commands.ts'
-import { decodeCommit, decodePrepare, hasFlag } from '../../../core/commands/transactions/messages.ts'
+import { commit, prepare, readPiece, requestOf } from '../../../core/commands/transactions/commands.ts'
+import { hasFlag } from '../../../core/commands/transactions/messages.ts'
 import { participantOf } from '../../../core/commands/transactions/participant.ts'
 import type { Write } from './proposal.ts'
 
@@ -47,12 +47,11 @@ export function readBriefly(
 
 /** Tries a PREPARE or COMMIT of a batch on the current rows. Returns its rejection, or null if it may be proposed. */
 export function checkBrief(
-  { operations, session }: Write,
+  { operations, session, request }: Write,
   table: CommandTable,
   machine: StateMachine,
 ): RoundhouseError | null {
-  const { command, args } = operations[0]!
-  const { piece } = command === prepare.name ? decodePrepare(args) : decodeCommit(args)
+  const { piece } = request ?? requestOf(operations[0]!)!
   if (!piece.operations.some(each => dependsOnData(table.get(each.command)!, each.args))) return null
   // A copy of a COMMIT that was applied gets its replies from the session.
   if (session !== null && machine.checkSession(session, machine.logClockMs).kind !== 'new') return null

@@ -3,6 +3,7 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { EntryResult } from '../../../core/commands/shared/entry-result.ts'
+import type { AnyPieceRequest } from '../../../core/commands/transactions/messages.ts'
 import type { SessionUse } from '../../../core/keyspace/sessions.ts'
 import type { SpanSink } from '../loop/delays.ts'
 
@@ -18,6 +19,8 @@ export interface Write {
   readonly database?: number | undefined
   /** No other copy of the request has been sent, and none will be once this one has a response. */
   readonly isOnlyCopy?: boolean
+  /** The request of a transaction's step, if the node has already decoded it. */
+  readonly request?: AnyPieceRequest | null | undefined
   /** The `session` object of the next write of a forwarded bundle. If their response is lost, both are sent again. */
   readonly successor?: SessionUse | null
   /** Returns true once an earlier write that this one must not overtake was rejected. */

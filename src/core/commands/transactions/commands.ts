@@ -5,7 +5,9 @@ import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { runToEnd } from '../../../base/lib/pausable.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { type Command, read, write } from '../command.ts'
+import type { Operation } from '../machine/envelope.ts'
 import {
+  type AnyPieceRequest,
   decodeCommit,
   decodeDecide,
   decodeDraw,
@@ -106,6 +108,13 @@ export const list = read({
   usage: '',
   run: keyspace => ({ kind: 'value', value: encodeIds(participantOf(keyspace).locks.holders.keys())[0]! }),
 })
+
+/** Decodes the request of a step that has a piece, and returns null for any other command. Throws INVALID_ARGUMENT. */
+export function requestOf({ command, args }: Operation): AnyPieceRequest | null {
+  if (command === prepare.name) return decodePrepare(args)
+  if (command === commit.name) return decodeCommit(args)
+  return command === readPiece.name ? decodeRead(args) : null
+}
 
 const steps: readonly Command[] = [prepare, commit, finish, resolve, decide, forget, readPiece, draw, list]
 

@@ -73,6 +73,8 @@ export interface Read extends PieceRequest {
   readonly sinceMs: number
 }
 
+export type AnyPieceRequest = Prepare | Commit | Read
+
 /** `commit` applies the piece if it has this revision, and drops any other. `release` drops only this revision. */
 const verdicts = ['abort', 'commit', 'release'] as const
 

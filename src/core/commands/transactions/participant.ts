@@ -3,6 +3,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, emptyBytes, equalBytes } from '../../../base/lib/bytes.ts'
+import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { readLimits } from '../../keyspace/limits.ts'
@@ -70,6 +71,9 @@ export function participantOf(keyspace: Keyspace): Participant {
   throw invalid('step of a transaction', 'it alone, in database 0')
 }
 
+/** The small pieces that a replica retains in decoded form from PREPARE to FINISH. */
+const decodedPiecesMax = 64
+
 const headerCode = prefixes.header.charCodeAt(0)
 const preparedCode = prefixes.prepared.charCodeAt(0)
 
@@ -98,6 +102,8 @@ export class Participant {
   private readonly rows: Overlay
   private readonly table: CommandTable
   private readonly events: KeyEvents
+  /** A cache of `storedPiece`. An entry counts only if the holder has its revision and step, because its PREPARE may have been undone. */
+  private readonly decoded = new ChurnMap<string, { revision: number; step: number; piece: Piece }>()
   private isEntry = false
   private isSweep = false
   private readonly checkAccess = (key: string) => {
@@ -120,6 +126,7 @@ export class Participant {
   reload(revision: number): void {
     this.locks.reload(this.rows)
     this.removals.reset(revision)
+    this.decoded.clear()
   }
 
   /** Makes the next entry or read respect the locks. An entry waits for any lock, and a read for an exclusive one. */
@@ -138,8 +145,11 @@ export class Participant {
   /** Follows a committed row. `value` is null for a deletion. */
   noteWrite(row: string, value: Bytes | null): void {
     const namespace = row.charCodeAt(0)
-    if (namespace === preparedCode) this.locks.note(row.slice(1), value)
-    else if (namespace === headerCode && (value === null || this.isSweep))
+    if (namespace === preparedCode) {
+      const id = row.slice(1)
+      this.locks.note(id, value)
+      if (value === null) this.decoded.delete(id)
+    } else if (namespace === headerCode && (value === null || this.isSweep))
       this.removals.note(row, this.keyspace.revision)
     else if (row === systemRows.flushed && !this.isSweep) this.removals.reset(this.keyspace.revision)
   }
@@ -181,8 +191,15 @@ export class Participant {
     const locks = locksAfter(request, held?.locks, accessed)
     this.checkCapacity(locks.size)
     const { revision } = this.keyspace
-    const writes = isDry ? emptyBytes : this.writesOf(piece)
+    const writing = isDry ? null : this.writesOf(piece)
+    const writes = writing === null ? emptyBytes : encodePiece(writing)
+    this.decoded.delete(id)
     if (writes.length >= transactionLimits.largePieceBytes) yield
+    // At the first level, the encoding drops `isTried`.
+    else if (writing !== null && writing.level > featureLevels.transactions) {
+      if (this.decoded.size >= decodedPiecesMax) this.decoded.clear()
+      this.decoded.set(id, { revision, step, piece: writing })
+    }
     const withdrawal = request.mayBeWithdrawn === true ? withdrawals.open : withdrawals.none
     this.rows.put(
       prefixes.prepared + id,
@@ -337,6 +354,9 @@ export class Participant {
 
   /** Returns the writes of a prepared piece that has some. */
   private storedPiece(id: string): Piece {
+    const held = this.locks.holders.get(id)!
+    const known = this.decoded.get(id)
+    if (known?.revision === held.revision && known.step === held.step) return known.piece
     return readPiece(new ByteReader(withoutLocks(this.rows.get(prefixes.prepared + id)!).writes))
   }
 
@@ -420,23 +440,12 @@ export class Participant {
     return runner
   }
 
-  /** Encodes what FINISH runs. Guards have passed and conditions are met, so the operations can be independent. */
-  private writesOf(piece: Piece): Bytes {
+  /** Returns what FINISH runs, if anything. Guards have passed and conditions are met, so the operations can be independent. */
+  private writesOf(piece: Piece): Piece | null {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
-    if (operations.length === 0) return emptyBytes
-    const writer = new ByteWriter()
+    if (operations.length === 0) return null
     const { timeMs, seed, level, writeMebibytes = 0, isTried = false, isStepwise = false } = piece
-    writePiece(writer, {
-      timeMs,
-      seed,
-      level,
-      writeMebibytes,
-      isIndependent: true,
-      isTried,
-      isStepwise,
-      operations,
-    })
-    return writer.finish(transactionArena)
+    return { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried, isStepwise, operations }
   }
 
   private checkCapacity(keys: number): void {
@@ -450,6 +459,12 @@ export class Participant {
   private noteTransacted(): void {
     writeCount(this.rows, systemRows.transacted, this.keyspace.revision)
   }
+}
+
+function encodePiece(piece: Piece): Bytes {
+  const writer = new ByteWriter()
+  writePiece(writer, piece)
+  return writer.finish(transactionArena)
 }
 
 export function conflict(why: string): RoundhouseError {
