@@ -1,38 +1,32 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import { prices } from '../../../base/lib/prices.ts'
 import { type Outcome, reportIn } from '../../../core/commands/machine/call-codec.ts'
 import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
-import { type Delays, type Span, spanOf } from '../../shard/loop/delays.ts'
-import type { Call, OutgoingCall, Peers } from '../ports.ts'
+import { type Span, spanOf } from '../../shard/loop/delays.ts'
+import type { Call, OutgoingCall } from '../ports.ts'
 import { costInReport, hasSpans, spansOfReport } from '../slow-log/timeline.ts'
 import { bytesOf } from './bundle.ts'
+import type { BusyShards } from './busy-shards.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
+import type { ShardContext } from './context.ts'
 import type { LocatedCall } from './located-call.ts'
 
-export interface ForwardedCallsOptions {
-  readonly peers: Pick<Peers, 'submit'>
-  readonly clock: Clock
-  readonly delays: Delays
-  readonly timeoutMsMax: number
-  /** The shard's known leader, which may be this node. */
-  readonly leaderOf: (shard: number) => string | null
+export interface ForwardedCallsOptions extends ShardContext {
+  /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
   readonly leaderTerm: (shard: number) => number
-  /** True if the shard's quorum is unreachable from here. */
-  readonly isPartitioned: (shard: number) => boolean
   /** Whether no response can be expected from the node. */
   readonly isGone: (node: string) => boolean
-  /** Whether the call's time is up. */
-  readonly isLate: (located: LocatedCall) => boolean
-  /** Called repeatedly while a response is slow to arrive. */
-  readonly onSlow: (shard: number, node: string) => void
-  /** Whether the shard's leader has responded to `onSlow` since this time. */
-  readonly hasResponded: (shard: number, sinceMs: number) => boolean
-  /** See `BusyShards.heldSinceMs`. */
-  readonly heldSinceMs: (shard: number, node: string) => number
-  /** Called when a call's deadline passes while it waits behind other calls to its node. */
-  readonly onBacklog: (shard: number) => void
+  /** Called repeatedly while a node is slow to respond, to find out whether it can still be reached. */
+  readonly probe?: (node: string) => void
+}
+
+/** Implemented by shard-calls.ts. */
+interface Sender {
+  readonly busy: BusyShards
+  isLate(located: LocatedCall): boolean
+  isPartitioned(shard: number): boolean
+  leadsLocally(shard: number): boolean
 }
 
 /** The node that an attempt goes to. */
@@ -78,6 +72,7 @@ const bytesPerMsMin = 256
  */
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
+  private readonly sender: Sender
   private readonly byShard = new Map<number, ChurnMap<number, Attempt>>()
   /** By node. The leader knows nothing of a call that is still on its way, or whose response is. */
   private readonly backlogs = new Map<string, Backlog>()
@@ -85,8 +80,9 @@ export class ForwardedCalls {
   private readonly reviewedBytes = new Map<string, number>()
   private lastId = 0
 
-  constructor(options: ForwardedCallsOptions) {
+  constructor(options: ForwardedCallsOptions, sender: Sender) {
     this.options = options
+    this.sender = sender
   }
 
   /** Sends the call that stands for the bundle. Resolves with the response, or with a failure once it can no longer be expected. */
@@ -134,7 +130,7 @@ export class ForwardedCalls {
     if (!(outcome instanceof Error)) {
       const nowMs = this.options.clock.now()
       this.backlogOf(node).noteCompleted(nowMs - sentMs)
-      this.options.delays.forwards.note(nowMs - sentMs, nowMs)
+      this.options.host.delays.forwards.note(nowMs - sentMs, nowMs)
     }
     this.explain(attempt, outcome)
     if (node === likeliest && leaderTerm > 0 && hasCode(outcome, 'UNREACHABLE')) this.noteLost(attempt)
@@ -146,8 +142,8 @@ export class ForwardedCalls {
    * after the timeout still reaches the entry in the slow log.
    */
   private explain(call: Attempt, outcome: Outcome | null): void {
-    const { clock, delays } = this.options
-    const nowMs = clock.now()
+    const { delays } = this.options.host
+    const nowMs = this.options.clock.now()
     const report = outcome === null ? undefined : reportIn(outcome)
     if (outcome !== null) this.charge(call, costInReport(report))
     if (!hasSpans(report) && nowMs - call.sentMs < delays.floorMs) return
@@ -168,7 +164,7 @@ export class ForwardedCalls {
   }
 
   private add({ bundle, located }: Attempt, span: Span): void {
-    const { delays } = this.options
+    const { delays } = this.options.host
     for (const { trace } of bundle) trace?.add(span)
     // These causes concern only some keys or calls of the shard.
     if (span.cause === 'lock' || span.cause === 'earlier_calls') return
@@ -187,17 +183,18 @@ export class ForwardedCalls {
     const { shard, timeoutMs } = located
     if (nowMs < located.deadline && nowMs < sentMs + timeoutMs / 2) return false
     // Large calls are sent interleaved, so none may have completed yet.
-    const sendingMs = this.options.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
+    const sendingMs = this.sender.busy.hasResponded(shard, sentMs) ? this.bytesTo(node) / bytesPerMsMin : 0
     const delayMs = Math.max(this.backlogOf(node).delayMs, sendingMs)
     call.arrivedMs = Math.max(call.arrivedMs, sentMs + timeoutMs / 2 + delayMs)
-    const isMissing = call.arrivedMs < this.options.heldSinceMs(shard, node)
+    const isMissing = call.arrivedMs < this.sender.busy.heldSinceMs(shard, node)
     call.missingMs = isMissing ? (call.missingMs ?? nowMs) : null
     // The progress of a shard must not keep a lost call waiting. A node that has no work left for it may only have sent its response.
     const isOverdue = (sinceMs: number | null) => sinceMs !== null && nowMs >= sinceMs + timeoutMs + delayMs
     if (isOverdue(deposedMs) || isOverdue(call.missingMs)) return true
     if (nowMs < located.deadline) return false
-    if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.options.onBacklog(shard)
-    return this.options.isLate(located)
+    // The call has only been waiting behind others to its node.
+    if (delayMs >= backlogMsMin && nowMs < sentMs + delayMs + timeoutMs) this.sender.busy.note(shard)
+    return this.sender.isLate(located)
   }
 
   /** The size of the calls that wait for the node. */
@@ -220,13 +217,14 @@ export class ForwardedCalls {
 
   /** Must be called every few ticks. */
   review(): void {
-    const nowMs = this.options.clock.now()
+    const { clock, nodeId, candidates, probe } = this.options
+    const nowMs = clock.now()
     const beforeMs = nowMs - responseMsMax
     if (this.reviewedBytes.size > 0) this.reviewedBytes.clear()
     for (const [shard, waiting] of this.byShard) {
       if (waiting.size === 0) continue
-      const leader = this.options.leaderOf(shard)
-      const isPartitioned = this.options.isPartitioned(shard)
+      const leader = this.sender.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)
+      const isPartitioned = this.sender.isPartitioned(shard)
       const term = this.options.leaderTerm(shard)
       for (const [id, call] of waiting.entries()) {
         const { located, node, likeliest, leaderTerm, sentMs, resolve } = call
@@ -248,7 +246,10 @@ export class ForwardedCalls {
           call.isAbandoned = true
           const facts = { afterMs: Math.round(located.timeoutMs), what: `a call at ${node}` }
           resolve(failureOf(new RoundhouseError('DEADLINE', facts)))
-        } else if (sentMs <= beforeMs) this.options.onSlow(shard, node)
+        } else if (sentMs <= beforeMs) {
+          this.sender.busy.query(shard, node)
+          probe?.(node)
+        }
       }
     }
   }

@@ -2,14 +2,13 @@
 
 import { type ErrorKind, hasCode, isError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import { type Command, type CommandTable, destroys, type Reply } from '../../../core/commands/command.ts'
+import { type Command, destroys, type Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { isOnlyCopy } from '../../../core/commands/scripts/request.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { atomicReply } from '../../../core/commands/server/atomic.ts'
 import { levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
-import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { isBatchStep } from '../../shard/writes/brief-steps.ts'
 import type { ReadClaim, Settled, Write } from '../../shard/writes/proposal.ts'
@@ -17,18 +16,20 @@ import type { CallResult } from '../ports.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
 import { bundleLimits, isBundle, isComputed } from './bundle.ts'
 import { applied, type CallOutcome, failureOf, notSent } from './call-outcome.ts'
+import type { ShardContext } from './context.ts'
 import type { LocatedCall } from './located-call.ts'
 import type { ReplyBudget } from './reply-budget.ts'
 
-export interface ReplicaCallsOptions {
-  readonly host: Host
-  readonly commands: CommandTable
+export interface ReplicaCallsOptions extends ShardContext {
   readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
-  readonly writeMebibytes?: (() => number) | undefined
+}
+
+/** Implemented by shard-calls.ts. */
+interface Sender {
   readonly gate: LockGate
   readonly replies: ReplyBudget
   /** Drops the reply of a read if there is no memory for it. */
-  readonly fitted: (located: LocatedCall, outcome: CallOutcome) => CallOutcome
+  fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome
 }
 
 /** What ties a call to the others of its bundle or pipeline. */
@@ -40,9 +41,11 @@ export class ReplicaCalls {
   /** Writes proposed to local leaders, and those that failed to commit, by kind of error. */
   readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
   private readonly options: ReplicaCallsOptions
+  private readonly sender: Sender
 
-  constructor(options: ReplicaCallsOptions) {
+  constructor(options: ReplicaCallsOptions, sender: Sender) {
     this.options = options
+    this.sender = sender
   }
 
   /**
@@ -81,7 +84,7 @@ export class ReplicaCalls {
     done: (outcome: CallOutcome) => void,
     position?: Position,
   ): void {
-    const { gate } = this.options
+    const { gate } = this.sender
     const settle = (outcome?: CallOutcome) => {
       if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
         return done(outcome)
@@ -106,10 +109,10 @@ export class ReplicaCalls {
       if (!result.ok) this.countProposal(command, args, result.error)
       else if (command.access === 'read')
         for (const reply of result.replies) replica.work.noteReadReply(reply, args.length, trace)
-      else if (trace !== undefined) for (const reply of result.replies) this.options.replies.keep(reply)
+      else if (trace !== undefined) for (const reply of result.replies) this.sender.replies.keep(reply)
       done(
         result.ok
-          ? this.options.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))
+          ? this.sender.fitted(located, applied(resultOf(command, result, isStamped ? replica : null)))
           : failureOf(result.error, result.isDefinite),
       )
     }

@@ -5,7 +5,6 @@ import { levelOf } from '../../../core/commands/machine/release.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import { levelIn } from '../../../core/metadata/feature-level.ts'
-import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import { type Span, spanOf } from '../../shard/loop/delays.ts'
 import { slowDiskError } from '../../shard/loop/prefetcher.ts'
 import type { StaleRead } from '../../shard/reads/stale-reads.ts'
@@ -29,13 +28,12 @@ import {
   notSent,
   retryReserveMs,
 } from './call-outcome.ts'
-import type { ShardContext } from './context.ts'
-import { ForwardedCalls, type Leader } from './forwarded-calls.ts'
+import { ForwardedCalls, type ForwardedCallsOptions, type Leader } from './forwarded-calls.ts'
 import type { LeaderWaits } from './leader-waits.ts'
 import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
 import { endReadSession, ReadSessions, type ReadSessionsOptions } from './read-sessions.ts'
-import { neededBy, ReplicaCalls } from './replica-calls.ts'
+import { neededBy, ReplicaCalls, type ReplicaCallsOptions } from './replica-calls.ts'
 import { ReplyBudget, replyLimits } from './reply-budget.ts'
 
 /**
@@ -43,19 +41,12 @@ import { ReplyBudget, replyLimits } from './reply-budget.ts'
  * read tries the local follower first. An attempt that was not sent is retried until the call's deadline. An unknown outcome
  * is retried only for a read, or if a session makes the retry safe. The caller gets one outcome for all attempts.
  */
-export interface ShardCallsOptions extends ShardContext, ReadSessionsOptions {
+export interface ShardCallsOptions extends ForwardedCallsOptions, ReplicaCallsOptions, ReadSessionsOptions {
   readonly pauses?: Pick<Pauses, 'isWaking'>
-  readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
-  /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
-  readonly leaderTerm: (shard: number) => number
   /** Whether enough of the shard's voters can be reached from here. */
   readonly hasQuorum: (shard: number) => boolean
-  /** Whether no response can be expected from the node. */
-  readonly isGone: (node: string) => boolean
   /** Whether the node has refused a connection since it was last heard from. */
   readonly hasRefused: (node: string) => boolean
-  /** Called repeatedly while a node is slow to respond, to find out whether it can still be reached. */
-  readonly probe?: (node: string) => void
   readonly leaderWaits: LeaderWaits
   /** Overrides `replyLimits.bytesMax`. */
   readonly replyBytesMax?: number | undefined
@@ -104,38 +95,13 @@ export class ShardCalls {
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
     this.options = options
     this.counters = counters
-    const { clock, candidates, leaderTerm, nodeId } = options
+    const { clock } = options
     this.gate = new LockGate(clock, options.commands)
     this.busy = new BusyShards(options)
     this.replies = new ReplyBudget(clock, options.replyBytesMax)
     this.readSessions = new ReadSessions(options)
-    this.local = new ReplicaCalls({
-      writeMebibytes: options.writeMebibytes,
-      host: options.host,
-      commands: options.commands,
-      metadata: options.metadata,
-      gate: this.gate,
-      replies: this.replies,
-      fitted: (located, outcome) => this.fitted(located, outcome),
-    })
-    this.forwarded = new ForwardedCalls({
-      isLate: located => this.isLate(located),
-      onSlow: (shard, node) => {
-        this.busy.query(shard, node)
-        options.probe?.(node)
-      },
-      hasResponded: (shard, sinceMs) => this.busy.hasResponded(shard, sinceMs),
-      heldSinceMs: (shard, node) => this.busy.heldSinceMs(shard, node),
-      onBacklog: shard => this.busy.note(shard),
-      peers: options.peers,
-      clock,
-      timeoutMsMax: options.timeoutMsMax,
-      delays: options.host.delays,
-      leaderTerm,
-      isGone: options.isGone,
-      isPartitioned: shard => this.isPartitioned(shard),
-      leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
-    })
+    this.local = new ReplicaCalls(options, this)
+    this.forwarded = new ForwardedCalls(options, this)
   }
 
   /** Runs a command whose keys all live in one shard. */
@@ -394,7 +360,7 @@ export class ShardCalls {
   }
 
   /** Drops the reply of a client's read if there is no memory for it. Reads of records choose their size in advance. */
-  private fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome {
+  fitted(located: LocatedCall, outcome: CallOutcome): CallOutcome {
     const { command, call } = located
     if (command.access !== 'read' || outcome.status !== 'applied' || located.replyBytes > 0) return outcome
     // A read in a bundle has a small reply.
@@ -429,7 +395,7 @@ export class ShardCalls {
   }
 
   /** Whether the deadline passes within `afterMs`. If the shard is busy, the call gets a new one instead. */
-  private isLate(located: LocatedCall, afterMs = 0): boolean {
+  isLate(located: LocatedCall, afterMs = 0): boolean {
     const atMs = this.options.clock.now() + afterMs
     return atMs >= located.deadline && !this.renew(located, atMs)
   }
