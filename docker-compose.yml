@@ -22,6 +22,8 @@ x-node: &node
   security_opt: ['no-new-privileges:true']
 x-settings: &settings
   MEMORY: ${NODE_MEMORY:-1GiB}
+  # The host may sleep, or be off for months, so the nodes follow its clock at once.
+  CLOCK_JUMP_MAX: '0'
   # Docker Desktop can forward from 192.168.65.1 instead, and a Podman machine from 192.168.127.1.
   TRUSTED_NETWORKS: local-subnets,192.168.65.1,192.168.127.1
 

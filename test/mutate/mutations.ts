@@ -861,15 +861,16 @@ export const mutations: readonly Mutation[] = [
     reason:
       'Cluster time follows wall clock steps immediately: a one-minute jump of all clocks expires every TTL.',
     file: 'src/cluster/node/control/cluster-clock.ts',
-    find: 'if (nowMs - this.step.sinceMs < holdMs) return',
+    find: 'if (!isTrusted && nowMs - this.step.sinceMs < holdMs) return',
     replace: '',
   },
   {
-    name: 'step-caught-up-at-once',
-    reason: 'After a lasting step of all clocks, cluster time jumps instead of converging within an hour.',
+    name: 'step-caught-up-slowly',
+    reason:
+      'After a lasting step of all clocks, cluster time runs fast instead of jumping, and so does every new TTL.',
     file: 'src/cluster/node/control/cluster-clock.ts',
-    find: 'if (gap > chaseMsMax) this.origin = walls',
-    replace: 'if (gap > 0) this.origin = walls',
+    find: 'if (gap > stepMs) this.origin = walls',
+    replace: 'if (gap > stepMs) this.origin = origin + passedMs',
   },
   {
     name: 'start-by-own-clock',

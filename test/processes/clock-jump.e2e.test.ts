@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
-import { Cluster } from '../support/cluster-harness.ts'
+import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { logged } from './observe.ts'
 
 const yearMs = 365 * 86_400_000
@@ -26,6 +26,13 @@ it('a node that boots with its clock a year ahead expires nothing, unless the op
     }
     await run('SET', 'session', 'open', 'EX', '86400')
     await reboot(yearMs, /further ahead .* than clock_jump_max, so this node serves no data/)
+    const get = (path: string) => fetch(`http://${node.address}${path}`)
+    await eventually('the node says why it is not ready', 30_000, async () => {
+      const response = await get('/readyz')
+      return response.status === 503 && /the clocks are 365 days ahead/.test(await response.text())
+    })
+    const { verdict } = (await (await get('/status')).json()) as { verdict: { state: string } }
+    assert.equal(verdict.state, 'unavailable')
     await reboot(0, /"ready"/)
     assert.equal(await run('GET', 'session'), 'open')
     node.flags = [...node.flags, '--clock-jump-max', '0']

@@ -120,7 +120,7 @@ const slowness: ReadonlySet<FaultKind> = new Set([
  * Short enough that the cluster follows a step of all clocks within a run. As in production, a silent node's reading
  * expires sooner than that.
  */
-const quickClock = { holdMs: 6_000, catchUpMs: 20_000, freshMs: 3_000 }
+const quickClock = { holdMs: 6_000, freshMs: 3_000 }
 /** Short enough that sessions expire within a run, and long enough that no active writer is rejected. */
 const shortSessions = { sessionIdleMs: 10_000, sessionAheadMs: 2_000 }
 const areClocksRight = (faults: readonly Fault[]) => !faults.some(({ kind }) => timingFaults.has(kind))
@@ -195,6 +195,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   setPackedLimits(packedLimitsOf(seed))
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
+  // These clocks drift by up to 5%, so that it shows within a run.
+  if (faults.some(({ kind }) => kind === 'clock-drift')) clockLimits.slewRate = 0.1
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   // Simulated clusters have few shards.
   transactionLimits.checkedPiecesMin = 2

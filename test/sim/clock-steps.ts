@@ -1,17 +1,15 @@
 /**
  * Steps all wall clocks at once and checks the cluster's reaction (node/cluster-clock.ts). A step that is reverted
  * before it is accepted must leave no trace: no timestamp and no node's cluster time may be ahead of the true time. A
- * lasting step is followed no faster than documented.
+ * lasting step is followed no earlier than documented.
  */
 import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
 
 /** The maximum skew between correct clocks, including heartbeat delay and steering. */
 const slackMs = 750
-/** A node steers its clock about once per second. A delayed process steers later and makes up for the missed time. */
-const lateMs = 6_000
 
 export class ClockSteps {
-  private step: { readonly offMs: number; readonly atMs: number } | null = null
+  private step: { readonly offMs: number; readonly followedAtMs: number } | null = null
   private followedMs = 0
   /**
    * Whether machines remember the time across restarts. Otherwise it comes from running nodes or, without any, from
@@ -20,9 +18,9 @@ export class ClockSteps {
   isRemembered = false
 
   /** Offsets all clocks by `offMs` from now on. Zero corrects them, which a partitioned node learns only later. */
-  set(offMs: number, nowMs: number): void {
+  set(offMs: number, nowMs: number, holdMs = clockLimits.holdMs): void {
     this.followedMs = this.aheadMsMax(nowMs + clockLimits.freshMs)
-    this.step = offMs === 0 ? null : { offMs, atMs: nowMs }
+    this.step = offMs === 0 ? null : { offMs, followedAtMs: nowMs + holdMs }
   }
 
   /** The current offset of all wall clocks. */
@@ -32,12 +30,8 @@ export class ClockSteps {
 
   /** How far the steps so far allow the cluster time to be ahead of the true time. */
   aheadMsMax(nowMs: number): number {
-    const { holdMs, catchUpMs, stepMs } = clockLimits
-    if (this.step === null) return this.followedMs
-    const { offMs, atMs } = this.step
-    const sinceMs = nowMs - atMs - holdMs
-    if (offMs <= 0 || sinceMs < 0) return this.followedMs
-    return Math.max(this.followedMs, Math.min(offMs, (offMs * (sinceMs + lateMs)) / catchUpMs + stepMs))
+    const { step, followedMs } = this
+    return step === null || nowMs < step.followedAtMs ? followedMs : Math.max(followedMs, step.offMs)
   }
 
   /** Returns the violation if a node's cluster time must not be `aheadMs` ahead of the true time, or null. */

@@ -395,7 +395,7 @@ async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<
   return watched.error !== null || watched.end === 2 ? null : `the fetch confirms the end ${watched.end} of 2`
 }
 
-async function stepClocks({ cluster }: Scene): Promise<null> {
+async function stepClocks({ cluster }: Scene): Promise<string | null> {
   const { holdMs } = clockLimits
   const stepMs = 240_000
   await wait(cluster, 2 * clockLimits.settleMs)
@@ -406,7 +406,12 @@ async function stepClocks({ cluster }: Scene): Promise<null> {
   // It checks how far the cluster time has followed.
   cluster.census()
   clockLimits.holdMs = holdMs
-  return null
+  const lagging = cluster.machines.find(
+    ({ node, nodeId }) => (node?.clusterClock.offMs(nodeId) ?? 0) > clockLimits.stepMs,
+  )
+  return lagging === undefined
+    ? null
+    : `the time of ${lagging.nodeId} has not followed the clocks with one jump`
 }
 
 /** The case of fork.ts without load, which would often make the committed log the longer one too. */

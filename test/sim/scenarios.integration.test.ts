@@ -241,7 +241,7 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
   const hourMs = 3_600_000
   for (const [nodes, offMs] of [
     [3, 2 * hourMs],
-    [1, 2 * 365 * 24 * hourMs],
+    [3, 2 * 365 * 24 * hourMs],
     [3, -2 * hourMs],
   ] as const)
     it(`keeps keys with an hour to live and accepts writes: ${nodes} nodes, ${offMs / hourMs} h`, async () => {

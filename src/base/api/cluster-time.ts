@@ -44,12 +44,15 @@ export class ClusterTime {
     return this.last?.clusterMs === null
   }
 
-  /**
-   * Like `isUnsure`, for the sessions of a node, which no map refreshes. The cluster time follows a step of the wall
-   * clocks only later, and neither local clock shows when it does.
-   */
+  /** True if the cluster time was behind the local clock. Neither local clock shows when it jumps, and sessions then look expired. */
+  get mayJump(): boolean {
+    const { last } = this
+    return last !== null && last.wallMs - (last.clusterMs ?? last.wallMs) > apartMsMax
+  }
+
+  /** Like `isUnsure`, for the sessions of a node, which no map refreshes. */
   get isOutdated(): boolean {
-    return this.ageMs > (this.isGuess ? guessMs : outdatedMs) || this.isUnsure
+    return this.ageMs > (this.isGuess || this.mayJump ? guessMs : outdatedMs) || this.isUnsure
   }
 
   /** How long ago a node was queried. */

@@ -61,6 +61,8 @@ const sequencePauseMs = 20
  * A client that is in use refreshes its map more often than this, and so does not wait.
  */
 const timeAgeMsMax = 120_000
+/** The same while the time may jump. */
+const jumpCheckMs = 1_000
 /** How long a write waits for that. The old time is almost always right, so a silent node must not delay the write. */
 const timeWaitMsMax = 500
 
@@ -196,7 +198,8 @@ export class Engine {
   private nextSequence(isOwn = false): SequenceNumber | null {
     const { time } = this.sessions
     const sinceMs = performance.now() - this.timeRenewedMs
-    const isOld = time.isGuess ? sinceMs > this.guessPauseMs : Math.min(time.ageMs, sinceMs) > timeAgeMsMax
+    const ageMsMax = time.mayJump ? jumpCheckMs : timeAgeMsMax
+    const isOld = time.isGuess ? sinceMs > this.guessPauseMs : Math.min(time.ageMs, sinceMs) > ageMsMax
     if (!time.isUnsure && !isOld) return this.sessions.take(isOwn)
     this.timeRequest ??= (time.isUnsure ? this.nodes.refresh() : this.renewTime()).then(() => {
       this.timeRequest = null

@@ -23,6 +23,7 @@ import { MovePace } from './control/move-pace.ts'
 import { NodeTable } from './control/node-table.ts'
 import { ProcessGuard } from './control/process-guard.ts'
 import { Reachability } from './control/reachability.ts'
+import { isOneMachine } from './control/rebalancer.ts'
 import { SizeSurvey } from './control/size-survey.ts'
 import { ClusterView } from './control/status.ts'
 import { Verifier } from './control/verifier.ts'
@@ -124,6 +125,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     stampedMs: () => later().host.stampedMs,
     jumpMsMax: options.clockJumpMsMax,
     hasOthers: () => nodes.others.length > 0,
+    isOneMachine: () => isOneMachine(later().controller.metadata),
     ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
   })
   const eventLog = new EventLog({

@@ -70,7 +70,8 @@ export function createNode(options: NodeOptions): Node {
 function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const { phase, ticker, controller, router, scripts, slowLog, host, heartbeats, copies, view } = parts
   const fromPeers = peerCommands(router, parts.channels, parts.archives)
-  const isHealthy = () => phase.isReady && !host.isDiskHung && !host.recovery.isReplaying
+  const isHealthy = () =>
+    phase.isReady && !host.isDiskHung && !host.recovery.isReplaying && !parts.clusterClock.isTooFarAhead
   /** Runs the call if it is one that the router cannot run by itself, and returns null otherwise. */
   const runAboveRouter = (call: Call): Promise<CallResult> | null => {
     const command = thisRelease.commands.get(call.command)
@@ -125,12 +126,15 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       await host.snapshotter.snapshotOf(snapshot).load?.(part, position, length)
       return host.snapshotter.read(snapshot, part, position, length)
     },
-    status: () =>
-      extended(view.status(), {
+    status() {
+      // Sessions start with this time.
+      parts.clusterClock.checkForStep()
+      return extended(view.status(), {
         timeMs: parts.clusterClock.timeMs,
         archives: parts.archives.status(),
         databasePressure: parts.databases.pressure(),
-      }),
+      })
+    },
     stats: () => statsOf(parts),
     checkStop: nodeId => parts.stopCheck.check(nodeId),
     passwordUse: () => passwordUse(parts.options, parts.nodes),

@@ -390,7 +390,7 @@ export const table = {
     'clock_jump_max',
     duration('1h', '87600h', 'no limit'),
     30 * 86_400_000,
-    'How far the clocks may be ahead of the last time that the cluster knew. Beyond that, they would expire data if they are wrong, so a starting cluster serves no data and a running one keeps its own time.',
+    'How far the clocks may be ahead of the last time that the cluster knew. Beyond that, they would expire data if they are wrong, so a starting cluster serves no data and a running one keeps its own time. With 0, nodes on several machines also follow a forward jump at once instead of after ten minutes.',
   ),
   featureLevelMax: setting(
     'feature_level_max',

@@ -4,6 +4,7 @@
  * must not take all nodes out of service at once. One whose credentials the others reject is not ready.
  */
 import { missingVoters } from '../../base/api/cluster-readiness.ts'
+import { clockJump } from '../../base/api/health/clocks.ts'
 import { stopText } from '../../base/api/health/lag.ts'
 import { isLoopback } from '../../base/net/networks.ts'
 import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
@@ -35,14 +36,19 @@ export function checkRoutes({
     return { name: 'voters', reason }
   }
   const checks = async () => {
-    const { clusterId, nodes, meta } = service.status()
+    const status = service.status()
+    const { clusterId, nodes, meta } = status
+    const jump = status.timeMs === 0 ? clockJump(statusMessage(status)) : null
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
     const peers = nodes.filter(each => each !== own && each.state !== 'left').map(({ address }) => address)
     // When two halves reject each other, the meta shard's leader is in the one that still works.
     const isRejected = meta?.leader !== service.nodeId && (await isLockedOut?.(peers)) === true
     return [
       { name: 'joined', reason: clusterId === '' ? 'it has not joined a cluster yet' : null },
-      { name: 'serving', reason: service.isHealthy() ? null : 'it is starting, stopping or busy' },
+      {
+        name: 'serving',
+        reason: service.isHealthy() ? null : (jump?.message ?? 'it is starting, stopping or busy'),
+      },
       { name: 'member', reason: own?.state === 'left' ? 'it has left the cluster' : null },
       ...(isRejected
         ? [{ name: 'credentials', reason: 'its peers reject its peer secret or certificate' }]

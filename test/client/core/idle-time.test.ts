@@ -30,12 +30,12 @@ async function start(t: TestContext) {
 }
 
 describe('a client that has been idle', () => {
-  it('writes after the cluster time has caught up', async t => {
+  it('writes soon after the cluster time has jumped', async t => {
     const { fakes, time } = await start(t)
     const client = await fakes.connect({ timeout: 1_000 })
     t.after(() => client.destroy())
     await client.set('a', '1')
-    time.passedMs = 2 * hourMs
+    time.passedMs = 1_500
     time.behindMs = 0
     await client.set('a', '2')
   })

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { silentLogger } from '../../../src/base/lib/logger.ts'
-import { ClusterClock } from '../../../src/cluster/node/control/cluster-clock.ts'
+import { ClusterClock, clockLimits } from '../../../src/cluster/node/control/cluster-clock.ts'
 import { startHttp } from '../http/harness.ts'
 
 const hourMs = 3_600_000
@@ -33,6 +33,7 @@ describe('the sessions that a node uses for its clients', () => {
         log: silentLogger,
         stampedMs: () => 0,
         hasOthers: () => false,
+        isOneMachine: () => false,
       })
       cluster.nowMs(['node1'])
 
@@ -51,10 +52,12 @@ describe('the sessions that a node uses for its clients', () => {
       const port = protocol === 'Redis' ? h.port : await h.server.listen('127.0.0.1', 0, 'loggerhead-write')
       assert.equal(await responseTo(port, line), expected)
 
-      // The monotonic clock has stood still, and the cluster time takes 70 minutes to catch up.
+      // The monotonic clock has stood still, and the cluster time jumps after ten minutes.
       sleptMs = 8 * hourMs
       assert.equal(await responseTo(port, line), expected)
-      for (; passedMs < 2 * hourMs; passedMs += ClusterClock.tickMs) cluster.tick()
+      for (; passedMs < clockLimits.holdMs - 2_000; passedMs += ClusterClock.tickMs) cluster.tick()
+      assert.equal(await responseTo(port, line), expected)
+      for (; passedMs < clockLimits.holdMs + 7_000; passedMs += ClusterClock.tickMs) cluster.tick()
       assert.ok(Math.abs(cluster.timeMs - Date.now()) < 5_000)
       assert.equal(await responseTo(port, line), expected)
     })

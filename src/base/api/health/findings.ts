@@ -12,6 +12,7 @@ import { missingVoters } from '../cluster-readiness.ts'
 import { shardCountMax } from '../slot.ts'
 import { archiveLagMsMax } from './archives.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
+import { clockJump } from './clocks.ts'
 import { lagByNode } from './lag.ts'
 import { rewindFinding } from './rewinds.ts'
 
@@ -504,6 +505,8 @@ function rebalancing({ rebalance }: StatusResponse): Finding[] {
 }
 
 function clocks(status: StatusResponse): Finding[] {
+  const jump = clockJump(status)
+  if (jump !== null) return [jump]
   return liveNodes(status).flatMap(({ nodeId, clockOffsetS = 0 }): Finding[] => {
     if (Math.abs(clockOffsetS) <= clockOffsetSecondsMax) return []
     return [

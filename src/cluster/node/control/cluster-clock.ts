@@ -4,15 +4,14 @@ import type { ClockMemory } from './ports.ts'
 /**
  * The cluster time. Leaders timestamp entries with it, so it governs expiry, retention and sessions.
  *
- * It runs on the node's monotonic clock and is steered toward the median of all nodes' wall clocks. A wall clock can
- * step, on one machine or on all at once, and data that a forward step expires is lost permanently. The cluster time
- * therefore follows a step only after the step has persisted:
+ * It runs on the node's monotonic clock and is steered toward the median of all nodes' wall clocks. Its speed is always right within
+ * `slewRate`, or every duration would be wrong for as long as it catches up. So it follows a step of the wall clocks like this:
  *
- *   wall clocks are   the cluster time
- *   within 5 s        runs 10 % faster or slower until it matches
- *   further ahead     waits 10 min, then catches up within an hour, or at once if the step exceeds a day
- *   further behind    waits 10 min, then runs at half speed, because timestamps cannot be taken back. If the step
- *                     exceeds a day, it stays ahead: years at half speed would double every TTL
+ *   forward    with one jump, which shortens only the durations that are running then
+ *   backward   only by slewing, because timestamps cannot be taken back
+ *
+ * Data that a wrong step expires is lost permanently, so a step must first persist for `holdMs`. But the usual step on a single machine
+ * is that of a virtual machine whose host has slept. There the time jumps at once, before any new duration starts.
  *
  * A starting node takes the time from the running nodes, whatever its own clock shows. Wall clocks decide only when no
  * node is running, and the result is never earlier than the latest timestamp in the node's logs.
@@ -25,10 +24,8 @@ export const clockLimits = {
   stepMs: 5_000,
   /** How long a step must persist before it is followed. */
   holdMs: 600_000,
-  /** How long it then takes to catch up with a forward step. */
-  catchUpMs: 3_600_000,
-  /** A larger step is followed at once, because catching up would expire sessions faster than clients can use them. */
-  chaseMsMax: 86_400_000,
+  /** How much faster or slower the time runs while it differs from the wall clocks. Quartz drifts a hundred times less. */
+  slewRate: 0.01,
   /** How long a node's last reading stays valid. The clock of a silent node may have been set since. */
   freshMs: 120_000,
   /** How long the time may still jump after a cluster starts, while the clocks become known one by one. */
@@ -39,15 +36,18 @@ export const clockLimits = {
 const ownClockToleranceMs = 500
 /** How long a resumed process ignores heartbeats. The old ones in its sockets would set its time back. */
 const resumeGraceMs = 3_000
-const ticksBetweenReports = 60
+/** How often calls may steer the time while the node's wall clock is ahead of it. */
+const earlyTickMs = 10
+const reportPauseMs = 60_000
 
 export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log'> {
   /** The latest timestamp in this node's logs, in ms since 1970, or 0 if there is none. */
   readonly stampedMs: () => number
   /** Whether this node knows of other members, running or not. */
   readonly hasOthers: () => boolean
+  readonly isOneMachine: () => boolean
   readonly memory?: ClockMemory
-  /** The largest step forward that is followed. 0 or absent: any. */
+  /** The largest step forward that is followed. Absent: any. 0: any, and at once. */
   readonly jumpMsMax?: number | undefined
 }
 
@@ -72,11 +72,11 @@ export class ClusterClock {
   private tickedAtMs: number
   private steersFromMs = 0
   /** The current step of the wall clocks: when it started, and their value when the monotonic clock reads 0. */
-  private step: { readonly sinceMs: number; walls: number; speed: number } | null = null
+  private step: { readonly sinceMs: number; walls: number } | null = null
   private wasOff = false
-  /** The jump that is being rejected, or 0. */
-  private rejectedMs = 0
-  private rejectedTicks = 0
+  /** While the wall clocks are too far ahead for the time to start: the last known time, in the form of `origin`. */
+  private lastOrigin: number | null = null
+  private reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: ClusterClockOptions) {
     this.options = options
@@ -103,8 +103,8 @@ export class ClusterClock {
    * Otherwise a node that has just started would timestamp entries by its own clock, however wrong it is.
    */
   nowMs(voters: readonly string[]): number {
+    const nowMs = this.options.clock.now()
     if (this.origin === null) {
-      const nowMs = this.options.clock.now()
       // An old reading does not count, because `initialize` would ignore it and follow this node's clock alone.
       const known = voters.filter(
         node => node === this.options.nodeId || isFresh(this.readings.get(node), nowMs),
@@ -115,8 +115,21 @@ export class ClusterClock {
       const isEarly = nowMs < this.firstNeededAtMs + clockLimits.settleMs
       if (isEarly && this.readings.size === 0 && this.options.hasOthers()) return Number.NaN
       this.initialize()
-    }
-    return this.options.clock.now() + (this.origin ?? Number.NaN)
+    } else this.checkForStep(nowMs)
+    return nowMs + (this.origin ?? Number.NaN)
+  }
+
+  /** Steers the time early if the wall clock is ahead. What started between a step and the next tick would be cut short by the jump. */
+  checkForStep(nowMs = this.options.clock.now()): void {
+    const passedMs = nowMs - this.tickedAtMs
+    // A process that has just resumed does not steer yet.
+    if (this.origin === null || passedMs < earlyTickMs || passedMs > clockLimits.stepMs) return
+    if (this.options.clock.wall() - nowMs - this.origin > clockLimits.stepMs) this.tick()
+  }
+
+  /** Whether the node has no time, and so serves no data, because the wall clocks are further ahead than `jumpMsMax`. */
+  get isTooFarAhead(): boolean {
+    return this.origin === null && this.lastOrigin !== null
   }
 
   /** The cluster time in ms since 1970, or 0 if it is not known. */
@@ -129,10 +142,11 @@ export class ClusterClock {
     return this.options.clock.now() < this.settledAtMs ? 0 : this.timeMs
   }
 
-  /** How far a node's wall clock is ahead of the cluster time, or 0 if either is unknown. */
+  /** How far a node's wall clock is ahead of the cluster time, or of the last one if `isTooFarAhead`. 0 if either is unknown. */
   offMs(node: string): number {
     const wall = node === this.options.nodeId ? this.ownWall : this.readings.get(node)?.wall
-    return wall === undefined || this.origin === null ? 0 : wall - this.origin
+    const origin = this.origin ?? this.lastOrigin
+    return wall === undefined || origin === null ? 0 : wall - origin
   }
 
   private get ownWall(): number {
@@ -151,15 +165,18 @@ export class ClusterClock {
     }
   }
 
-  /** Steers the time. Call it once per `tickMs`. */
+  /** Steers the time. Call it at least once per `tickMs`. */
   tick(): void {
     const nowMs = this.options.clock.now()
     const passedMs = nowMs - this.tickedAtMs
     this.tickedAtMs = nowMs
     if (passedMs > clockLimits.stepMs) this.steersFromMs = nowMs + resumeGraceMs
-    this.reportRejection()
     if (this.origin === null) {
-      if (this.running(nowMs).length === 0) return
+      if (this.running(nowMs).length === 0) {
+        // This only updates `isTooFarAhead`, which must not depend on calls: a node that is not ready gets none.
+        this.fromWallClocks(nowMs)
+        return
+      }
       this.initialize()
     }
     const sleptMs = (this.options.memory?.load() ?? 0) - nowMs - this.origin!
@@ -182,7 +199,7 @@ export class ClusterClock {
   }
 
   private steer(origin: number, nowMs: number, passedMs: number): void {
-    const { stepMs, holdMs, catchUpMs, chaseMsMax } = clockLimits
+    const { stepMs, holdMs, slewRate } = clockLimits
     const walls = this.preferOwn(median([this.ownWall, ...this.walls(nowMs)], origin))
     // A node whose time is closer to the wall clocks has already followed their step, or this node was suspended.
     const ahead = this.running(nowMs).find(each => Math.abs(walls - each) < Math.abs(walls - origin) - stepMs)
@@ -191,22 +208,18 @@ export class ClusterClock {
       return
     }
     const gap = walls - origin
-    if (Math.abs(gap) <= stepMs) {
-      this.step = null
-      this.origin = origin + Math.sign(gap) * Math.min(Math.abs(gap), passedMs / 10)
-      return
+    if (Math.abs(gap) <= stepMs) this.step = null
+    else {
+      // A second step restarts the waiting period.
+      if (this.step === null || Math.abs(walls - this.step.walls) > stepMs)
+        this.step = { sinceMs: nowMs, walls }
+      this.step.walls = walls
+      if (this.rejects(gap, 'the cluster time does not follow them')) return
+      const isTrusted = this.options.jumpMsMax === 0 || this.options.isOneMachine()
+      if (!isTrusted && nowMs - this.step.sinceMs < holdMs) return
     }
-    // A second step restarts the waiting period.
-    if (this.step === null || Math.abs(walls - this.step.walls) > stepMs)
-      this.step = { sinceMs: nowMs, walls, speed: 0 }
-    this.step.walls = walls
-    if (this.rejects(gap)) return
-    if (nowMs - this.step.sinceMs < holdMs) return
-    if (gap > chaseMsMax) this.origin = walls
-    else if (gap > 0) {
-      this.step.speed = Math.max(this.step.speed, gap / catchUpMs, 0.1)
-      this.origin = origin + Math.min(gap, passedMs * this.step.speed)
-    } else if (gap > -chaseMsMax) this.origin = origin - Math.min(-gap, passedMs / 2)
+    if (gap > stepMs) this.origin = walls
+    else this.origin = origin + Math.sign(gap) * Math.min(Math.abs(gap), passedMs * slewRate)
   }
 
   /**
@@ -217,29 +230,26 @@ export class ClusterClock {
     const stampedMs = this.options.stampedMs()
     const stamped = stampedMs - nowMs
     const possible = [this.ownWall, ...this.walls(nowMs)].filter(wall => wall > stamped - clockLimits.stepMs)
+    this.lastOrigin = null
     if (possible.length === 0) return stamped
     const origin = Math.max(stamped, this.preferOwn(median(possible, Number.NEGATIVE_INFINITY)))
     // An idle cluster writes no timestamps, and a new one has none.
     const knownMs = Math.max(stampedMs, this.options.memory?.lastMs ?? 0)
-    return knownMs > 0 && this.rejects(nowMs + origin - knownMs) ? null : origin
+    if (knownMs === 0 || !this.rejects(nowMs + origin - knownMs, 'this node serves no data')) return origin
+    this.lastOrigin = knownMs - nowMs
+    return null
   }
 
-  private rejects(jumpMs: number): boolean {
-    const { jumpMsMax = 0 } = this.options
-    const isTooFar = jumpMsMax > 0 && jumpMs > jumpMsMax
-    if (isTooFar) this.rejectedMs = jumpMs
-    return isTooFar
-  }
-
-  private reportRejection(): void {
-    const { rejectedMs, origin } = this
-    this.rejectedMs = 0
-    if (rejectedMs === 0 || this.rejectedTicks++ % ticksBetweenReports !== 0) return
-    const effect = origin === null ? 'this node serves no data' : 'the cluster time does not follow them'
-    this.options.log.error(
+  private rejects(jumpMs: number, effect: string): boolean {
+    const { jumpMsMax = 0, clock, log } = this.options
+    if (jumpMsMax === 0 || jumpMs <= jumpMsMax) return false
+    if (clock.now() < this.reportedAtMs + reportPauseMs) return true
+    this.reportedAtMs = clock.now()
+    log.error(
       `the clocks are further ahead of the last known time than clock_jump_max, so ${effect}; correct them, or if they are right, restart the nodes with --clock-jump-max 0`,
-      { aheadDays: Math.floor(rejectedMs / 86_400_000) },
+      { aheadDays: Math.floor(jumpMs / 86_400_000) },
     )
+    return true
   }
 
   private walls(nowMs: number): number[] {

@@ -253,6 +253,8 @@ export class DevCluster {
     // Any former cluster of this node consists of its seeds, so it need not listen for another.
     if (isBootstrap) args.push('--bootstrap', '--bootstrap-wait', '0')
     const env: Record<string, string | undefined> = { ...this.options.env }
+    // A development cluster may be off for months.
+    env.CLOCK_JUMP_MAX ||= '0'
     // An empty variable counts as unset and overrides .env.
     for (const name of ownVariables) env[name] = ''
     const child = new ManagedProcess({ command: [...this.options.program, ...args], env, isSupervised: true })

@@ -173,6 +173,12 @@ describe('the verdict', () => {
     assert.match(inZones('', '', 'a').join(), /^healthy,the nodes without a zone hold a majority/)
   })
 
+  it('is unavailable while a starting cluster rejects a jump of its clocks', () => {
+    const { state, findings } = verdict([{ clockOffsetS: 35 * 86_400 }], [], { timeMs: 0n })
+    assert.deepEqual([state, findings[0]!.code], ['unavailable', 'clock_jump'])
+    assert.match(findings[0]!.message, /^the clocks are 35 days ahead/)
+  })
+
   it('is degraded when a node is down, and says what to do', () => {
     for (const down of [{ state: 'dead' }, { state: 'suspect' }, { unreachable: true }]) {
       const { brief, summary, findings } = verdict([{}, down])

@@ -25,7 +25,8 @@ class Machines {
   /** The latest timestamp in the log that all nodes share. */
   stampedMs = 0
   /** For the nodes that start from now on. */
-  jumpMsMax = 0
+  jumpMsMax: number | undefined
+  isOneMachine = false
   readonly errors: string[] = []
   readonly all: Machine[]
 
@@ -57,6 +58,7 @@ class Machines {
       log,
       stampedMs: () => this.stampedMs,
       hasOthers,
+      isOneMachine: () => this.isOneMachine,
       jumpMsMax: this.jumpMsMax,
     }
     return new ClusterClock({ ...facts, ...(memory === undefined ? {} : { memory }) })
@@ -115,26 +117,52 @@ describe('the cluster time', () => {
         assert.equal(machines.aheadMs(), 0)
       })
 
-  it('catches up with clocks that stay ahead, starting after ten minutes and within an hour', () => {
-    const machines = running()
-    machines.set(2 * hourMs)
-    machines.pass(10 * minuteMs)
-    near(machines.aheadMs(), 0, 10_000)
-    machines.pass(30 * minuteMs)
-    near(machines.aheadMs(), hourMs, 5 * minuteMs)
-    machines.pass(31 * minuteMs)
-    near(machines.aheadMs(), 2 * hourMs, 1)
+  for (const nodes of [1, 3])
+    for (const stepMs of [4_000, -4_000, 6_000, -6_000, 14 * hourMs, -hourMs, yearMs, -yearMs])
+      it(`of ${nodes} on one machine measures every duration that starts after a step of ${stepMs} ms`, () => {
+        const machines = running(Array.from({ length: nodes }, () => 0))
+        machines.isOneMachine = true
+        machines.set(stepMs)
+        machines.passedMs += 100
+        machines.greet()
+        let lastMs = machines.aheadMs()
+        for (let i = 0; i < 70; i++) {
+          machines.pass(minuteMs)
+          near(machines.aheadMs(), lastMs, 0.0101 * minuteMs)
+          lastMs = machines.aheadMs()
+        }
+        if (stepMs > -hourMs) near(lastMs, stepMs, 1)
+      })
+
+  it('follows a step at once on several machines if the limit is lifted', () => {
+    const machines = new Machines([0, 0, 0])
+    machines.jumpMsMax = 0
+    for (let i = 0; i < 3; i++) machines.restart(i)
+    machines.greet()
+    machines.aheadMs()
+    machines.pass(minuteMs)
+    machines.set(14 * hourMs)
+    machines.pass(1_000)
+    assert.equal(machines.aheadMs(), 14 * hourMs)
   })
 
-  it('jumps after ten minutes if the step is more than a day', () => {
+  it('does not follow one clock of three, even on one machine', () => {
     const machines = running()
-    machines.set(yearMs)
+    machines.isOneMachine = true
+    machines.all[0]!.offMs = hourMs
+    machines.pass(hourMs)
+    assert.equal(machines.aheadMs(), 0)
+  })
+
+  it('jumps after ten minutes if the clocks stay ahead', () => {
+    const machines = running()
+    machines.set(hourMs)
     machines.pass(9 * minuteMs)
     assert.equal(machines.aheadMs(), 0)
     machines.pass(2 * minuteMs)
     assert.deepEqual(
       [0, 1, 2].map(i => machines.aheadMs(i)),
-      [yearMs, yearMs, yearMs],
+      [hourMs, hourMs, hourMs],
     )
   })
 
@@ -157,24 +185,13 @@ describe('the cluster time', () => {
     assert.equal(machines.aheadMs(), 0)
   })
 
-  it('runs at half speed while clocks that were set back are behind it, and never decreases', () => {
+  it('approaches clocks that were set back by running 1% slower', () => {
     const machines = running()
-    machines.set(-hourMs)
-    let lastMs = machines.trueMs + machines.aheadMs()
-    for (let i = 0; i < 131; i++) {
-      machines.pass(minuteMs)
-      const nowMs = machines.trueMs + machines.aheadMs()
-      assert.ok(nowMs >= lastMs + minuteMs / 2 - 1_000)
-      lastMs = nowMs
-    }
-    near(machines.aheadMs(), -hourMs, 1)
-  })
-
-  it('keeps its speed if clocks were set back by more than a day', () => {
-    const machines = running()
-    machines.set(-yearMs)
-    machines.pass(3 * hourMs)
-    assert.equal(machines.aheadMs(), 0)
+    machines.set(-minuteMs)
+    machines.pass(60 * minuteMs)
+    near(machines.aheadMs(), -minuteMs / 2, 100)
+    machines.pass(51 * minuteMs)
+    near(machines.aheadMs(), -minuteMs, 1)
   })
 
   it('follows the median from the start, whatever one clock of three shows', () => {
@@ -260,13 +277,17 @@ describe('the cluster time', () => {
 
   it('is unknown while all clocks are too far ahead at a start, and known once they are corrected', () => {
     const machines = rebooted(yearMs, minuteMs)
+    machines.pass(0)
+    assert.equal(machines.all[0]!.clock.offMs('node1'), yearMs + minuteMs)
     for (let i = 0; i < 3; i++) {
+      assert.ok(machines.all[i]!.clock.isTooFarAhead, 'even before the first call')
       assert.ok(Number.isNaN(machines.aheadMs(i)))
       machines.pass(hourMs)
     }
     assert.match(machines.errors[0]!, /serves no data.*--clock-jump-max 0/)
     machines.set(0)
     machines.pass(1_000)
+    assert.equal(machines.all[0]!.clock.isTooFarAhead, false)
     assert.deepEqual([machines.aheadMs(0), machines.aheadMs(1)], [0, 0])
   })
 
@@ -279,6 +300,7 @@ describe('the cluster time', () => {
     const machines = rebooted(0, minuteMs)
     machines.aheadMs()
     machines.pass(minuteMs)
+    machines.isOneMachine = true
     machines.set(yearMs)
     machines.pass(hourMs)
     near(machines.aheadMs(), 0, 1)
