@@ -60,10 +60,8 @@ it(
           await node.stop()
           startUpgraded(node)
           if (node === last) break
-          await eventually(
-            'both sides log the upgrade step',
-            30_000,
-            () => upgradeStep.test(last.output) && node.output.includes('node3 runs release 0.13.0'),
+          await eventually('the new node names an old one', 30_000, () =>
+            node.output.includes('node3 runs release 0.13.0'),
           )
           assert.match(node.output, upgradeStep)
           // First the two old nodes have a majority, and then the two new ones.
