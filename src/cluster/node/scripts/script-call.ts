@@ -7,7 +7,7 @@ import type { Command, CommandTable, Reply } from '../../../core/commands/comman
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { retryRequestIn } from '../../../core/commands/scripts/outcome.ts'
 import { type Evaluation, evaluationOf, isEvaluation } from '../../../core/commands/scripts/scripts.ts'
-import { atomicReply, repliesOf } from '../../../core/commands/server/atomic.ts'
+import { atomicReply, type ParsedOperation, repliesOf } from '../../../core/commands/server/atomic.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import { committedIn, unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
 import type { Call } from '../ports.ts'
@@ -33,17 +33,21 @@ export class ScriptCall {
   readonly isGuarded: boolean
 
   /** Throws what `parseCall` throws. */
-  constructor(call: Call, command: Command, operations: readonly Operation[] | null, table: CommandTable) {
+  constructor(
+    call: Call,
+    command: Command,
+    operations: readonly ParsedOperation[] | null,
+    table: CommandTable,
+  ) {
     this.call = call
     this.transaction = operations === null ? null : command
     const keys: Bytes[] = []
-    this.statements = (operations ?? [{ command: command.name, args: call.args }]).map(
-      ({ command: name, args }) => {
-        const { command, keys: own } = parseSpanningCall(name, args, table, false, call.database)
-        for (const key of own) keys.push(key)
-        return { command: name, args, script: isEvaluation(command) ? evaluationOf(command, args) : null }
-      },
-    )
+    const all: readonly ParsedOperation[] = operations ?? [{ command: command.name, args: call.args }]
+    this.statements = all.map(({ command: name, args, parsed }) => {
+      const { command, keys: own } = parsed ?? parseSpanningCall(name, args, table, false, call.database)
+      for (const key of own) keys.push(key)
+      return { command: name, args, script: isEvaluation(command) ? evaluationOf(command, args) : null }
+    })
     this.scripts = this.statements.flatMap(({ script }) => script ?? [])
     this.keys = keys
     this.isGuarded = this.statements.some(statement => table.get(statement.command)?.isGuard === true)

@@ -116,7 +116,11 @@ export class Scripts {
     const command = commands.get(call.command) ?? commands.get(call.command.toUpperCase())
     if (command === undefined || !mayInvolveScripts(command)) return null
     try {
-      const operations = call.args.length === 0 ? null : (command.operations?.(call.args) ?? null)
+      const statements = call.parsed?.statements
+      if (statements?.some(each => isEvaluation(each.command)) === false) return null
+      const operations =
+        statements?.map(parsed => ({ command: parsed.command.name, args: parsed.args, parsed })) ??
+        (call.args.length === 0 ? null : (command.operations?.(call.args) ?? null))
       const called = operations?.map(each => commands.get(each.command)) ?? [command]
       const internal = called.find(each => each?.isRouted === true)
       if (internal !== undefined) throw new RoundhouseError('UNKNOWN_COMMAND', { command: internal.name })

@@ -1,9 +1,9 @@
 /** Runs calls of one connection as one transaction across shards, in which each succeeds or fails by itself, as in EXEC. */
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
 import { hasCode } from '../../../base/errors.ts'
-import { type ParsedOperation, parsedAtomicArgs, replyAt } from '../../../core/commands/server/atomic.ts'
+import { replyAt } from '../../../core/commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
-import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
+import { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { isWriting } from '../../../core/commands/transactions/piece.ts'
 import {
   type BatchForm,
@@ -50,10 +50,13 @@ export async function runBatch(
   // Only calls with scripts have it, and they all come from one user.
   const access = calls.findLast(({ call }) => call.access !== undefined)?.call.access
   const onRead = calls.findLast(({ call }) => call.onRead !== undefined)?.call.onRead
+  const statements = calls.flatMap(({ parsed }) => parsed.statements)
+  const key = [statements[0]!.keys[0]!]
   try {
     const { reply } = await execute(host, {
       command: exec.name,
-      args: parsedAtomicArgs(calls[0]!.parsed.statements[0]!.keys[0]!, operationsOf(calls)),
+      args: key,
+      parsed: new ResolvedCall(exec, key, key, statements),
       session: sequence && {
         id: sequence.id,
         sequence: sequence.sequence,
@@ -104,14 +107,6 @@ function stepsOf(calls: readonly BatchedCall[]): number[] | undefined {
     for (const _ of parsed.statements) steps.push(step)
   }
   return steps
-}
-
-function operationsOf(calls: readonly BatchedCall[]): ParsedOperation[] {
-  const operations: ParsedOperation[] = []
-  for (const call of calls)
-    for (const parsed of call.parsed.statements)
-      operations.push({ command: parsed.command.name, args: parsed.args, parsed })
-  return operations
 }
 
 /** A participant applies its piece after the reply, so no revision is known. */

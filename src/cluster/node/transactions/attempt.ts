@@ -273,7 +273,10 @@ export class Attempt {
     const { hasSession, needsReplies } = facts
     for (this.state = first; isPending(this.state); ) {
       const outcomes = await this.outcomesOf(send(this.state))
-      const hasTime = this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
+      // A withdrawal takes one round at a shard that has just responded, and spares the client an unknown outcome.
+      const mayWithdraw = this.state.name === 'completing' && this.mayBeWithdrawn && this.responsive.size > 0
+      const hasTime =
+        mayWithdraw || this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
       const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
       const isParallel = this.state.name === 'completing'
       const isCommitPoint = (isParallel || this.state.name === 'committing') && finish === 'commit'

@@ -74,7 +74,7 @@ export interface Facts {
   readonly hasSession: boolean
   /** The result includes replies that only COMMIT returns. */
   readonly needsReplies: boolean
-  /** Enough time remains for another attempt. */
+  /** Enough time remains to find the outcome. */
   readonly hasTime: boolean
 }
 

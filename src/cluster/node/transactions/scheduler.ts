@@ -7,6 +7,7 @@
  */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { RecentMinimum } from '../../../base/lib/recent-minimum.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import { type BatchReport, newBatchReport } from '../ports.ts'
@@ -17,7 +18,6 @@ import { type Job, runJobs } from './jobs.ts'
 import { nodeWideKind, TransactionQueue } from './queue.ts'
 import type { Resolver } from './resolver.ts'
 import { isOutage, type Steps } from './steps.ts'
-import { negligibleWaitMs } from './width.ts'
 
 /** A transaction fails if it meets a slow shard again after this many waits. */
 const stallsMax = 3
@@ -25,6 +25,9 @@ const stallsMax = 3
 const patience = { factor: 4, leastMs: 100 } as const
 /** The weight of the latest commit in their usual duration. */
 const smoothing = 1 / 4
+
+/** One more node-wide commit runs at a time for each such wait. */
+const waitMsPerCommit = 10
 
 /** A job that is parked, and the shards that it still waits for. */
 interface Parked {
@@ -42,15 +45,17 @@ export class Scheduler {
     run: jobs => this.run(jobs).catch(error => failAll(jobs, error)),
     noteProgress: job => this.renew(job),
     // Behind a slow disk or link, one commit at a time would leave the thread idle.
-    nodeWideMax: () => 1 + Math.floor(this.options.host.delays.shortestWaitMs / negligibleWaitMs),
+    nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
   })
-  /** The jobs of running commits that may reach their deadline before the commit ends. */
+  /** The jobs of running commits whose short timeout may end before the commit does. */
   private readonly sharing = new Set<Job>()
   private readonly parked = new Set<Parked>()
   /** The batches that need a key which has been locked for longer than their patience. */
   private readonly lockedOut = new Set<Job>()
   private readonly slowShards = new Set<number>()
   private usualCommitMs = 0
+  /** What a write waits for the disk and the network. The period is long, because a saturated node measures its own queues. */
+  private readonly idleWaitMs = new RecentMinimum(600_000)
 
   constructor(coordinator: Coordinator, steps: Steps, resolver: Scheduler['resolver']) {
     this.coordinator = coordinator
@@ -101,6 +106,8 @@ export class Scheduler {
       else this.enqueue(job)
     }
     const nowMs = this.options.clock.now()
+    const { shortestWaitMs } = this.options.host.delays
+    if (shortestWaitMs > 0) this.idleWaitMs.note(shortestWaitMs, nowMs)
     for (const each of this.parked) {
       // As for a write in one shard, only a caller with a short timeout does not wait for as long as the shard is busy.
       if (this.isPatient(each.job) && each.job.call.signal?.aborted !== true) continue
@@ -160,7 +167,7 @@ export class Scheduler {
     // The commit takes the deadline and the session of its most patient job. An earlier deadline would fail the others
     // with it, and the session of a call that has returned may be acknowledged while the commit still needs it.
     const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
-    for (const job of jobs) if (job !== owner) this.sharing.add(job)
+    for (const job of jobs) if (job !== owner && !this.isPatient(job)) this.sharing.add(job)
     const isNodeWide = jobs.length > 1 && owner.commitKind === nodeWideKind
     const own = owner.call.batch
     const batch = own && jobs.length > 1 ? newBatchReport(own) : own

@@ -400,8 +400,10 @@ export function retriedSessionOf({ session, isSessionOwn }: Call): Session | nul
   return isSessionOwn === true ? null : session
 }
 
-function sizeOf(statements: readonly Statement[], { args }: Call): Pick<Queued, 'operations' | 'bytes'> {
-  return { operations: statements.length, bytes: args.reduce((sum, { length }) => sum + length, 0) }
+function sizeOf(statements: readonly Statement[], call: Call): Pick<Queued, 'operations' | 'bytes'> {
+  let bytes = 0
+  for (const { args } of call.parsed?.statements ?? [call]) for (const { length } of args) bytes += length
+  return { operations: statements.length, bytes }
 }
 
 function orThrow(reply: Reply): Reply {

@@ -13,7 +13,7 @@ export function argumentsOf(pieces: readonly { readonly piece: Piece }[]): numbe
 
 /** A thread handles about this many arguments while one round of pieces waits a millisecond for the disk or the network. */
 const argumentsPerWaitMs = 400
-export const negligibleWaitMs = 2
+const negligibleWaitMs = 2
 const waitMsMax = 80
 
 /** Returns Infinity if all pieces may be in flight. Behind a slow link, few pieces at a time would leave the thread idle. */
