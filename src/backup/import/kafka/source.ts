@@ -14,7 +14,7 @@ import type { Changes, Difference, KeyReader, Preview, Retry, Source, Subscripti
 import { streamDifferences } from '../streams/compare.ts'
 import type { StreamsContext } from '../streams/context.ts'
 import type { Cluster, Position, StreamReader } from '../streams/ports.ts'
-import { catalogOf, rangeOf, retrying, writtenStreams } from '../streams/reads.ts'
+import { activeGroupsOf, catalogOf, groupsOf, rangeOf, retrying, writtenStreams } from '../streams/reads.ts'
 import { checkRights, requireWritable } from '../streams/rights.ts'
 import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import type { Brokers } from './brokers.ts'
@@ -61,10 +61,7 @@ export class KafkaSource implements Source {
     this.name = `Kafka cluster ${this.clusterId}`
     this.failures = new Failures(options.log)
     const onInvalidTime = (topic: string, where: string) =>
-      this.note(
-        `the timestamps in ${topic} that are not milliseconds since 1970, such as that of ${where}`,
-        topic,
-      )
+      this.note(`the timestamps in ${topic} that are not milliseconds since 1970, as in ${where}`, topic)
     this.from = new KafkaStreams({ ...options, failures: this.failures, onInvalidTime })
   }
 
@@ -75,8 +72,13 @@ export class KafkaSource implements Source {
 
   async otherData(): Promise<string[]> {
     await this.from.list()
-    const names = await writtenStreams(this.options.target, name => this.from.topics.has(name))
-    return names.slice(0, 3).map(name => `records in the stream ${name}`)
+    const { target } = this.options
+    const written = await writtenStreams(target, name => this.from.topics.has(name))
+    const existing = (await catalogOf(target)).streams.filter(({ name }) => this.from.topics.has(name))
+    const groups = [...(await groupsOf(target, existing)).keys(), ...(await activeGroupsOf(target, existing))]
+    if (written.length === 0 && groups.length > 0)
+      return [`the group ${groups[0]} in a stream of the same name`]
+    return written.slice(0, 3).map(name => `records in the stream ${name}`)
   }
 
   async streamNames(): Promise<string[]> {
@@ -112,8 +114,7 @@ export class KafkaSource implements Source {
   async preview(retry: Retry): Promise<Preview> {
     const context = await this.contextOf(this.options.signal, () => {})
     const from = retrying(this.from, retry)
-    await retry(() => this.checkLists())
-    const topics = await this.check({ ...context, from }, Number.POSITIVE_INFINITY)
+    const topics = await this.check(context, retry, Number.POSITIVE_INFINITY)
     const found = await from.groups(await from.list())
     const groups = Array.from(found.keys(), name => String(Buffer.from(name, 'latin1'))).sort()
     const offsets = sum(topics.map(each => each.offsets))
@@ -133,8 +134,7 @@ export class KafkaSource implements Source {
     setMaxListeners(0, signal)
     const context = await this.contextOf(signal, changes.copied)
     if (this.streams === null) {
-      await this.checkLists()
-      await this.check(context, 1)
+      await this.check(context, changes.retry, 1)
       for (const note of this.remarks().notes) this.options.log(`will not copy ${note}`)
     }
     const streams = await StreamsCopy.open(context, this.options.overwrites)
@@ -202,22 +202,18 @@ export class KafkaSource implements Source {
    * Finds what cannot be copied, without writing, and returns the other topics. It reads up to `count` offsets of each partition,
    * because only that shows a missing right, an old message format or a record that cannot be stored.
    */
-  private async check(context: StreamsContext, count: number) {
-    const { from, target, failures } = context
-    await checkRights(context, false, this.options.log)
+  private async check(context: StreamsContext, retry: Retry, count: number) {
+    const { target, failures } = context
+    const from = retrying(this.from, retry)
+    await retry(() => this.checkLists())
+    await checkRights({ ...context, from }, false, this.options.log)
     const streams = await from.list()
-    const all = [
-      ...(await catalogOf(target)).streams.filter(({ name }) => !this.from.topics.has(name)),
-      ...streams,
-    ]
+    const others = (await catalogOf(target)).streams.filter(({ name }) => !this.from.topics.has(name))
+    const counts = [...others, ...streams].map(({ partitions }) => partitions)
     const { streamsMax, allPartitionsMax } = streamLimits
-    if (all.length > streamsMax || sum(all.map(({ partitions }) => partitions)) > allPartitionsMax)
-      await failures.attempt('all topics', () => {
-        throw new RemoteError(
-          'STREAMS_FULL',
-          `a cluster has at most ${streamsMax} streams and ${allPartitionsMax} partitions`,
-        )
-      })
+    const limit = `a cluster has at most ${streamsMax} streams and ${allPartitionsMax} partitions`
+    if (counts.length > streamsMax || sum(counts) > allPartitionsMax)
+      await failures.attempt('all topics', () => Promise.reject(new RemoteError('STREAMS_FULL', limit)))
     const topics = await inParallel(streams, partitionsAtOnce, stream =>
       failures.attempt(`stream ${stream.name}`, async () => {
         const { name, partitions, kafkaConfigs: configs } = stream

@@ -75,22 +75,14 @@ export class OwnWrites {
   /** Records everything in these streams as copied, after a restore has replaced them. */
   async adopt(target: Cluster, names: readonly string[]): Promise<void> {
     const copies = await inParallel(names, callsMax.wide, name => describe(target, name))
-    const ids = new Map(copies.map(({ stream }) => [stream!.name, stream!.id]))
-    const groups = await groupsOf(
-      target,
-      copies.map(({ stream }) => stream!),
+    const changes = copies.flatMap(({ stream, partitions }) =>
+      partitions.map((each): Values => [keyOf(stream!.id, each.partition), [`${rangeOf(each).logEnd}`]]),
     )
-    await this.set([
-      ...copies.flatMap(({ stream, partitions }) =>
-        partitions.map((each): Values => [keyOf(stream!.id, each.partition), [`${rangeOf(each).logEnd}`]]),
-      ),
-      ...[...groups].flatMap(([group, offsets]) =>
-        Array.from(
-          offsets.values(),
-          (each): Values => [keyOf(ids.get(each.stream)!, each.partition, group), [offsetText(each)]],
-        ),
-      ),
-    ])
+    const streams = new Map(copies.map(({ stream }) => [stream!.name, stream!]))
+    for (const [group, offsets] of await groupsOf(target, [...streams.values()]))
+      for (const each of offsets.values())
+        changes.push([keyOf(streams.get(each.stream)!.id, each.partition, group), [offsetText(each)]])
+    await this.set(changes)
   }
 
   /** Says how clients have used this stream of the destination, or returns null if it has only what was copied. */

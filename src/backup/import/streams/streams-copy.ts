@@ -38,6 +38,8 @@ export const deletionSettings = ({
 
 const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 
+const rejection = (partition: string, why: string) => new RoundhouseError('MIRROR', { partition, why })
+
 const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
 /** Removes from the ledger the streams and groups that the source no longer has, so that they are never deleted. */
@@ -117,28 +119,22 @@ export class StreamsCopy {
   }
 
   async finish(): Promise<void> {
-    const { from, target, failures } = this.context
+    const { from, target, failures, isCopied } = this.context
+    const selected = async (side: StreamReader) => (await side.list()).filter(({ name }) => isCopied(name))
     this.truncatedMs = Number.NEGATIVE_INFINITY
     // A copy that was deleted in the destination goes unnoticed while its source receives no records.
     const ids = new Set((await catalogOf(target)).streams.map(({ id }) => id))
     for (const [entry, mirror] of this.mirrors)
       if (mirror !== null && !ids.has(mirror.copyId)) this.mirrors.set(entry, null)
     // This precedes the last wave, which then has the last commit of a member that leaves in between.
-    const active = await from.activeGroups(
-      (await from.list()).filter(({ name }) => this.context.isCopied(name)),
-    )
+    const active = await from.activeGroups(await selected(from))
     const streams = await this.sync()
+    const hasMembers = 'it still has members at the source; stop them, and repeat the import with --overwrite'
     for (const group of active)
-      await failures.attempt(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, () => {
-        throw new RemoteError(
-          'MIRROR',
-          'it still has members at the source; stop them, and repeat the import with --overwrite',
-        )
-      })
-    const groups = await groupsOf(
-      target,
-      (await catalogOf(target)).streams.filter(({ name }) => this.context.isCopied(name)),
-    )
+      await failures.attempt(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, () =>
+        Promise.reject(new RemoteError('MIRROR', hasMembers)),
+      )
+    const groups = await groupsOf(target, await selected(readerOf(target)))
     await inParallel(streams, callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
       if (mirror == null) return
@@ -146,10 +142,7 @@ export class StreamsCopy {
         // Committed records may be among them, whose transactions are already copied in other partitions and in groups.
         for (const { name: partition, heldBack: why } of mirror.parts)
           if (why !== null)
-            throw new RoundhouseError('MIRROR', {
-              partition,
-              why: `${why}; once it has ended, repeat the import with --overwrite`,
-            })
+            throw rejection(partition, `${why}; once it has ended, repeat the import with --overwrite`)
         if (hasRetention(stream)) await requireRead(target, stream, groups)
         await setDeletion(mirror, stream)
       })
@@ -231,10 +224,9 @@ export class StreamsCopy {
         // As in a restore, a stream that a client has only created is replaced. The flag does not cover what clients have added to a copy.
         const isCopy = this.own.of(keyOf(existing.id, 0)).length > 0
         const use = this.overwrites && !isCopy ? null : await this.own.useOf(target, name)
-        if (use !== null || (!this.overwrites && (await isWritten(target, name)))) {
-          const why = `a client has used a stream of this name in the destination; delete it${isCopy && use !== null ? '' : ', or use --overwrite'}`
-          throw new RoundhouseError('MIRROR', { partition: name, why })
-        }
+        const remedy = isCopy && use !== null ? 'delete it' : 'delete it, or use --overwrite'
+        if (use !== null || (!this.overwrites && (await isWritten(target, name))))
+          throw rejection(name, `a client has used a stream of this name in the destination; ${remedy}`)
         await this.deleteCopy(existing)
       }
       await ledger.add('streams', [Buffer.from(entry)])
@@ -256,12 +248,11 @@ export class StreamsCopy {
     if (reason === null) await requireDeleted?.(name)
     const copy = await this.existing(name)
     const use = copy === undefined ? null : await this.own.useOf(target, name)
-    if (use !== null && reason !== null) {
-      const why = `it must be copied again, because ${reason}, but ${use}; delete the stream here, or leave it out`
-      throw new RoundhouseError('MIRROR', { partition: name, why })
-    }
+    if (use !== null && reason !== null)
+      throw rejection(name, `it must be copied again, because ${reason}, but ${use}; delete the stream here`)
     if (use !== null)
       onKept(`the deletion of ${name}, because ${use}; it stays, without retention or compaction`)
+    // A deletion has no condition, so a client's first write can still fall between these two calls.
     else if (copy !== undefined) await this.deleteCopy(copy)
     await ledger.remove('streams', [Buffer.from(entry)])
     this.mirrors.delete(entry)

@@ -314,3 +314,26 @@ it('CopyBatches keeps a LogAppendTime exactly, even if it is ahead of the clock 
   )
   assert.equal(attributes, batchAttributes.appendTime)
 })
+
+it('a dry run names a topic that the user of the destination may not copy into', async t => {
+  const files = new CertificateDirectory('node1', 'admin:root')
+  writeFileSync(files.file('users'), lineFor('ada', 'secret'), { mode: 0o600 })
+  const rules = ['*, read', '*, write', 'stream:*, consume', 'stream:allowed, admin']
+  writeFileSync(files.file('policy.csv'), rules.map(rule => `p, ada, ${rule}\n`).join(''))
+  const settings = { users_file: files.file('users'), acl_policy_file: files.file('policy.csv') }
+  const tls = { ca: files.file('ca.crt'), node: files.of('node1'), admin: files.of('root') }
+  const [source, target] = await Promise.all([
+    sideOf(t),
+    startCluster({ nodes: 1, shardCount: 1, tls, settings }),
+  ])
+  t.after(() => target.stop())
+  for (const name of ['allowed', 'denied']) await source.create(name)
+  const env = { ROUNDHOUSE_NODE: target.addresses[0]!, ROUNDHOUSE_USER: 'ada', ROUNDHOUSE_PASSWORD: 'secret' }
+  const args = ['import', `kafka://${source.address}`, '--dry-run', '--tls-ca-path', tls.ca]
+  const { exit, err } = await start(t, env, ...args).ended
+  assert.deepEqual(
+    [exit, err.match(/^not imported: stream \w+/gm)],
+    [1, ['not imported: stream denied']],
+    err,
+  )
+})

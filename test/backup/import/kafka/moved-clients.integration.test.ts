@@ -1,6 +1,7 @@
 /** Clients move to the destination, or stay at the source, while `import kafka://` runs. */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { setTimeout as pause } from 'node:timers/promises'
 import { eventually } from '../../../support/cluster-harness.ts'
 import { RawMember } from '../../../wire/kafka/groups/raw-member.ts'
 import { batchOf } from '../../../wire/kafka/records/batches.ts'
@@ -125,6 +126,28 @@ it('a drain fails while a group has members at the source that read a selected t
   await member.leave()
   await exits(0, ...selection, '--overwrite')
   assert.equal(await new RawMember(target.kafka, 'elsewhere', ['orders']).offsets([0]), 'orders/0=0')
+})
+
+it('a dry run and an import name a group that already reads an empty stream of the same name', async t => {
+  const { source, target, exits } = await pairOf(t)
+  for (const side of [source, target]) await side.create('orders')
+  await target.commit('early', 'orders', 0)
+  for (const flags of [['--dry-run'], []])
+    assert.match(await exits(1, ...flags), /the destination has the group early/)
+})
+
+it('a drain fails while a partition or an offset still changes at the source', async t => {
+  const { source, run } = await pairOf(t)
+  await source.create('orders')
+  for (const [item, change] of [
+    ['partition orders/0', () => source.send('orders', batchOf(['a']))],
+    ['group "g"', (i: number) => source.commit('g', 'orders', i)],
+  ] as const) {
+    let result: Awaited<ReturnType<typeof run>['ended']> | undefined
+    void run('--overwrite').ended.then(ended => (result = ended))
+    for (let i = 0; result === undefined; await pause(20)) await change(i++)
+    assert.match(`${result.exit} ${result.err}`, new RegExp(`^1 .*still changing, such as ${item}`, 's'))
+  }
 })
 
 it('a position in time finds the same record in an imported topic as in Kafka', async t => {

@@ -81,7 +81,7 @@ it('a dry run, a copy and a comparison continue after each interruption', async 
     if (isFirst && offset > 0) throw new RoundhouseError('UNREACHABLE', { address: 'broker', why: 'closed' })
     return batchAtOffset(offset, [{ value: 'a', timestampMs: 1 }])
   })
-  for (const flags of [[], ['--compare']]) {
+  for (const flags of [['--dry-run'], [], ['--compare']]) {
     fetched = []
     await exits(0, ...flags)
     if (flags.length > 0) assert.deepEqual(fetched, [0, 1, 1, 2, 2])
