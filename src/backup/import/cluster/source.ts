@@ -190,7 +190,7 @@ export class ClusterSource implements Source {
       this.latest = milestone
       failures.expire(isDraining ? 0 : undefined)
       await geo?.discover(from.cursor)
-      await streams.sync()
+      await streams.sync(isDraining)
       await reached([...feeds, ...(geo?.feeds ?? [])], milestone.cursor, context)
       const hasGeoObjects = (await geo?.copy()) ?? true
       from = milestone

@@ -141,7 +141,7 @@ export class KafkaSource implements Source {
     this.streams = streams
     const sync = async (isDraining: boolean) => {
       this.failures.expire(isDraining ? 0 : undefined)
-      await streams.sync()
+      await streams.sync(isDraining)
       return null
     }
     const finish = async () => {

@@ -80,8 +80,12 @@ export class StreamsCopy {
   }
 
   /** Copies everything that the source had when it was called, and returns the streams that have not failed. */
-  async sync(): Promise<readonly Stream[]> {
-    const { from, isCopied, failures } = this.context
+  async sync(isDraining: boolean): Promise<readonly Stream[]> {
+    const { from, target, isCopied, failures } = this.context
+    // A copy that was deleted in the destination goes unnoticed while its source receives no records.
+    const ids = isDraining ? new Set((await catalogOf(target)).streams.map(({ id }) => id)) : null
+    for (const [entry, mirror] of this.mirrors)
+      if (mirror !== null && ids?.has(mirror.copyId) === false) this.mirrors.set(entry, null)
     const streams = (await from.list()).filter(({ name }) => isCopied(name))
     const entries = new Set(streams.map(streamEntry))
     const gone = [...this.mirrors.keys()].filter(entry => !entries.has(entry))
@@ -122,13 +126,9 @@ export class StreamsCopy {
     const { from, target, failures, isCopied } = this.context
     const selected = async (side: StreamReader) => (await side.list()).filter(({ name }) => isCopied(name))
     this.truncatedMs = Number.NEGATIVE_INFINITY
-    // A copy that was deleted in the destination goes unnoticed while its source receives no records.
-    const ids = new Set((await catalogOf(target)).streams.map(({ id }) => id))
-    for (const [entry, mirror] of this.mirrors)
-      if (mirror !== null && !ids.has(mirror.copyId)) this.mirrors.set(entry, null)
     // This precedes the last wave, which then has the last commit of a member that leaves in between.
     const active = await from.activeGroups(await selected(from))
-    const streams = await this.sync()
+    const streams = await this.sync(true)
     const hasMembers = 'it still has members at the source; stop them, and repeat the import with --overwrite'
     for (const group of active)
       await failures.attempt(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, () =>
