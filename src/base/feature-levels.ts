@@ -188,6 +188,8 @@ export const featureLevels = {
   /** GROUP.MOVE, with which a transaction across shards locks a group, and UNCHECKED of GROUP.RESET. */
   groupMoves: 14,
 
+  /** A stream that a rewind replaces keeps its topic ID, and nodes report what the preview of a rewind needs. */
+  liveRewinds: 15,
   /** XREAD and XREADGROUP return their COUNT of entries or fail. */
   exactCounts: 15,
   /** A group records when its Kafka members subscribed to each stream. */

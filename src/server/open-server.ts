@@ -56,6 +56,7 @@ export function openServer(
       waitMs: () => node.host.delays.shortestWaitMs,
       hasQuietPeers: () => node.nodes.hasQuietPeers,
     },
+    clientHold: node.clientHold,
     restoreHold: () => restoreHold(node.controller.metadata),
     isNewNode: directory.identity.startCount === 1,
     isLockedOut: addresses => admission.isLockedOut(addresses),

@@ -84,6 +84,7 @@ export function createServer(given: ServerOptions): Server {
     given.replies,
     given.pauses,
     given.load,
+    given.clientHold,
   )
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
   const authenticate = authenticator({

@@ -27,6 +27,7 @@ export class Clients {
   mayCreateTopic = true
   readonly counts: Record<Outcome, number> = { acknowledged: 0, rejected: 0, unknown: 0 }
   consumedCount = 0
+  consumer: Consumer | null = null
   private readonly sent = new Map<string, Append>()
   private readonly site: () => Site
   private readonly onFault: (fault: unknown) => void
@@ -100,7 +101,10 @@ export class Clients {
     const onBatch = (count: number) => {
       this.consumedCount += count
     }
-    const open = () => new Consumer(site, { sent: this.sent, onBatch, onFault: this.onFault })
+    const open = () => {
+      this.consumer = new Consumer(site, { sent: this.sent, onBatch, onFault: this.onFault })
+      return this.consumer
+    }
     site.shared('consumer', open, each => each.close())
   }
 

@@ -26,6 +26,7 @@ export class Consumer {
   private readonly ports: ConsumerPorts
   private readonly sockets = new Set<Socket>()
   private isClosed = false
+  private isPaused = false
 
   constructor(site: Site, ports: ConsumerPorts) {
     this.site = site
@@ -36,7 +37,13 @@ export class Consumer {
   /** Ends it as a crash would, because a clean stop can wait for a rebalance. */
   close(): void {
     this.isClosed = true
-    for (const socket of this.sockets) socket.destroy(new Error('closed'))
+    this.setPaused(true)
+  }
+
+  /** While it is paused, it has no connection, so its session times out. */
+  setPaused(isPaused: boolean): void {
+    this.isPaused = isPaused
+    for (const socket of isPaused ? this.sockets : []) socket.destroy(new Error('closed'))
   }
 
   private async run(): Promise<void> {
@@ -68,7 +75,7 @@ export class Consumer {
 
   private connect(host: string, port: number, onConnect: () => void): Socket {
     // A node of another run may get the port.
-    if (this.isClosed) throw new Error('closed')
+    if (this.isClosed || this.isPaused) throw new Error('closed')
     const socket = connect({ host, port }, onConnect)
     this.sockets.add(socket.on('close', () => this.sockets.delete(socket)))
     return socket

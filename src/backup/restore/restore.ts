@@ -2,7 +2,6 @@
 
 import { bytesOfJson } from '../../base/api/json/bytes.ts'
 import { hasCode, RoundhouseError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
   bytesOf,
@@ -64,7 +63,9 @@ export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
   }): Promise<void>
 }
 
-export interface RestoreOptions extends Pick<Run, 'endsAtStable' | 'onKeys'>, Choice {
+export interface RestoreOptions
+  extends Pick<Run, 'endsAtStable' | 'onKeys' | 'onRows' | 'onPartition'>,
+    Choice {
   /** Set by a rewind (rewind/), which starts and ends the restore itself, and by the dry run that previews one. */
   readonly rewind?: (KeyHold & { readonly note: Note }) | 'preview'
   readonly rule: Rule
@@ -210,8 +211,6 @@ export async function restore(
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
     restoreId: note.nonce,
-    // A node of an earlier release rejects GROUP.LIST while clients are held.
-    omitsNewerGroups: filter.isAll && level < featureLevels.rewinds,
     // A stream under another name is there for its old records.
     retentionOf: (stream: StreamEntry) =>
       options.hasRetention === true || rewind !== undefined

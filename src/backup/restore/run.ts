@@ -6,7 +6,7 @@ import type { Report } from './report.ts'
 import type { StreamsOptions, StreamsSource } from './streams/ports.ts'
 
 /** One run of a restore, from the moment at which the cluster has accepted it. */
-export interface Run extends StreamsSource, StreamsOptions, Pick<KeyOptions, 'hold' | 'onKeys'> {
+export interface Run extends StreamsSource, StreamsOptions, Pick<KeyOptions, 'hold' | 'onKeys' | 'onRows'> {
   readonly filter: Filter
   readonly rule: Rule
   readonly skipsDamaged?: boolean

@@ -1,6 +1,7 @@
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
+import { ClientHold } from './backup/client-hold.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { Rewinds } from './backup/rewinds.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
@@ -100,8 +101,14 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     ...context,
     electionMs: options.raft.electionTicks * options.tickMs,
   })
+  const clientHold = new ClientHold({
+    ...context,
+    hasCalls: () => router.callsInFlight > 0,
+    isStopping: () => cluster.phase.isStopping,
+  })
   const streams = new Streams({
     ...context,
+    hold: clientHold,
     contact: leaderContact,
     router,
     slowLog,
@@ -149,6 +156,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     cacheBytes: memory?.scriptBodiesBytes,
   })
   const pops = new WaitingPops({
+    hold: clientHold,
     execute: call => hooks.execute(call),
     watches,
     clock,
@@ -185,6 +193,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     evictor,
     router,
     leaderContact,
+    clientHold,
     streams,
     staging: streams.staging,
     producers,
@@ -207,7 +216,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
 /** The components behind the administrative calls and backups. */
 function createAdminParts(
   cluster: ClusterParts,
-  { router, evictor, streams }: DataParts,
+  { router, evictor, streams, clientHold, pops }: DataParts,
   hooks: FeatureHooks,
 ) {
   const { options, context, nodes, view, detector, clusterClock, sizes } = cluster
@@ -221,7 +230,15 @@ function createAdminParts(
   })
   const copies = new ShardCopies(context, router.transactions.coordinator.admission)
   const images = new ImageInstalls(context)
-  const rewinds = new Rewinds({ ...context, router, catchUp: () => streams.catchUp() })
+  const rewinds = new Rewinds({
+    ...context,
+    others,
+    clientHold,
+    pops,
+    storage: options,
+    router,
+    catchUp: () => streams.catchUp(),
+  })
   const metrics = new MetricsSampler({
     ...context,
     router,

@@ -148,6 +148,7 @@ export class Lifecycle {
       parts.reachability.forget(nodeId)
       if (nodeId === parts.nodeId && storeId === parts.options.storeId) this.left()
     }
+    parts.clientHold.registered()
     parts.streams.registered(metadata)
     parts.evictor.registered(metadata)
     if (!parts.phase.isReady) return

@@ -24,7 +24,7 @@ export interface NodeService extends Service {
   readonly copies: CopyService
   readonly archives: Pick<Archives, 'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'>
   readonly images: ImageService
-  readonly rewinds: Pick<Rewinds, keyof Rewinds>
+  readonly rewinds: Omit<Rewinds, 'report'>
   readonly staging: Pick<StreamStaging, 'stage' | 'publish'>
   readonly scripts: Pick<Scripts, 'modeOf'>
   /** Throws UNKNOWN_NODE. */

@@ -17,7 +17,7 @@ import type { NodeRecord } from '../../core/metadata/metadata.ts'
 import { optional } from '../../core/metadata/rows.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
-import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
+import type { InstallOutcome, KeySelection, RewindReport, ShardBarrier, ShardCopy } from './backup/ports.ts'
 import type { LoadReport, NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
 import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
@@ -279,6 +279,12 @@ const peerMethods = {
   'copy-shard': method<{ shard: number; index?: number }, ShardCopy>({
     shard: isCount,
     index: optional(isCount),
+  }),
+  /** Returns once the callee's clients wait for the rewind with this number. */
+  'hold-clients': method<{ number: number }>({ number: isCount }),
+  'rewind-report': method<KeySelection, RewindReport>({
+    database: optional(isCount),
+    prefixes: value => Array.isArray(value) && value.every(isString),
   }),
   'drop-copy': method<{ id: string }>({ id: isString }),
   'install-image': method<ImageRequest, { readonly outcome: InstallOutcome }>(imageRequest),

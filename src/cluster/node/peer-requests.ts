@@ -77,6 +77,8 @@ export class PeerRequests {
 
       cut: ({ step }) => copies.runBarrierStep(step),
       'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
+      'hold-clients': ({ number }) => parts.clientHold.drain(number),
+      'rewind-report': selection => parts.rewinds.report(selection),
       'drop-copy': ({ id }) => copies.held.release(id),
       'install-image': request => parts.images.lead(request),
       'fetch-image': request => parts.images.fetch(request),

@@ -108,7 +108,6 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'KEY.RAISE',
   'IMAGE.OPEN',
   'IMAGE.MERGE',
-  'IMAGE.PRUNE',
   'IMAGE.CLOSE',
   'IMAGE.EXISTING',
   'GEO.LIST',
@@ -133,13 +132,13 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'PING',
 ])
 
-/** Throws RESTORING. */
+/** Throws RESTORING. In a rewind the shards decide, so that the requests in flight at its start can finish. */
 export function rejectWhileRestoring(
   metadata: Pick<ClusterMetadata, 'restore'> | null,
   command: string,
 ): void {
-  if (metadata?.restore?.holdsClients === true && !restoreCommands.has(command.toUpperCase()))
-    throw restoreHold(metadata)
+  if (metadata?.restore?.holdsClients !== true || metadata.restore.rewind !== undefined) return
+  if (!restoreCommands.has(command.toUpperCase())) throw restoreHold(metadata)
 }
 
 const shape: Shape<BackupRecord> = {

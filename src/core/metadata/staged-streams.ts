@@ -11,6 +11,7 @@
  */
 import { isPartitioner, type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { rejectIfFenced } from './fences.ts'
@@ -100,6 +101,7 @@ const stage = define<StageRequest>(
     const cluster = loadRestoring(keyspace, restoreId)
     const [catalog, staged] = [new StreamCatalog(keyspace), new StreamCatalog(keyspace, 'staged')]
     let nextStream = nextStreamOf(cluster)
+    const keepsTopicIds = cluster.restore!.rewind !== undefined && keyspace.level >= featureLevels.liveRewinds
     const add = (given: StreamToStage, replaced: StreamRecord | undefined) => {
       const { name, partitions, slots, compactAfterMs, partitioner, configs, firstPartitions } = given
       const stream: StreamRecord = {
@@ -117,6 +119,8 @@ const stage = define<StageRequest>(
         nonce: 0,
         restoreId,
         ...(replaced && { replacedId: replaced.id }),
+        ...(replaced &&
+          keepsTopicIds && { origin: replaced.origin ?? { id: replaced.id, nonce: replaced.nonce } }),
       }
       nextStream = stream.id + 1
       staged.put(stream)

@@ -1,11 +1,14 @@
 /** The calls that `restore --rewind` makes (docs/internals/rewind.md). */
 
 import type { Rewind } from '../../base/gen/roundhouse/v1/admin.ts'
+import { toLatin1 } from '../../base/lib/bytes.ts'
+import { sum } from '../../base/lib/lists.ts'
 import { shellWords } from '../../base/lib/shell-words.ts'
 import type { RestoreRecord } from '../../core/metadata/metadata.ts'
 import { keyObject, objectOf } from '../auth/rules/rights.ts'
 import type { AdminCalls } from './call.ts'
 import { checkReplacing } from './replaced-streams.ts'
+import { maySee } from './slow-log.ts'
 
 export function rewindMessage({ id = '', rewind }: Pick<RestoreRecord, 'id' | 'rewind'>): Rewind | undefined {
   if (rewind === undefined) return undefined
@@ -22,12 +25,42 @@ export function rewindMessage({ id = '', rewind }: Pick<RestoreRecord, 'id' | 'r
 }
 
 export const rewindCalls = {
+  inspectRewind: {
+    need: 'admin',
+    audit: null,
+    async run({ database, prefixes }, { rewinds }, { guard }) {
+      const reports = await rewinds.inspect({ database, prefixes: prefixes.map(each => toLatin1(each)) })
+      const rights = guard.rights()
+      return {
+        disks: reports.map(({ nodeId, shards, spareBytes, journalBytes, isNearlyFull }) => ({
+          nodeId,
+          shards: [...shards],
+          spareBytes: spareBytes === undefined ? undefined : BigInt(Math.floor(spareBytes)),
+          journalBytes: BigInt(journalBytes),
+          isNearlyFull,
+        })),
+        waitingCount: sum(reports.map(each => each.waitingCount)),
+        waiting: reports.flatMap(({ nodeId, waiting }) =>
+          waiting.map(({ address, user, name, database, key }) => ({
+            nodeId,
+            address,
+            user: user ?? '',
+            name: Buffer.from(name, 'latin1'),
+            database,
+            key: maySee(rights, { kind: 'key', name: key, database })
+              ? Buffer.from(key, 'latin1')
+              : undefined,
+          })),
+        ),
+      }
+    },
+  },
   startRewind: {
     need: 'admin',
     audit: ({ resumeCommand }) => `start the rewind "${shellWords(resumeCommand)}"`,
     event: () => ({
       kind: 'restore',
-      message: 'a rewind started or resumed, and client requests are rejected until it ends',
+      message: 'a rewind started or resumed, and client requests wait until it ends',
     }),
     async run({ restoreId, note, selection, resumeCommand }, { rewinds }, { session }) {
       const request = { restoreId, note, selection, resumeCommand }

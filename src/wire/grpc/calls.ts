@@ -95,6 +95,29 @@ function reject(stream: Stream, memory: CallMemory, status: GrpcStatus): StreamR
   return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
 }
 
+/** A rejection this long before the deadline tells the caller that nothing has happened, which a timeout would not. */
+const deadlineMarginMs = 100
+
+/** Leaves the call unread until the hold is off, or until its deadline is near. */
+function afterHold(
+  hold: NonNullable<Connection['clientHold']>,
+  stream: Stream,
+  memory: CallMemory,
+  deadlineMs: number,
+  start: () => StreamReceiver,
+): StreamReceiver {
+  const cancel = hold.wait(() => deferred.resolve(start), deadlineMs - Date.now() - deadlineMarginMs)
+  const deferred = new DeferredReceiver(
+    stream,
+    bytes => memory.add(bytes),
+    () => {
+      cancel()
+      memory.close()
+    },
+  )
+  return deferred
+}
+
 interface Served {
   readonly method: ServerMethod<unknown>
   readonly handler: Handler<unknown>
@@ -202,12 +225,17 @@ export class GrpcCalls implements RequestService {
       onDenied(denial.details)
       return reject(stream, memory, denial)
     }
-    const start = (principal: Principal): StreamReceiver => {
+    const start = (principal: Principal, mayWait = true): StreamReceiver => {
+      let isNode: boolean
+      const obeysHold = () =>
+        need === 'client' && !isNode && !passesRestoreHold(path, headerOf(headers, 'user-agent'))
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
-        const isNode = need === 'client' && peerProof !== undefined && principal.may('node')
-        const passes =
-          connection.restoreHold === null || passesRestoreHold(path, headerOf(headers, 'user-agent'))
+        isNode = need === 'client' && peerProof !== undefined && principal.may('node')
+        const { clientHold } = connection
+        if (clientHold !== null && mayWait && obeysHold())
+          return afterHold(clientHold, stream, memory, deadlineMs, () => start(principal, false))
+        const passes = connection.restoreHold === null || !obeysHold()
         connection.admit(principal, isNode ? 'node' : need, description, passes)
       } catch (error) {
         return deny(error)
@@ -227,6 +255,7 @@ export class GrpcCalls implements RequestService {
           isGokv,
           onDenied,
         )
+      memory.obeysHold = obeysHold()
       const call = new GrpcCall({
         method,
         handler,

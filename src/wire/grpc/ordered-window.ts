@@ -70,6 +70,9 @@ export class OrderedWindow<Request extends Sized> {
   private isPaused = false
   /** Set while the node wakes from a pause, and may still find that the call was canceled. */
   private isHeld = false
+  /** The size of the requests that wait while clients are held, and are no part of the request budget meanwhile. Otherwise null. */
+  private parkedBytes: number | null = null
+  private cancelWait: (() => void) | null = null
   private isEnding = false
   private isOver = false
   private endError: GrpcStatus | null = null
@@ -116,6 +119,7 @@ export class OrderedWindow<Request extends Sized> {
 
   /** Stops writing because the client is gone. */
   abandon(): void {
+    this.cancelWait?.()
     this.isOver = true
     this.slots = []
     this.head = 0
@@ -138,7 +142,8 @@ export class OrderedWindow<Request extends Sized> {
     this.memory.handOver()
     this.memory.add(request.bytes + waitingBytes)
     // It counts toward the request budget while it waits, because every stream may have read one large request ahead.
-    this.memory.addRunning(request.bytes)
+    if (this.parkedBytes === null) this.memory.addRunning(request.bytes)
+    else this.parkedBytes += request.bytes
     this.backlog.push(request, request.bytes)
     this.advance()
   }
@@ -151,6 +156,7 @@ export class OrderedWindow<Request extends Sized> {
       this.isHeld = true
       return
     }
+    if (backlog.length > 0 && this.waitsForHold()) return
     while (backlog.length > 0 && !this.isOver && this.mayStartNext()) this.startNext()
     this.noteHeldUp()
     const isFull =
@@ -161,6 +167,22 @@ export class OrderedWindow<Request extends Sized> {
     this.isPaused = !mayRead
     if (mayRead) this.stream.resume()
     else this.stream.pause()
+  }
+
+  private waitsForHold(): boolean {
+    const { memory, stream } = this
+    const { clientHold } = memory
+    if (clientHold === null) return false
+    this.isHeld = this.isPaused = true
+    stream.pause()
+    this.parkedBytes = this.backlog.bytes
+    memory.addRunning(-this.parkedBytes)
+    this.cancelWait = clientHold.wait(() => {
+      memory.addRunning(this.parkedBytes!)
+      this.parkedBytes = null
+      this.advanceAfterPause()
+    })
+    return true
   }
 
   private noteHeldUp(): void {

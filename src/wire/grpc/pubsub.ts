@@ -134,7 +134,7 @@ export class PubSubHandlers {
     signal.addEventListener('abort', () => cancelKeepAlive(), { once: true })
     keepAlive()
     const { service } = call.principal
-    const wait = { keys, database, waitMs, timeoutMs: messageTimeoutMs, signal }
+    const wait = { keys, database, waitMs, timeoutMs: messageTimeoutMs, signal, origin: traceOf(call) }
     const key = await (type === WaitForElementRequest_Type.STREAM
       ? waitForEntry(service, { ...wait, afterIds, group, count })
       : waitForElement(service, {

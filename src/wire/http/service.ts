@@ -124,12 +124,10 @@ export class HttpService {
     const principal = await credentials.ofRequest(
       need === 'anyone' ? undefined : request.header('authorization'),
     )
-    connection.admit(
-      principal,
-      need,
-      `${method} ${found?.route.path ?? path}`,
-      found === undefined || found.route.passesHold,
-    )
+    const passesHold = found === undefined || found.route.passesHold
+    const { clientHold } = connection
+    if (clientHold !== null && need === 'client' && !passesHold) await clientHold.released(request.signal)
+    connection.admit(principal, need, `${method} ${found?.route.path ?? path}`, passesHold)
     if (matching.length === 0)
       return errorResponse(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {

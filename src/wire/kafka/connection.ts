@@ -109,6 +109,12 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     return apis.get(request.readInt16BE())?.concurrency ?? exclusiveClass
   }
 
+  passesHold(request: Request): boolean {
+    if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle') return true
+    const api = apis.get(request.readInt16BE())
+    return api === undefined || api.isPublic === true || api === findCoordinator
+  }
+
   start(request: Request, respond: (response: ResponseParts) => void): void {
     const memory = new ResponseMemory(this.connection, this.options.clock)
     const finish = (response: ResponseParts) => {

@@ -55,7 +55,7 @@ const run =
     }
     return client.block(waitMs > 0, async (signal, onWait) => {
       const taken = await client.principal.service.pops.take(
-        { type, keys, database, isReady, pop, onWait },
+        { type, keys, database, isReady, pop, onWait, origin: client.origin },
         waitMs,
         signal,
       )

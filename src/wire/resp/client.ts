@@ -47,6 +47,10 @@ import { Subscriptions } from './subscriptions.ts'
 import type { RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
 
+/** The commands with which clients connect, check health and find nodes. They do not wait for a rewind. */
+const withoutData =
+  /^(PING|INFO|AUTH|HELLO|QUIT|RESET|CLIENT|COMMAND|CLUSTER|SENTINEL|ROLE|SLOWLOG|[PS]?(UN)?SUBSCRIBE)$/
+
 type Request =
   | RedisRequest
   | { readonly kind: 'too-large'; readonly error: Error }
@@ -266,10 +270,13 @@ export class RespClient implements PipelineProtocol<Request> {
     return true
   }
 
+  get origin(): Pick<Trace, 'client' | 'user' | 'clientName'> {
+    return { client: this.connection.from, user: this.principal.user, clientName: this.clientName }
+  }
+
   /** Passes a finished call to the sampler of `top`. */
   sample(name: string, args: readonly Bytes[], replyBytes: number, trace: Trace): void {
-    const origin = { client: this.connection.from, user: this.principal.user, clientName: this.clientName }
-    this.dispatcher.slowLog.sampler.note(origin, trace, name, args, this.database, replyBytes)
+    this.dispatcher.slowLog.sampler.note(this.origin, trace, name, args, this.database, replyBytes)
   }
 
   parse(chunk: Buffer): number {
@@ -316,6 +323,10 @@ export class RespClient implements PipelineProtocol<Request> {
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request.kind !== 'command') return exclusiveClass
     return this.dispatcher.concurrencyOf(this, request)
+  }
+
+  passesHold(request: Request): boolean {
+    return request.kind !== 'command' || withoutData.test(request.name)
   }
 
   start(request: Request, respond: (response: ResponseParts) => void): void {

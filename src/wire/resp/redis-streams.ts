@@ -23,7 +23,7 @@ export async function blockingRead(
   if (started.kind === 'done') return redisValue(command, args, started.result.reply)
   // The client counts as blocked only from here on, when it can no longer miss an entry.
   return client.block(started.waitMs > 0, async (signal, onWait) => {
-    const pop = { ...started.pop, database: client.database, onWait }
+    const pop = { ...started.pop, database: client.database, onWait, origin: client.origin }
     const found = await client.principal.service.pops.take(pop, started.waitMs, signal)
     if (found === null && signal.reason instanceof RespError) throw signal.reason
     return redisValue(command, args, found?.reply ?? { kind: 'nil' })

@@ -32,6 +32,7 @@ import { hasCode, RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { RejectionReporter } from '../../base/net/rejections.ts'
+import type { ClientHold } from '../../cluster/node/backup/client-hold.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
 import { type ReplyBudget, replyLimits } from '../../cluster/node/routing/reply-budget.ts'
 import type { Credentials } from '../auth/credentials.ts'
@@ -145,6 +146,12 @@ export class Connection {
     return this.connections.pauses
   }
 
+  /** The hold for which the requests of clients must wait before `admit`, or null. */
+  get clientHold(): Connections['clientHold'] {
+    const { clientHold } = this.connections
+    return clientHold?.isOn === true ? clientHold : null
+  }
+
   /** The error for clients while a restore holds them off, or null. */
   get restoreHold(): Error | null {
     return this.connections.restoreHold()
@@ -244,6 +251,8 @@ export class CallMemory {
   /** Requests that have started and not finished. */
   private running = 0
   private isClosed = false
+  /** Set for a streaming call whose requests wait while clients are held. */
+  obeysHold = false
   private isForwarded = false
   /** The part of `bytes` that counts in the node's budget of replies. */
   private responseBytes = 0
@@ -283,6 +292,10 @@ export class CallMemory {
     if (pauses?.isWaking !== true) return false
     pauses.hold(resume)
     return true
+  }
+
+  get clientHold(): Connections['clientHold'] {
+    return this.obeysHold ? (this.connection?.clientHold ?? null) : null
   }
 
   /** What learns this call's cost. */
@@ -522,6 +535,7 @@ export class Connections {
   slowSubscribers = 0
   readonly replies: Pick<ReplyBudget, 'charge' | 'noteEncoding' | 'setReaders'> | null
   readonly pauses: Pick<Pauses, 'isWaking' | 'hold' | 'extend'> | null
+  readonly clientHold: Pick<ClientHold, 'isOn' | 'wait' | 'released'> | null
   /** Total bytes charged to all connections. */
   bytes = 0
   private forwardedBytes = 0
@@ -547,7 +561,9 @@ export class Connections {
     replies: Connections['replies'] = null,
     pauses: Connections['pauses'] = null,
     load?: NodeLoad,
+    clientHold: Connections['clientHold'] = null,
   ) {
+    this.clientHold = clientHold
     this.shares = new FairShares(clock, load)
     this.pauses = pauses
     this.replies = replies

@@ -55,7 +55,7 @@ export interface Waiting<Request, Slot> {
 
 export class LookAhead<Request, Slot> {
   length = 0
-  private bytes = 0
+  bytes = 0
   private readonly owner: Owner<Request, Slot>
   /** Positions in one list, which is in order of arrival. Started requests stay in it until `oldest` has moved past them. */
   private oldest: Waiting<Request, Slot> | null = null

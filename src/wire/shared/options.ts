@@ -3,6 +3,7 @@ import type { Durations } from '../../base/lib/durations.ts'
 import type { Rejection } from '../../base/net/rejections.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
+import type { ClientHold } from '../../cluster/node/backup/client-hold.ts'
 import type { ShardRates } from '../../cluster/node/control/ports.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
@@ -47,6 +48,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly nodeCount?: () => number
   /** Returns the error for clients while a restore holds them off. */
   readonly restoreHold?: () => Error | null
+  /** While it is on, the requests of clients wait instead of getting that error. */
+  readonly clientHold?: Pick<ClientHold, 'isOn' | 'wait' | 'released'>
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
   /** The operations that no caller may run. */

@@ -86,6 +86,8 @@ export interface PipelineProtocol<Request> {
   shardOf?(request: Request): number | null
   /** Called when the request is next in line, possibly more than once. */
   concurrencyOf(request: Request): ConcurrencyClass
+  /** Whether the request reads and writes no data, so that it is served while clients are held. */
+  passesHold?(request: Request): boolean
   /** Calls `respond` exactly once, at once or later. Never throws. */
   start(request: Request, respond: (response: ResponseParts) => void): void
   /** The client has ended its input, or the connection is ending: a request that waits without limit must return. */
@@ -94,7 +96,7 @@ export interface PipelineProtocol<Request> {
   gone?(): void
   /** Whether the connection stays open for pushed messages after the client has ended its input. */
   isListening?(): boolean
-  /** The client has ended its input while this node was paused, so it has probably given up the requests that have not started. */
+  /** The client has ended its input while this node was paused or held it, so it has probably given up the requests that have not started. */
   abandoned?(): void
   /** The client has taken responses. */
   sent?(): void
@@ -464,7 +466,8 @@ export class Pipeline<Request> implements Session {
           return
         }
         if (!this.parseNext()) return
-      } else if (started > 0 && !isInGroup && this.budget.isSpent) {
+      } else if (this.waitsForHold(next.request)) return
+      else if (started > 0 && !isInGroup && this.budget.isSpent) {
         this.defer()
         return
       } else if (!isInGroup && this.parseAhead()) started++
@@ -496,14 +499,31 @@ export class Pipeline<Request> implements Session {
 
   private holdIfWaking(): void {
     const { pauses } = this.connection
-    if (!this.hasInput || this.isHeld || pauses?.isWaking !== true) return
+    if (this.hasInput && !this.isHeld && pauses?.isWaking === true) pauses.hold(this.suspend())
+  }
+
+  private waitsForHold(request: Request): boolean {
+    const { clientHold } = this.connection
+    if (clientHold === null || this.protocol.passesHold?.(request) === true) return false
+    const { socket } = this.connection
+    const resume = this.suspend()
+    const cancel = clientHold.wait(() => {
+      socket.off('close', cancel)
+      resume()
+    })
+    socket.once('close', cancel)
+    return true
+  }
+
+  /** No request starts until the returned function is called. */
+  private suspend(): () => void {
     const wasOpen = this.inputState === 'open'
     this.isHeld = true
-    pauses.hold(() => {
+    return () => {
       this.isHeld = false
       if (wasOpen && this.inputState === 'ended' && this.state === 'open') this.protocol.abandoned?.()
       this.advance()
-    })
+    }
   }
 
   private parseNext(): boolean {

@@ -45,6 +45,21 @@ class Restoring extends MetaShard {
 }
 
 describe('a staged stream', () => {
+  it('takes over the origin of the stream that a rewind replaces, from level 15 on', () => {
+    for (const level of [14, 15]) {
+      const meta = new Restoring(level)
+      const { id, nonce } = meta.create('orders')
+      meta.note('first', null)
+      for (const restoreId of ['rewind', 'undo']) {
+        meta.run('META.REWIND.START', { restoreId, note: '{}', selection: 'all', resumeCommand: [] })
+        meta.stage('orders', { isReplacing: true, restoreId })
+        const streams = [{ name: 'orders', retentionMs: null, retentionBytes: null }]
+        meta.run('META.STREAM.PUBLISH', { restoreId, streams })
+        assert.deepEqual(meta.metadata.streams.get('orders')!.origin, level < 15 ? undefined : { id, nonce })
+      }
+    }
+  })
+
   it('is invisible, keeps its ID and reserves its name until it is published', () => {
     const meta = new Restoring()
     const staged = meta.stage('orders')

@@ -3,8 +3,9 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { archived, checkNoGap, isCovered, type Moment, momentAt, recordMoment } from '../archive.ts'
+import { consumerGroup } from '../consumer.ts'
 import type { Dice } from '../dice.ts'
-import { eventually, Fault } from '../fault.ts'
+import { eventually, Fault, patienceMs } from '../fault.ts'
 import type { Model } from '../model.ts'
 import { whileDenied } from '../outages.ts'
 import {
@@ -122,9 +123,25 @@ async function rewind(world: World, { path, copy }: Backup, selection: Selection
   const { model } = world
   const line = `restore ${path} ${selection.flags} --rewind --yes`
   const isEmptySelection = /neither it nor the cluster/
-  const mayFail = anyOf(isEmptySelection, ...(mayBeForbidden(world, '--overwrite') ? [forbiddenError] : []))
+  const hasMembers = new RegExp(`nothing was changed, because group "${consumerGroup}"`)
+  const mayFail = anyOf(
+    isEmptySelection,
+    hasMembers,
+    ...(mayBeForbidden(world, '--overwrite') ? [forbiddenError] : []),
+  )
   const { interruptions } = world
-  const { status, text } = await world.run(line, { resume: () => line, mayFail })
+  const attempt = () => world.run(line, { resume: () => line, mayFail })
+  let { status, text } = await attempt()
+  for (
+    const untilMs = performance.now() + patienceMs;
+    hasMembers.test(text);
+    { status, text } = await attempt()
+  ) {
+    if (performance.now() > untilMs) throw new Fault('a stopped consumer keeps a rewind from starting', text)
+    world.clients.consumer?.setPaused(true)
+    await sleep(2_000)
+  }
+  world.clients.consumer?.setPaused(false)
   // An attempt may have completed before its interruption, and have left nothing to select.
   if (status !== 0 && (world.interruptions === interruptions || !isEmptySelection.test(text))) return
   for (const [, command] of text.matchAll(/roundhouse (stream change .*)/g)) await world.run(command!)

@@ -186,6 +186,7 @@ export class FakeService implements NodeService {
     restore: async () => null,
   }
   readonly rewinds: NodeService['rewinds'] = {
+    inspect: async () => [],
     hold: () => Promise.reject(new RoundhouseError('RESTORE_ENDED', {})),
     change: () => Promise.reject(new RoundhouseError('RESTORE_ENDED', {})),
     release: async () => {},

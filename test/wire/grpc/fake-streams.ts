@@ -96,7 +96,8 @@ export class FakeStreams implements StreamService {
     return [...this.streams.values()].map(each => each.record)
   }
 
-  known(stream: string | number): StreamRecord | undefined {
+  known(given: string | number | { readonly origin: number }): StreamRecord | undefined {
+    const stream = typeof given === 'object' ? given.origin : given
     return this.list().find(({ name, id }) => name === stream || id === stream)
   }
 

@@ -39,6 +39,8 @@ export interface KeyOptions {
   readonly hold?: KeyHold | undefined
   /** Sees each batch of keys in a dry run. */
   readonly onKeys?: (image: KeyImage, batch: Buffer, countExisting: CountExisting) => Promise<void>
+  /** Makes a dry run report each batch that it would merge, and how much of it only replaces what the shard has. */
+  readonly onRows?: (shard: number, batch: Buffer, replacedRows: number, replacedBytes: number) => void
   readonly sources: readonly KeySource[]
   readonly sourceCount: number
   readonly filter: Filter
@@ -158,10 +160,11 @@ class Job {
 
   /** Sends the images in batches, which the shards apply between the calls of their clients. */
   private async merge(): Promise<void> {
+    const { isDryRun, onRows } = this.options
     const images = await inParallel([...this.left], uploadsMax, shard => this.open(shard))
     for (const reader of this.readersFor(images)) {
       // All elements of a collection must be applied before its header.
-      if (!this.options.isDryRun) await this.sendInBatches(reader, 'elements', images)
+      if (!isDryRun || onRows !== undefined) await this.sendInBatches(reader, 'elements', images)
       await this.sendInBatches(reader, 'headers', images)
     }
     await this.finish(images, 'merged')
@@ -256,15 +259,17 @@ class Job {
 
   /** Returns once the shards have applied these rows. */
   private async sendInBatches(reader: SourceRows, kind: RowKind, images: readonly KeyImage[]): Promise<void> {
-    const { overwrite, isDryRun, keptKeys, onKeys } = this.options
+    const { overwrite, isDryRun, keptKeys, onKeys, onRows } = this.options
     const calls = new CallWindow(batches.bytesInFlightMax)
     const rule = overwrite ? 'OVERWRITE' : 'KEEP'
     const isGeo = kind === 'geo objects'
     for (const image of images) {
       const send = async (batch: Buffer) => {
         const { shard, revision } = image
-        const countExisting = async (part: Buffer) => Number(await this.call('IMAGE.EXISTING', shard, part))
-        const found = isDryRun ? await countExisting(batch) : 0
+        const countExisting = async (part: Buffer, ...unit: string[]) =>
+          Number(await this.call('IMAGE.EXISTING', shard, part, ...unit))
+        const found = isDryRun && kind !== 'elements' ? await countExisting(batch) : 0
+        onRows?.(shard, batch, found, found && (await countExisting(batch, 'BYTES')))
         image.existing[isGeo ? 'places' : 'keys'] += found
         if (kind === 'headers') await onKeys?.(image, batch, countExisting)
         // A key that appears after this, or that the user may write but not read, is counted without its name.

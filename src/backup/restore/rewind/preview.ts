@@ -1,9 +1,9 @@
 /** What a rewind would delete, replace and bring back. */
 
-import { RoundhouseError } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { databasesOf } from '../../format/manifest.ts'
-import { Filter } from '../filter.ts'
+import type { Filter } from '../filter.ts'
 import type { RestoreOptions } from '../restore.ts'
 import type { StreamsSource } from '../streams/ports.ts'
 import { type Comparison, survey } from '../survey.ts'
@@ -21,16 +21,14 @@ export interface Preview {
 
 const streamsAtOnce = 8
 
-/** Throws STREAM_IN_USE. */
 export async function previewRewind(
   source: StreamsSource,
   target: RewindTarget,
   options: RestoreOptions,
+  filter: Filter,
 ): Promise<Preview> {
   const { manifest } = source
-  const filter = new Filter({ ...options, auditStream: await target.auditStream() })
   const existing = await target.streams()
-  await rejectFenced(target, filter)
   const all = new Set([0, ...databasesOf(manifest.shards), ...(await target.databases())])
   const selected = [...all].filter(each => filter.hasKeysIn(each)).sort((a, b) => a - b)
   const { report, databases } = await survey(
@@ -40,7 +38,7 @@ export async function previewRewind(
     filter,
     selected,
   )
-  const bothGeo = report.replaced - databases.reduce((sum, { both }) => sum + both, 0)
+  const bothGeo = report.replaced - sum(databases.map(({ both }) => both))
   const names = new Set([...manifest.streams.map(({ name }) => name), ...existing.keys()])
   const streams = [...names].filter(name => filter.stream(name) !== null).sort()
   return {
@@ -59,12 +57,4 @@ export async function previewRewind(
     })),
     skipped: report.skipped.map(({ what, why }) => `${what}: ${why}`),
   }
-}
-
-/** A rewind of everything replaces the fences too. Any other would take a fence's stream away. Throws STREAM_IN_USE. */
-export async function rejectFenced(target: RewindTarget, filter: Filter): Promise<void> {
-  const fences = filter.isAll || !filter.hasStreams ? [] : await target.fences()
-  const found = fences.find(({ events }) => filter.stream(events) !== null)
-  if (found !== undefined)
-    throw new RoundhouseError('STREAM_IN_USE', { stream: found.events, fence: found.fence })
 }

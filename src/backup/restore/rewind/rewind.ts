@@ -1,6 +1,6 @@
 /**
- * Makes the selected data exactly what a backup has: a restore with `--overwrite` that also deletes the rest, while the shards reject
- * all clients. docs/internals/rewind.md has the steps and the safety argument. Every step can be repeated.
+ * Makes the selected data exactly what a backup has: a restore with `--overwrite` that also deletes the rest, while all clients
+ * are held. docs/internals/rewind.md has the steps and the safety argument. Every step can be repeated.
  */
 import { archiveLagMsMax, archiveText } from '../../../base/api/health/archives.ts'
 import { rewindRenewalMs } from '../../../base/api/health/rewinds.ts'
@@ -14,7 +14,6 @@ import { digestOf, isOf, type Note, newNote, parseNote } from '../note.ts'
 import { type Restored, type RestoreOptions, restore } from '../restore.ts'
 import type { StreamsSource } from '../streams/ports.ts'
 import type { Archive, Held, RewindTarget, Undo } from './ports.ts'
-import { rejectFenced } from './preview.ts'
 
 export interface RewindOptions extends RestoreOptions {
   /** The arguments of the command that resumes this rewind. */
@@ -23,6 +22,8 @@ export interface RewindOptions extends RestoreOptions {
   readonly archives: readonly Archive[]
   /** Returns the arguments of the command that rewinds the same data to that moment. */
   readonly undoCommandOf: (undoMs: number) => string[]
+  /** Called while the clients are held and no run has changed anything. It cancels the rewind by throwing. */
+  readonly check: () => Promise<void>
   /** Called before this run changes anything. */
   readonly onConfirmed: (undo: Undo) => void
 }
@@ -33,7 +34,7 @@ export interface Rewound {
   readonly undo: Undo
 }
 
-/** Clients are rejected meanwhile. An archive that works needs a few seconds. */
+/** Clients wait meanwhile. An archive that works needs a few seconds. */
 const archiveWaitMsMax = 30_000
 const pollMs = 100
 const callsAtOnce = 8
@@ -122,8 +123,9 @@ async function prepare(
     selection: selectionOf(options),
     resumeCommand: [...options.resumeCommand],
   })
-  await rejectFenced(target, filter)
-  const hasUndo = options.archives.length > 0 && held.rewind!.phase === 'holding'
+  const isUnchanged = held.rewind!.phase === 'holding'
+  if (isUnchanged) await options.check()
+  const hasUndo = options.archives.length > 0 && isUnchanged
   const behind = hasUndo ? await awaitArchives(target, options, held.timeMs) : null
   if (behind !== null)
     throw new RoundhouseError('BACKUP', {

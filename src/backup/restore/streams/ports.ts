@@ -1,6 +1,7 @@
 /** What the restore of streams needs. */
 
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import type { CompactedPart } from '../../../core/keyspace/streams/compacted.ts'
 import type { StagedStream, StreamToPublish, StreamToStage } from '../../../core/metadata/staged-streams.ts'
 import type { Manifest, StreamEntry } from '../../format/manifest.ts'
 import type { Storage } from '../../objects/storage.ts'
@@ -22,10 +23,10 @@ export interface StreamsOptions {
   readonly retentionOf: (entry: StreamEntry) => Retention
   /** Each partition ends before its first open Kafka transaction, for a caller that copies the rest later. */
   readonly endsAtStable?: boolean | undefined
-  /** Only the groups of the backup must rejoin, because the cluster cannot list the others now. */
-  readonly omitsNewerGroups?: boolean
   /** Reads the backup and counts, but makes no call that changes the cluster. */
   readonly isDryRun: boolean
+  /** Called with the size of each partition, and its shard in the backup. */
+  readonly onPartition?: (shard: number, fileBytes: number, compacted?: CompactedPart | null) => void
   readonly signal: AbortSignal
   /** Called with each further number of bytes of the record files that is done. */
   readonly onProgress: (bytes: number) => void

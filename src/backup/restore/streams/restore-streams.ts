@@ -6,7 +6,7 @@ import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { groupBy } from '../../../base/lib/lists.ts'
+import { groupBy, sum } from '../../../base/lib/lists.ts'
 import { partitionKey, slotsByName } from '../../../core/metadata/partition-slots.ts'
 import {
   type StagedStream,
@@ -65,6 +65,8 @@ export async function restoreStreams(
       return { ...saved, to, isWanted: false, compactedRecords: 0, checksum: 0 }
     }),
   )
+  for (const { shard, files, compacted } of transfers)
+    options.onPartition?.(shard.shard, sum(files.map(each => each.bytes)), compacted)
   const pending = transfers.filter(({ stream }) => isPending(stream))
   await inParallel(pending, callsAtOnce, async transfer => {
     const [, end] = await held(run, transfer)
@@ -106,14 +108,14 @@ export async function restoreStreams(
     )
   }
   // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
-  const readers = await readersOf(target, streams, offsets, options)
+  const readers = await readersOf(target, streams, offsets)
   await inParallel([...readers], callsAtOnce, each => evictReaders(target, skipped, ...each))
   for (const { name } of streams.values()) recordsByStream.set(name, 0)
   for (const each of transfers)
     recordsByStream.set(each.to.stream, recordsByStream.get(each.to.stream)! + recordsOf(each))
   return {
     streams: streams.size,
-    records: transfers.reduce((sum, each) => sum + recordsOf(each), 0),
+    records: sum(transfers.map(recordsOf)),
     groups: new Set(offsets.map(({ group }) => group)).size,
     skipped,
   }
@@ -218,17 +220,11 @@ function lowered(
 }
 
 /** Returns the IDs of the replaced streams by the groups that may read them, which include those that are newer than the backup. */
-async function readersOf(
-  target: StreamsTarget,
-  streams: Streams,
-  offsets: readonly SavedOffset[],
-  { omitsNewerGroups }: StreamsOptions,
-) {
+async function readersOf(target: StreamsTarget, streams: Streams, offsets: readonly SavedOffset[]) {
   const readers = new Map<string, Set<number>>()
   const add = (group: string, id: number) =>
     id !== 0 && readers.set(group, (readers.get(group) ?? new Set()).add(id))
   for (const { group, stream } of offsets) add(group, streams.get(stream)!.replacedId)
-  if (omitsNewerGroups) return readers
   const replaced = [...streams.values()].flatMap(({ replacedId }) => replacedId || [])
   await inParallel(replaced, shardsAtOnce, async id => {
     // Without this right, the caller could not remove the members either.

@@ -5,6 +5,9 @@ import type { Rewind } from '../../gen/roundhouse/v1/admin.ts'
 export const rewindRenewalMs = 2_000
 const silentMsMax = 10_000
 
+/** Whether the command of a rewind has stopped reporting. Both times are by the cluster's clock. */
+export const isInterrupted = (seenMs: number, timeMs: number) => timeMs - seenMs > silentMsMax
+
 /** The ways to end it, as the actions of a finding. */
 export function rewindActions({ phase, resumeCommand, undoCommand }: Rewind) {
   const giveUp = ['restore', '--give-up']
@@ -22,11 +25,11 @@ export function rewindActions({ phase, resumeCommand, undoCommand }: Rewind) {
 export function rewindFinding(rewind: Rewind, timeMs = 0n) {
   const severity = 'unavailable' as const
   const actions = rewindActions(rewind)
-  if (timeMs - rewind.seenMs > silentMsMax) {
+  if (isInterrupted(Number(rewind.seenMs), Number(timeMs))) {
     const message = 'a rewind was interrupted, and client requests are rejected until it ends'
     return { code: 'rewind_interrupted', severity, message, actions }
   }
-  const message = 'client requests are rejected while a rewind is in progress'
+  const message = 'client requests wait while a rewind is in progress'
   const advice = { text: 'The following applies only if its command has stopped.' }
   return { code: 'rewinding', severity, message, actions: [advice, ...actions] }
 }

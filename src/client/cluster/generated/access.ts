@@ -31,6 +31,7 @@ export const adminAccess = {
   installImage: 'write',
   stageStreams: 'write',
   publishStreams: 'write',
+  inspectRewind: 'write',
   startRewind: 'write',
   confirmRewind: 'write',
   endRewind: 'write',

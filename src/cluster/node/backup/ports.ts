@@ -59,3 +59,32 @@ export interface ImageService {
   /** `authorize` may reject the image by throwing. */
   install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome>
 }
+
+/** The keys that a rewind selects. Names have one character per byte. */
+export interface KeySelection {
+  /** Absent for all databases. */
+  readonly database?: number | undefined
+  readonly prefixes: readonly string[]
+}
+
+/** A connection that waits for an element of a selected key. */
+export interface WaitingClient {
+  readonly address: string
+  readonly user: string | null
+  readonly name: string
+  readonly database: number
+  readonly key: string
+}
+
+export interface RewindReport {
+  readonly nodeId: string
+  /** The shards of which it has a replica. */
+  readonly shards: readonly number[]
+  /** What can be written before the disk is nearly full. Absent if unknown. */
+  readonly spareBytes?: number | undefined
+  readonly journalBytes: number
+  readonly isNearlyFull: boolean
+  readonly waitingCount: number
+  /** Some of them. */
+  readonly waiting: readonly WaitingClient[]
+}

@@ -13,15 +13,23 @@ import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
+import { callPeer } from '../peer-methods.ts'
 import { type CallTarget, execute, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { type ClientHold, drainMsMax } from './client-hold.ts'
+import type { KeySelection, RewindReport } from './ports.ts'
+import { type ReportSources, rewindReport } from './rewind-report.ts'
 
-type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax'> & {
-  readonly router: CallTarget
-  /** Returns true when this node's metadata has every change that was committed before the call. */
-  readonly catchUp: () => Promise<boolean>
-}
+type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax' | 'peers'> &
+  ReportSources & {
+    readonly clientHold: Pick<ClientHold, 'drain'>
+    /** The addresses of the other nodes that are up. */
+    readonly others: () => readonly string[]
+    readonly router: CallTarget
+    /** Returns true when this node's metadata has every change that was committed before the call. */
+    readonly catchUp: () => Promise<boolean>
+  }
 
 export interface Held {
   readonly rewind: RewindRecord
@@ -33,6 +41,7 @@ export interface Held {
 
 const shardsAtOnce = 32
 const pollMs = 20
+const reportMsMax = 3_000
 
 export class Rewinds {
   private readonly options: Options
@@ -41,12 +50,29 @@ export class Rewinds {
     this.options = options
   }
 
+  report(selection: KeySelection): RewindReport {
+    return rewindReport(this.options, selection)
+  }
+
+  /** Leaves out a node that does not respond. The shards continue without it, or cannot be held. */
+  async inspect(selection: KeySelection): Promise<RewindReport[]> {
+    const { peers, others } = this.options
+    const reports = await Promise.allSettled(
+      others().map(address => callPeer(peers, address, 'rewind-report', selection, reportMsMax)),
+    )
+    return [
+      this.report(selection),
+      ...reports.flatMap(each => (each.status === 'fulfilled' ? each.value : [])),
+    ]
+  }
+
   /** Starts or resumes a rewind. Returns once no client can read or write, and every transaction is applied everywhere or nowhere. */
   async hold(request: StartRewind, session: Session | null): Promise<Held> {
     const { metadata, decide } = this.options
     requireLevel(metadata(), 'a rewind', featureLevels.rewinds)
     const plan = () => ({ command: 'META.REWIND.START', request })
     const { response: rewind } = await decide<RewindRecord>(session, plan)
+    if (rewind.phase === 'holding') await this.drainNodes(rewind)
     // A held shard prepares and commits nothing, so a transaction that has no piece left here will never change it.
     const drained = await this.holdUntil(
       rewind,
@@ -57,6 +83,15 @@ export class Rewinds {
     // The leaders' clocks differ, and a roll-forward goes by their timestamps.
     await this.holdUntil(rewind, each => each.timeMs > timeMs, 'its clock is behind')
     return { rewind, timeMs, databases: [...new Set([0, ...drained.flatMap(each => each.databases)])] }
+  }
+
+  /** A node that fails to drain costs its clients some errors, and nothing else. */
+  private drainNodes({ number }: RewindRecord): Promise<unknown> {
+    const { clientHold, peers, others } = this.options
+    return Promise.allSettled([
+      clientHold.drain(number),
+      ...others().map(address => callPeer(peers, address, 'hold-clients', { number }, drainMsMax)),
+    ])
   }
 
   private holdUntil({ number }: RewindRecord, isMet: (shard: HeldShard) => boolean, why: string) {

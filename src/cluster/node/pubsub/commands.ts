@@ -17,6 +17,7 @@ import { type Call, type CallResult, execute, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
 import { publishInOrder } from '../routing/call-order.ts'
 import type { Service } from '../service.ts'
+import type { WaitingPop } from './ports.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
 type Ports = Pick<Service, 'submit' | 'channels' | 'pops' | 'status'>
@@ -64,7 +65,7 @@ export async function firstReady(
   return null
 }
 
-export interface ElementWait {
+export interface ElementWait extends Pick<WaitingPop<unknown>, 'origin'> {
   readonly type: CollectionType
   readonly keys: readonly Bytes[]
   readonly database?: number | undefined
@@ -77,16 +78,20 @@ export interface ElementWait {
 
 /** Waits in turn with the blocking pops and returns the first key that has an element, without removing the element. */
 export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes | null> {
-  const { type, keys, database, waitMs, timeoutMs, signal } = wait
+  const { type, keys, database, waitMs, timeoutMs, signal, origin } = wait
   const find = () =>
     firstReady(keys, lengthReader(service, type, { ...plainCall('', [], timeoutMs), database }))
   const isReady = async () => (await find()) !== null
-  return service.pops.take({ type, keys, database, isReady, pop: find, isDeferred: true }, waitMs, signal)
+  return service.pops.take(
+    { type, keys, database, isReady, pop: find, origin, isDeferred: true },
+    waitMs,
+    signal,
+  )
 }
 
 async function blockingPop(service: Ports, name: string, call: Call): Promise<CallResult> {
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
-  const { database, onWait } = call
+  const { database, onWait, trace: origin } = call
   const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
   const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
@@ -95,7 +100,11 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
-  const result = await service.pops.take({ type, keys, database, isReady, pop, onWait }, waitMs, signal)
+  const result = await service.pops.take(
+    { type, keys, database, isReady, pop, onWait, origin },
+    waitMs,
+    signal,
+  )
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 
@@ -113,8 +122,8 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
     execute(service, { ...step, command, args, trace: command === name ? call.trace : undefined }),
   )
   if (started.kind === 'done') return started.result
-  const { database, onWait } = call
-  const result = await service.pops.take({ ...started.pop, database, onWait }, started.waitMs, signal)
+  const { database, onWait, trace: origin } = call
+  const result = await service.pops.take({ ...started.pop, database, onWait, origin }, started.waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 

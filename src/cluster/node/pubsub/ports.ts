@@ -90,6 +90,8 @@ export interface WaitingPop<Result> {
   readonly isReady: () => Promise<boolean>
   /** Resolves with null if there was no element. */
   readonly pop: () => Promise<Result | null>
+  /** The connection, which the preview of a rewind names. */
+  readonly origin?: Pick<Trace, 'client' | 'user' | 'clientName'> | undefined
   /** `pop` only reports an element; the client removes it in a separate request. */
   readonly isDeferred?: true
   /** Called once if the caller has to wait: there is no element, or none is left by earlier waiters. It may abort the signal. */

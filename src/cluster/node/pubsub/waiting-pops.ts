@@ -9,6 +9,7 @@ import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
+import type { ClientHold } from '../backup/client-hold.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
@@ -17,6 +18,7 @@ import type { PopService, WaitingPop } from './ports.ts'
 export interface WaitingPopsOptions {
   readonly execute: (call: Call) => Promise<CallResult>
   readonly watches: WatchService
+  readonly hold?: Pick<ClientHold, 'isOn' | 'released'>
   readonly clock: Clock
   readonly timeoutMs: number
 }
@@ -48,6 +50,10 @@ export class WaitingPops implements PopService {
 
   get size(): number {
     return this.waiters.size
+  }
+
+  all(): WaitingPop<unknown>[] {
+    return Array.from(this.waiters, ({ request }) => request)
   }
 
   /** Rejects all waiters with SHUTTING_DOWN, so that they continue on another node. */
@@ -276,7 +282,9 @@ class KeyQueue {
   private async ready(): Promise<Waiter[]> {
     if (!this.hasWaiters) return []
     const { key, type, waiters, claims } = this
-    const { execute, timeoutMs, clock } = this.options
+    const { execute, timeoutMs, clock, hold } = this.options
+    // This key's shard may be released before that of the pop's destination.
+    if (hold?.isOn === true) await hold.released()
     const budget = turnBudgetOf(clock)
     if (budget.isSpent) await budget.pause(waking)
     const [command, args] = type === 'stream' ? tailCall(key, this.group) : [lengthCommands[type], [key]]

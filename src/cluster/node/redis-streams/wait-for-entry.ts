@@ -19,7 +19,7 @@ export function waitForEntry(
   service: Pick<Service, 'submit' | 'pops'>,
   wait: EntryWait,
 ): Promise<Bytes | null> {
-  const { keys, database, waitMs, timeoutMs, signal } = wait
+  const { keys, database, waitMs, timeoutMs, signal, origin } = wait
   const reader = readerOf(wait)
   const find = () =>
     firstReady(keys, async key => {
@@ -30,7 +30,7 @@ export function waitForEntry(
       return readersToWake(key, tailIn(reply), [{ request: { keys, reader } }], 0).length
     })
   const isReady = async () => (await find()) !== null
-  const pop = { type: 'stream', keys, database, reader, isReady, pop: find } as const
+  const pop = { type: 'stream', keys, database, reader, isReady, pop: find, origin } as const
   return service.pops.take(reader.group === null ? pop : { ...pop, isDeferred: true }, waitMs, signal)
 }
 

@@ -32,6 +32,7 @@ interface Listing {
   readonly source: ClusterMetadata['streams'] | undefined
   readonly byId: ReadonlyMap<number, StreamRecord>
   sorted?: readonly StreamRecord[]
+  byOrigin?: ReadonlyMap<number, StreamRecord>
 }
 
 /**
@@ -92,6 +93,13 @@ export class StreamNames {
 
   withId(id: number): StreamRecord | undefined {
     return this.listed().byId.get(id)
+  }
+
+  /** Returns the stream with this ID, or the one with which rewinds have replaced it. */
+  withOrigin(id: number): StreamRecord | undefined {
+    const listing = this.listed()
+    listing.byOrigin ??= new Map([...listing.byId.values()].map(each => [(each.origin ?? each).id, each]))
+    return listing.byOrigin.get(id)
   }
 
   private listed(): Listing {

@@ -228,8 +228,8 @@ export interface StreamService {
   delete(name: string, id?: number, onApplied?: OnApplied, session?: Session | null): Promise<void>
   /** Sorted by name. */
   list(): readonly StreamRecord[]
-  /** Returns the stream with this name or ID if `list` has it. */
-  known(stream: string | number): StreamRecord | undefined
+  /** Returns the stream with this name, ID or `origin` if `list` has it. A stream that no rewind has replaced is its own origin. */
+  known(stream: string | number | { readonly origin: number }): StreamRecord | undefined
   /** Returns the stream with this ID if a restore has staged it. Only access checks need it. */
   staged?(id: number): StreamRecord | undefined
   /** Reads the stream's record linearizably. It does not create `default`. */

@@ -34,6 +34,7 @@ import { argsOf, partitionKey } from '../../../core/metadata/partition-slots.ts'
 import { newProducerId } from '../../../core/metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
+import type { ClientHold } from '../backup/client-hold.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import {
   type Call,
@@ -90,6 +91,7 @@ import { StreamTails } from './tails.ts'
  */
 export interface StreamsOptions extends NodeContext {
   readonly contact: Contact
+  readonly hold: Pick<ClientHold, 'isOn' | 'released'>
   readonly router: CallTarget
   readonly slowLog: Pick<SlowLog, 'onStream'>
   readonly onEvent: (event: NewEvent) => void
@@ -203,7 +205,8 @@ export class Streams implements StreamService {
     return this.names.all()
   }
 
-  known(stream: string | number): StreamRecord | undefined {
+  known(stream: Parameters<StreamService['known']>[0]): StreamRecord | undefined {
+    if (typeof stream === 'object') return this.names.withOrigin(stream.origin)
     return typeof stream === 'string' ? this.names.known(stream) : this.names.withId(stream)
   }
 
@@ -543,6 +546,8 @@ export class Streams implements StreamService {
 
   async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.counters.reads++
+    // A consumer reads many times in one request, so its protocol cannot make it wait.
+    if (this.options.hold.isOn) await this.options.hold.released(options.signal)
     rejectWhileRestoring(this.options.metadata(), 'CONSUME')
     this.checkStreamExists(location)
     const { isLinearizable } = options

@@ -6,6 +6,7 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { rowChecksum } from '../../../base/lib/crc.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { readHold } from '../../keyspace/hold.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import {
@@ -111,17 +112,25 @@ const close = write({
 const existing = read({
   ...common,
   name: 'IMAGE.EXISTING',
-  summary: 'Counts the keys and geo objects of a batch that the shard has',
-  usage: 'key batch',
+  summary:
+    'Counts the keys and geo objects of a batch that the shard has, or the bytes of the batch that would only replace as many',
+  usage: 'key batch [BYTES]',
+  arity: { min: 2, max: 3 },
+  check([, , unit]) {
+    if (unit !== undefined && toLatin1(unit).toUpperCase() !== 'BYTES') throw invalid('unit', 'BYTES')
+  },
   rights: args => rightsOf('read', args[1]!),
   bundlesValues: true,
   touchesAnyKey: true,
-  run: (keyspace, args) =>
-    count(
-      decodeBatch(args[1]!, null).filter(
-        row => row.kind !== 'element' && exists(keyspace.inDatabase(row.database), row),
-      ).length,
-    ),
+  run(keyspace, [, batch, unit]) {
+    const found = decodeBatch(batch!, null).filter(
+      row => row.kind !== 'element' && exists(keyspace.inDatabase(row.database), row),
+    )
+    if (unit === undefined) return count(found.length)
+    const bytesOf = ({ row, value }: BatchRow) =>
+      row.length + Math.min(value.length, keyspace.rows.get(row)?.length ?? 0)
+    return count(sum(found.map(bytesOf)))
+  },
 })
 
 export const imageCommands = [open, merge, imagePrune, close, existing, ...holdCommands]

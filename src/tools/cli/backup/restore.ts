@@ -102,8 +102,8 @@ export const restoreSubcommand: Subcommand = {
     ['restore /mnt/backups/monday --database 1 --into-database 9', 'restores a queue beside the current one'],
   ],
   notes:
-    'The cluster can have any number of nodes and shards. During a full restore or a rewind, clients receive the error\n' +
-    'RESTORING. Otherwise the cluster keeps serving. See docs/operations/backup.md.',
+    'The cluster can have any number of nodes and shards. During a full restore, clients receive the error RESTORING,\n' +
+    'and during a rewind they wait. Otherwise the cluster keeps serving. See docs/operations/backup.md.',
   async run(input, shell) {
     const [database, into] = ['database', 'into-database'].map(name =>
       input.options[name] === undefined ? undefined : parseDatabase(String(input.options[name]), `--${name}`),

@@ -2,9 +2,10 @@
 
 import { timeText } from '../../../backup/archive/moment.ts'
 import { fencesOf } from '../../../backup/import/cluster/reads.ts'
+import { Filter } from '../../../backup/restore/filter.ts'
 import type { RestoreOptions } from '../../../backup/restore/restore.ts'
 import type { RewindTarget } from '../../../backup/restore/rewind/ports.ts'
-import { previewRewind } from '../../../backup/restore/rewind/preview.ts'
+import { type Preview, previewRewind } from '../../../backup/restore/rewind/preview.ts'
 import {
   isNoteOf,
   type Rewound,
@@ -26,7 +27,9 @@ import type { Nodes } from '../core/connection.ts'
 import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Input, type Shell } from '../core/shell.ts'
 import { restoreTargetOf } from './restore-target.ts'
+import { checkStreams } from './rewind-checks.ts'
 import { previewJson, previewText, undoJson, undoText } from './rewind-report.ts'
+import { RewindSpace } from './rewind-space.ts'
 
 const findRewind = async (nodes: Nodes) => (await nodes.admin('restore', RestoreRequest.create())).rewind
 
@@ -74,14 +77,15 @@ export async function rewindTo(
 ): Promise<Rewound | number> {
   const target = rewindTargetOf(nodes, await nodes.connected())
   const { featureLevel, clusterId, archives: all } = await fetchStatus(nodes)
-  if (featureLevel < featureLevels.rewinds)
+  const { note, rewind: unfinished } = await nodes.admin('restore', RestoreRequest.create())
+  // One that has changed data must be completed at any level.
+  if (featureLevel < featureLevels.liveRewinds && (unfinished?.phase ?? 'holding') === 'holding')
     throw new RoundhouseError('LEVEL_TOO_LOW', {
       command: '--rewind',
       behind: 'all nodes',
-      needed: featureLevels.rewinds,
+      needed: featureLevels.liveRewinds,
       level: featureLevel,
     })
-  const { note, rewind: unfinished } = await nodes.admin('restore', RestoreRequest.create())
   if (note !== '' && unfinished === undefined)
     throw new RoundhouseError('RESTORE_UNFINISHED', { isRewind: false })
   const isResumed = unfinished !== undefined && isNoteOf(note, source, options)
@@ -104,27 +108,38 @@ export async function rewindTo(
   const moment = source.manifest.started
   // With --output json, standard output has only the result.
   const output = isJson(input) ? shell.stderr : shell.stdout
+  const filter = new Filter({ ...options, auditStream: await target.auditStream() })
+  const prefixes = filter.hasKeys ? filter.newPrefixes.map(each => Buffer.from(each)) : []
+  const inspect = () => nodes.admin('inspectRewind', { database: options.database ?? undefined, prefixes })
+  const space = new RewindSpace()
+  const measure = async () => {
+    const sizes = space.measure(source.manifest.shard_count, (await target.images.describe()).shardCount)
+    return await previewRewind(source, target, { ...options, ...sizes }, filter)
+  }
+  const check = async () => {
+    space.check((await inspect()).disks)
+    await checkStreams(target, filter)
+  }
   if (unfinished === undefined) {
-    const preview = await previewRewind(source, target, options)
-    // A selection that matches nothing on either side is probably misspelled.
-    const unknown = options.streams.find(name => !preview.streams.some(each => each.name === name))
-    const isEmpty = preview.databases.length + preview.streams.length === 0 && preview.geoObjects === null
-    if (unknown !== undefined || isEmpty)
-      throw new RoundhouseError('BACKUP', {
-        directory: source.storage.path,
-        why: `neither it nor the cluster has ${unknown === undefined ? 'a selected key' : `a stream ${unknown}`}`,
-      })
-    const text = previewText(preview, moment, archives.length > 0)
-    if (options.isDryRun) {
-      printResult(input, shell, previewJson(preview, moment, archives.length > 0), text)
-      return exitCodes.done
-    }
-    output.write(`${text}\n`)
+    const preview = await measure()
+    rejectEmpty(preview, source, options)
+    const inspected = await inspect()
+    const text = previewText(preview, inspected, moment, archives.length > 0)
+    const json = previewJson(preview, inspected, space.addedBytes, moment, archives.length > 0)
+    if (options.isDryRun) printResult(input, shell, json, text)
+    else output.write(`${text}\n`)
+    await check()
+    if (options.isDryRun) return exitCodes.done
   } else if (isResumed) output.write(`resuming the rewind to ${moment}\n`)
   else output.write(`this replaces the unfinished rewind with one to ${moment}\n`)
   if (!isResumed && input.options.yes !== true && !(await confirmed('rewind', shell))) {
     output.write('nothing was changed\n')
     return exitCodes.failed
+  }
+  // A rewind that has changed nothing starts over, because only shards that are not held can tell how much space it needs.
+  if (unfinished?.phase === 'holding') {
+    await target.endRewind(unfinished.restoreId, true)
+    await measure()
   }
 
   const flag = (name: string) => [input.options[name] ?? []].flat().map(each => `--${name}=${each}`)
@@ -148,9 +163,9 @@ export async function rewindTo(
       timeText(ms),
       ...selection,
     ],
+    check,
     // The report repeats this, but the command may not get that far.
-    onConfirmed: current =>
-      shell.stderr.write(`clients are rejected until the rewind ends\n${undoText(current)}\n`),
+    onConfirmed: current => shell.stderr.write(`clients wait until the rewind ends\n${undoText(current)}\n`),
   }).catch(async (error: unknown) => {
     const left = await findRewind(nodes).catch(() => null)
     const advice =
@@ -159,6 +174,20 @@ export async function rewindTo(
         : left && actionsText(left)
     if (advice !== undefined) shell.stderr.write(`The rewind is unfinished. ${advice}\n`)
     throw error
+  })
+}
+
+/** A selection that matches nothing on either side is probably misspelled. */
+function rejectEmpty(
+  { databases, streams, geoObjects }: Preview,
+  source: StreamsSource,
+  options: RestoreOptions,
+): void {
+  const unknown = options.streams.find(name => !streams.some(each => each.name === name))
+  if (unknown === undefined && (databases.length + streams.length > 0 || geoObjects !== null)) return
+  throw new RoundhouseError('BACKUP', {
+    directory: source.storage.path,
+    why: `neither it nor the cluster has ${unknown === undefined ? 'a selected key' : `a stream ${unknown}`}`,
   })
 }
 

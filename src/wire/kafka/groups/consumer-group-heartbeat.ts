@@ -101,7 +101,7 @@ class Heartbeat {
     const subscription = await this.changedSubscription(status)
     const owned = status.isRevoking
       ? topicPartitions
-        ? ownedOf(topicPartitions)
+        ? ownedOf(topicPartitions, context)
         : ownsNoRevoked
           ? []
           : null
@@ -116,7 +116,7 @@ class Heartbeat {
       isRevoking &&
       topicPartitions !== null &&
       assigned !== null &&
-      idle.note(member, epoch, ownedOf(topicPartitions), assigned)
+      idle.note(member, epoch, ownedOf(topicPartitions, context), assigned)
     return this.responseOf(status, isIdle)
   }
 
@@ -190,11 +190,11 @@ class Heartbeat {
   }
 }
 
-/** It needs no catalog, so a topic that this node does not know is not taken to be released. */
-function ownedOf(topics: NonNullable<Request['topicPartitions']>): StreamPartitions {
+/** A topic that this node does not know is not taken to be released. */
+function ownedOf(topics: NonNullable<Request['topicPartitions']>, context: RequestContext): StreamPartitions {
   return topics
     .map(({ topicId, partitions }) => ({
-      stream: streamIdOf(topicId),
+      stream: streamIdOf(topicId, context),
       partitions: [...new Set(partitions)].filter(each => each >= 0 && each < limits.groupPartitionsMax),
     }))
     .filter(({ stream }) => Number.isSafeInteger(stream))

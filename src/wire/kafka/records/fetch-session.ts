@@ -11,6 +11,7 @@ import { hasCode } from '../../../base/errors.ts'
 import type { PartitionWatch, StreamService, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
 import type { ClientConnection, RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
+import { knownTopicWithId } from '../topics/lookup.ts'
 import { forEachPartition, type NamedTopic, partitionFailure, topicResolver } from './partitions.ts'
 
 export interface WantedPartition {
@@ -152,9 +153,13 @@ export class FetchSession {
   }
 
   fail(cursor: FetchCursor, error: unknown, context: RequestContext): void {
+    // A rewind has replaced the cursor's stream and kept the topic's ID. The client's retry opens the new stream.
+    const isRewound =
+      hasCode(error, 'NO_SUCH_STREAM', 'STREAM_REMADE') &&
+      knownTopicWithId(cursor.topic.topicId, context)?.origin !== undefined
     // A read changes nothing, and consumers treat REQUEST_TIMED_OUT as fatal.
     cursor.errorCode =
-      hasCode(error) && error.kind === 'outcome_unknown'
+      isRewound || (hasCode(error) && error.kind === 'outcome_unknown')
         ? errorCodes.NOT_LEADER_OR_FOLLOWER
         : partitionFailure(error, this.usesTopicIds, context).errorCode
   }

@@ -57,20 +57,26 @@ export const noTopicId = Buffer.alloc(16)
 
 /**
  * A topic's ID is the random nonce of its stream, followed by the stream's ID, in 8 bytes each. The cluster never reuses a
- * stream ID, and the nonce distinguishes the topics of different clusters.
+ * stream ID, and the nonce distinguishes the topics of different clusters. A rewind replaces the stream and keeps the topic's ID,
+ * because some clients never adopt another.
  */
-export function topicIdOf({ nonce, id }: Pick<StreamRecord, 'nonce' | 'id'>): Buffer {
+export function topicIdOf(stream: Pick<StreamRecord, 'nonce' | 'id' | 'origin'>): Buffer {
+  const { nonce, id } = stream.origin ?? stream
   const bytes = Buffer.allocUnsafe(16)
   bytes.writeBigUInt64BE(BigInt(nonce))
   bytes.writeBigUInt64BE(BigInt(id), 8)
   return bytes
 }
 
-export const streamIdOf = (topicId: Buffer): number => Number(topicId.readBigUInt64BE(8))
+const originOf = (topicId: Buffer): number => Number(topicId.readBigUInt64BE(8))
+
+/** Also returns an ID for a topic that this node does not know. */
+export const streamIdOf = (topicId: Buffer, context: RequestContext): number =>
+  knownTopicWithId(topicId, context)?.id ?? originOf(topicId)
 
 /** Returns null if this node does not know the ID, or if the caller has no right on the topic. */
 export function knownTopicWithId(topicId: Buffer, { service }: RequestContext): StreamRecord | null {
-  const stream = service.streams.known(streamIdOf(topicId))
+  const stream = service.streams.known({ origin: originOf(topicId) })
   return stream !== undefined && topicIdOf(stream).equals(topicId) ? stream : null
 }
 

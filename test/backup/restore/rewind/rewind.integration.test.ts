@@ -1,12 +1,18 @@
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { Redis } from 'ioredis'
 import { Kafka, logLevel } from 'kafkajs'
 import { type Client, connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
+import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
+import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
+import { RawKafkaClient } from '../../../wire/kafka/raw-client.ts'
 import { archived, contentOf, moment, run, start } from '../../archive/cli.ts'
 
 describe('a rewind', () => {
@@ -149,47 +155,114 @@ describe('a rewind', () => {
       )
   })
 
-  it('returns connected members of groups to the old offsets, and lets producers continue', async t => {
+  it('does not start while a group of a selected stream has members, and lets producers continue', async t => {
     await client.streams.create('jobs', { partitions: 1 })
-    const kafka = new Kafka({
-      brokers: [...cluster.addresses],
-      logLevel: logLevel.NOTHING,
-      retry: { retries: 30 },
-    })
+    const kafka = new Kafka({ brokers: [...cluster.addresses], logLevel: logLevel.NOTHING })
     const producer = kafka.producer({ idempotent: true })
     const consumer = kafka.consumer({ groupId: 'kafka', heartbeatInterval: 200, maxWaitTimeInMs: 100 })
     const member = () => client.consume('jobs', { group: 'native', from: 'earliest', follow: true })
     let native = member()
     t.after(() => Promise.all([producer.disconnect(), consumer.disconnect(), native.close()]))
     const send = (value: string) => producer.send({ topic: 'jobs', messages: [{ value }] })
+    const natively: string[] = []
+    const read = async () => {
+      for await (const { value } of native) natively.push(value!)
+    }
     await producer.connect()
     await send('old')
     // The groups are newer than this moment, so they must start over.
     const time = await moment()
-    const received: Record<'kafka' | 'native', string[]> = { kafka: [], native: [] }
+    await send('wrong')
+    const received: string[] = []
     await consumer.subscribe({ topic: 'jobs', fromBeginning: true })
-    await consumer.run({
-      eachMessage: async ({ message }) => void received.kafka.push(String(message.value)),
-    })
-    const read = async () => {
-      for await (const { value } of native) received.native.push(value!)
+    await consumer.run({ eachMessage: async ({ message }) => void received.push(String(message.value)) })
+    let reading = read()
+    await eventually('both groups read', 30_000, () => received.length + natively.length === 4)
+    const command = ['restore', directory, '--at', time, '--rewind']
+    for (const flags of [['--yes'], ['--stream', 'jobs', '--dry-run']]) {
+      const { status, stderr } = await attempt(...command, ...flags)
+      assert.equal(status, 1)
+      assert.match(
+        stderr,
+        /group "kafka" of stream jobs has 1 member, group "native" of stream jobs has 1 member/,
+      )
     }
-    const reading = assert.rejects(read, { code: 'STREAM_REMADE' }).then(() => {
-      native = member()
-      return read()
-    })
-    const haveRead = (value: string) =>
-      Promise.race([
-        reading,
-        eventually(value, 30_000, () => Object.values(received).every(each => each.includes(value))),
-      ])
-    for (const value of ['wrong', 'worse']) await send(value)
-    await haveRead('worse')
+    await rewind(time, '--stream', 'outbox')
+    await Promise.all([consumer.disconnect(), native.close(), reading])
+
     await rewind(time, '--stream', 'jobs')
-    await send('new')
-    await haveRead('new')
-    for (const values of Object.values(received))
-      assert.deepEqual([...new Set(values.slice(3))], ['old', 'new'])
+    assert.equal((await send('new'))[0]!.baseOffset, '1')
+    native = member()
+    reading = read()
+    await eventually('the group starts over', 30_000, () => natively.length === 4)
+    await Promise.all([native.close(), reading])
+    assert.deepEqual(natively, ['old', 'wrong', 'old', 'new'])
+  })
+
+  it('keeps the ID of a topic, by which clients read the restored records', async t => {
+    const kafka = await RawKafkaClient.connect(cluster.addresses[0]!)
+    t.after(() => kafka.close())
+    const describeTopic = async (topic: { name: string | null; topicId?: Buffer }) =>
+      (await kafka.call(metadataSchema, { topics: [topic] }, 12)).topics[0]!
+    await client.streams.create('kept', { partitions: 1 })
+    await client.produce('kept', 'old')
+    const [{ topicId }, time] = [await describeTopic({ name: 'kept' }), await moment()]
+    for (let i = 0; i < 2; i++) {
+      await client.produce('kept', 'wrong')
+      await rewind(time, '--stream', 'kept')
+      assert.deepEqual((await describeTopic({ name: 'kept' })).topicId, topicId)
+      assert.equal((await describeTopic({ name: null, topicId })).name, 'kept')
+      const topics = [{ topicId, partitions: [{ partition: 0, fetchOffset: 0 }] }]
+      const read = async () => (await kafka.call(fetchSchema, { topics }, 13)).topics[0]!.partitions[0]!
+      // A connection that was reading the replaced stream is told to retry.
+      if (i > 0) assert.equal((await read()).errorCode, errorCodes.NOT_LEADER_OR_FOLLOWER)
+      const { errorCode, highWatermark } = await read()
+      assert.deepEqual([errorCode, Number(highWatermark)], [0, 1])
+    }
+  })
+
+  it('names the connections that wait for jobs in the selected keys', async t => {
+    const port = Number(cluster.addresses[0]!.split(':').at(-1))
+    const workers = ['order:queue', 'mail:queue'].map(key => {
+      const worker = new Redis({ port, host: '127.0.0.1', connectionName: key.replace(':', '-') })
+      worker.blpop(key, 0).catch(() => {})
+      return worker
+    })
+    t.after(() => workers.map(each => each.disconnect()))
+    const preview = (...flags: string[]) =>
+      run(cluster, 'restore', directory, '--at', good.time, '--rewind', '--dry-run', ...flags)
+    const waiting = async (...flags: string[]) =>
+      JSON.parse(await preview('-o', 'json', ...flags)).waiting_count
+    await eventually('both wait', 30_000, async () => (await waiting('--keys')) === 2)
+    const text = await preview('--prefix', 'order:')
+    assert.match(
+      text,
+      /127\.0\.0\.1:\d+ \(.*name "order-queue", at node \S+\) waits for "order:queue" in database 0/,
+    )
+    assert.doesNotMatch(text, /mail/)
+    assert.deepEqual([await waiting('--database', '1'), await waiting('--stream', 'outbox')], [0, 0])
+  })
+
+  it('counts the space for what is missing or smaller now, for elements and for records', async () => {
+    const bytes = 100_000
+    const value = () => randomBytes(bytes / 2).toString('hex')
+    for (const name of ['same', 'shrunk', 'deleted']) await client.set(`size:${name}`, value())
+    await client.run('RPUSH', 'size:list', value())
+    await client.streams.create('sized', { partitions: 1 })
+    await client.produce('sized', value())
+    const command = ['restore', directory, '--at', await moment(), '--rewind', '--dry-run', '-o', 'json']
+    await client.set('size:shrunk', 'x')
+    await client.run('DEL', 'size:deleted')
+    const multiples: number[] = []
+    for (const flag of [
+      'prefix=size:same',
+      'prefix=size:shrunk',
+      'prefix=size:deleted',
+      'prefix=size:list',
+      'stream=sized',
+    ])
+      multiples.push(Math.round(JSON.parse(await run(cluster, ...command, `--${flag}`)).added_bytes / bytes))
+    assert.deepEqual(multiples, [0, 2, 2, 2, 1])
   })
 
   it('keeps everything else out while it is unfinished, and is abandoned only on confirmation', async () => {
@@ -207,11 +280,8 @@ describe('a rewind', () => {
       undoCommand: ['restore', 'back'],
     })
     const during = await moment()
-    const impatient = await connect({ addresses: cluster.addresses, timeout: 500 })
-    await assert.rejects(
-      impatient.get('user:1').finally(() => impatient.close()),
-      { code: 'RESTORING' },
-    )
+    // It waits until the rewind counts as interrupted.
+    const waited = fetch(`http://${cluster.addresses[0]}/kv/user:1`)
     for (const [args, reason] of [
       [['restore', directory, '--at', good.time, '--overwrite'], /unfinished.*roundhouse restore back/s],
       [
@@ -226,6 +296,7 @@ describe('a rewind', () => {
       assert.match(stderr, reason)
     }
     await assert.rejects(client.admin.restore({ note: '' }), { code: 'RESTORE_UNFINISHED' })
+    assert.equal((await waited).status, 503)
     await run(cluster, 'restore', '--give-up', '--yes')
     await eventually('clients are served', 30_000, async () => (await client.get('user:1')) === 'ada')
   })

@@ -27,6 +27,7 @@ describe('a rewind that was suspended after its confirmation', () => {
         as: null,
         archives: [],
         resumeCommand: [],
+        check: async () => {},
         onConfirmed() {},
       }
       await assert.rejects(rewind(source, target, options as unknown as RewindOptions), {

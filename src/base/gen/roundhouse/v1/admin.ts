@@ -868,6 +868,44 @@ export interface StartRewindResponse {
   databases: number[];
 }
 
+export interface InspectRewindRequest {
+  /** The selected keys: those with one of the prefixes, in this database or in all. */
+  database?: number | undefined;
+  prefixes: Buffer[];
+}
+
+export interface InspectRewindResponse {
+  /** One for each node that is up. */
+  disks: RewindDisk[];
+  /** The connections that wait for an element of a selected key, and up to 100 of them per node. */
+  waitingCount: number;
+  waiting: WaitingClient[];
+}
+
+export interface RewindDisk {
+  nodeId: string;
+  /** The shards of which the node has a replica. */
+  shards: number[];
+  /** What can be written before the disk is nearly full. Absent if unknown. */
+  spareBytes?:
+    | bigint
+    | undefined;
+  /** The node's journal budget. */
+  journalBytes: bigint;
+  isNearlyFull: boolean;
+}
+
+export interface WaitingClient {
+  nodeId: string;
+  address: string;
+  user: string;
+  /** The name that the client has given itself. */
+  name: Buffer;
+  database: number;
+  /** Absent if the caller may not read the key. */
+  key?: Buffer | undefined;
+}
+
 export interface ConfirmRewindRequest {
   restoreId: string;
   /** StartRewindResponse.time_ms. A rewind that is already changing data keeps its earlier time and command. */
@@ -8924,6 +8962,394 @@ export const StartRewindResponse: MessageFns<StartRewindResponse> = {
   },
 };
 
+function createBaseInspectRewindRequest(): InspectRewindRequest {
+  return { database: undefined, prefixes: [] };
+}
+
+export const InspectRewindRequest: MessageFns<InspectRewindRequest> = {
+  encode(message: InspectRewindRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.database !== undefined) {
+      writer.uint32(8).uint32(message.database);
+    }
+    for (const v of message.prefixes) {
+      writer.uint32(18).bytes(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InspectRewindRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInspectRewindRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.prefixes.push(Buffer.from(reader.bytes()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InspectRewindRequest>): InspectRewindRequest {
+    return InspectRewindRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InspectRewindRequest>): InspectRewindRequest {
+    const message = createBaseInspectRewindRequest();
+    message.database = object.database ?? undefined;
+    message.prefixes = object.prefixes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseInspectRewindResponse(): InspectRewindResponse {
+  return { disks: [], waitingCount: 0, waiting: [] };
+}
+
+export const InspectRewindResponse: MessageFns<InspectRewindResponse> = {
+  encode(message: InspectRewindResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.disks) {
+      RewindDisk.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.waitingCount !== 0) {
+      writer.uint32(16).uint32(message.waitingCount);
+    }
+    for (const v of message.waiting) {
+      WaitingClient.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InspectRewindResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInspectRewindResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.disks.push(RewindDisk.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.waitingCount = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.waiting.push(WaitingClient.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InspectRewindResponse>): InspectRewindResponse {
+    return InspectRewindResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InspectRewindResponse>): InspectRewindResponse {
+    const message = createBaseInspectRewindResponse();
+    message.disks = object.disks?.map((e) => RewindDisk.fromPartial(e)) || [];
+    message.waitingCount = object.waitingCount ?? 0;
+    message.waiting = object.waiting?.map((e) => WaitingClient.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRewindDisk(): RewindDisk {
+  return { nodeId: "", shards: [], spareBytes: undefined, journalBytes: 0n, isNearlyFull: false };
+}
+
+export const RewindDisk: MessageFns<RewindDisk> = {
+  encode(message: RewindDisk, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.shards.length !== 0) {
+      writer.uint32(18).fork();
+      for (const v of message.shards) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.spareBytes !== undefined) {
+      if (BigInt.asUintN(64, message.spareBytes) !== message.spareBytes) {
+        throw new globalThis.Error("value provided for field message.spareBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.spareBytes);
+    }
+    if (message.journalBytes !== 0n) {
+      if (BigInt.asUintN(64, message.journalBytes) !== message.journalBytes) {
+        throw new globalThis.Error("value provided for field message.journalBytes of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.journalBytes);
+    }
+    if (message.isNearlyFull !== false) {
+      writer.uint32(40).bool(message.isNearlyFull);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RewindDisk {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRewindDisk();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag === 16) {
+              message.shards.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 18) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.shards.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.spareBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.journalBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isNearlyFull = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RewindDisk>): RewindDisk {
+    return RewindDisk.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RewindDisk>): RewindDisk {
+    const message = createBaseRewindDisk();
+    message.nodeId = object.nodeId ?? "";
+    message.shards = object.shards?.map((e) => e) || [];
+    message.spareBytes = (object.spareBytes !== undefined && object.spareBytes !== null)
+      ? BigInt(object.spareBytes)
+      : undefined;
+    message.journalBytes = (object.journalBytes !== undefined && object.journalBytes !== null)
+      ? BigInt(object.journalBytes)
+      : 0n;
+    message.isNearlyFull = object.isNearlyFull ?? false;
+    return message;
+  },
+};
+
+function createBaseWaitingClient(): WaitingClient {
+  return { nodeId: "", address: "", user: "", name: Buffer.alloc(0), database: 0, key: undefined };
+}
+
+export const WaitingClient: MessageFns<WaitingClient> = {
+  encode(message: WaitingClient, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.address !== "") {
+      writer.uint32(18).string(message.address);
+    }
+    if (message.user !== "") {
+      writer.uint32(26).string(message.user);
+    }
+    if (message.name.length !== 0) {
+      writer.uint32(34).bytes(message.name);
+    }
+    if (message.database !== 0) {
+      writer.uint32(40).uint32(message.database);
+    }
+    if (message.key !== undefined) {
+      writer.uint32(50).bytes(message.key);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WaitingClient {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWaitingClient();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.name = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.key = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WaitingClient>): WaitingClient {
+    return WaitingClient.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WaitingClient>): WaitingClient {
+    const message = createBaseWaitingClient();
+    message.nodeId = object.nodeId ?? "";
+    message.address = object.address ?? "";
+    message.user = object.user ?? "";
+    message.name = object.name ?? Buffer.alloc(0);
+    message.database = object.database ?? 0;
+    message.key = object.key ?? undefined;
+    return message;
+  },
+};
+
 function createBaseConfirmRewindRequest(): ConfirmRewindRequest {
   return { restoreId: "", undoMs: 0n, undoCommand: [], databases: [], geoObjects: false, streams: [] };
 }
@@ -11615,7 +12041,18 @@ export const AdminService = {
     responseSerialize: (value: RestoreResponse): Buffer => Buffer.from(RestoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RestoreResponse => RestoreResponse.decode(value),
   },
-  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  /** Returns what the nodes know for the preview of a rewind. */
+  inspectRewind: {
+    path: "/roundhouse.v1.Admin/InspectRewind" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: InspectRewindRequest): Buffer => Buffer.from(InspectRewindRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): InspectRewindRequest => InspectRewindRequest.decode(value),
+    responseSerialize: (value: InspectRewindResponse): Buffer =>
+      Buffer.from(InspectRewindResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): InspectRewindResponse => InspectRewindResponse.decode(value),
+  },
+  /** Starts or resumes a rewind. Returns once all clients are held, and no transaction is left in progress. */
   startRewind: {
     path: "/roundhouse.v1.Admin/StartRewind" as const,
     requestStream: false as const,
@@ -11824,7 +12261,9 @@ export interface AdminServer extends UntypedServiceImplementation {
   dropCopy: handleUnaryCall<DropCopyRequest, DropCopyResponse>;
   /** Records or queries the progress of a restore, so that it can be resumed. */
   restore: handleUnaryCall<RestoreRequest, RestoreResponse>;
-  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  /** Returns what the nodes know for the preview of a rewind. */
+  inspectRewind: handleUnaryCall<InspectRewindRequest, InspectRewindResponse>;
+  /** Starts or resumes a rewind. Returns once all clients are held, and no transaction is left in progress. */
   startRewind: handleUnaryCall<StartRewindRequest, StartRewindResponse>;
   /** Checks the caller's rights and records how to undo the rewind. It must precede the first change. */
   confirmRewind: handleUnaryCall<ConfirmRewindRequest, ConfirmRewindResponse>;
@@ -12282,7 +12721,23 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RestoreResponse) => void,
   ): ClientUnaryCall;
-  /** Starts or resumes a rewind. Returns once all shards reject clients, and no transaction is left in progress. */
+  /** Returns what the nodes know for the preview of a rewind. */
+  inspectRewind(
+    request: InspectRewindRequest,
+    callback: (error: ServiceError | null, response: InspectRewindResponse) => void,
+  ): ClientUnaryCall;
+  inspectRewind(
+    request: InspectRewindRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: InspectRewindResponse) => void,
+  ): ClientUnaryCall;
+  inspectRewind(
+    request: InspectRewindRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: InspectRewindResponse) => void,
+  ): ClientUnaryCall;
+  /** Starts or resumes a rewind. Returns once all clients are held, and no transaction is left in progress. */
   startRewind(
     request: StartRewindRequest,
     callback: (error: ServiceError | null, response: StartRewindResponse) => void,
