@@ -22,7 +22,7 @@ import type { Pausable } from '../../base/lib/pausable.ts'
 import { isBlank } from '../../base/lib/saved-text.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { Session } from '../../cluster/node/ports.ts'
-import { type BatchLimits, limitsOf, packBatch, produceLimits } from '../../cluster/node/streams/batch.ts'
+import { packBatch, produceLimits } from '../../cluster/node/streams/batch.ts'
 import type { Produced, StreamService } from '../../cluster/node/streams/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
@@ -72,7 +72,7 @@ export function produceRoute({ messageTimeoutMs, clock }: ProtocolOptions): Rout
           ? await grouped(streams, stream, records, session)
           : new Map([[partition, records]])
       // Validate every batch before appending any.
-      if (groups.size > 1) await budget.run(parsing, checkEach(groups, limitsOf(streams.known(stream) ?? {})))
+      if (groups.size > 1) await budget.run(parsing, checkEach(groups))
       const settled = await inShare(request, 'Produce', async () =>
         Promise.allSettled(
           [...groups].map(([to, group]) =>
@@ -96,9 +96,9 @@ export function produceRoute({ messageTimeoutMs, clock }: ProtocolOptions): Rout
 
 const bodyOf = ({ key, ...record }: GivenRecord) => ({ ...record, key: key ?? null })
 
-function* checkEach(groups: Groups, allowed: BatchLimits): Pausable<void> {
+function* checkEach(groups: Groups): Pausable<void> {
   for (const group of groups.values()) {
-    packBatch(group.map(bodyOf), allowed)
+    packBatch(group.map(bodyOf))
     yield
   }
 }

@@ -136,8 +136,8 @@ describe('streams in the client', () => {
     await client.streams.create('harm')
     const mixed = await Promise.allSettled([
       client.produce('harm', 'a'),
-      client.produce('harm', Buffer.alloc(2 ** 20 + 1)),
-      client.produce('harm', { value: 'b', key: 'k'.repeat(2 ** 20) }),
+      client.produce('harm', Buffer.alloc(2 ** 23)),
+      client.produce('harm', { value: 'b', key: 'k'.repeat(2 ** 23) }),
       client.produce('harm', 'c'),
     ])
     assert.deepEqual(

@@ -1,6 +1,7 @@
 /** Metadata and topic administration on three real nodes. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { gzipSync } from 'node:zlib'
 import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
 import { credentials, status } from '@grpc/grpc-js'
@@ -378,6 +379,13 @@ describe('altering a topic', () => {
 })
 
 describe('the configs of a topic', () => {
+  it('accept a large compressed record by default', async () => {
+    await create('reports')
+    const batch = batchOf(['x'.repeat(5_000_000)], { attributes: 1, compress: gzipSync })
+    for (const through of clients) assert.equal((await produce(through, 'reports', batch)).errorCode, 0)
+    assert.equal((await fetchFrom(clients[1]!, 'reports', 0)).records[0]?.value?.length, 5_000_000)
+  })
+
   it('limit a batch to max.message.bytes, below and above 1 MiB', async () => {
     await create('sized', configured({ 'max.message.bytes': '1000' }))
     const send = async (bytes: number) =>

@@ -11,7 +11,6 @@ import {
   RecordPositions,
 } from '../../../core/keyspace/streams/record-positions.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
-import { messageBytesMaxOf } from '../../../core/metadata/topic-configs.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
 import type { ProducedRecord } from './ports.ts'
 
@@ -26,30 +25,26 @@ export const produceLimits = {
   /** Per batch. */
   recordsMax: 10_000,
   batchBytesMax,
-  /** A record with its key and headers, as it is stored. See `limitsOf`. */
-  recordBytesMax: limits.valueBytesMax,
+  /**
+   * A record with its key and headers, as it is stored. With its length prefix, it fills a batch. Kafka limits only the compressed
+   * size, so a lower limit would reject records that Kafka accepts.
+   */
+  recordBytesMax: batchBytesMax - 4,
   /** Per record. */
   headersMax: 10_000,
   /** It bounds the work of decoding one request. */
   batchHeadersMax: 640_000,
 } as const
 
-export type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
+type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
 
 export const kafkaLimits = { ...produceLimits, recordsMax: producedRecordsMax } as const
 
-const largeRecordLimits: BatchLimits = { ...produceLimits, recordBytesMax: batchBytesMax }
-
-/** A copy accepts every record that a stream can have. Each of its records also takes a timestamp argument. */
+/** Each record of a copy also takes a timestamp argument. */
 export const copyLimits: BatchLimits = {
-  ...largeRecordLimits,
+  ...produceLimits,
   recordsMax: 5_000,
   batchHeadersMax: Number.POSITIVE_INFINITY,
-}
-
-/** `max.message.bytes` applies to compressed Kafka batches, so a stream that has it can hold records as large as a batch. */
-export function limitsOf(stream: Pick<StreamRecord, 'configs'>): BatchLimits {
-  return messageBytesMaxOf(stream) === null ? produceLimits : largeRecordLimits
 }
 
 /** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */

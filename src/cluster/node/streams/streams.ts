@@ -51,7 +51,7 @@ import type { Contact } from '../routing/leader-contact.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
-import { checkKeys, copyLimits, encodeBatch, hasKeys, limitsOf, packBatch, partitionOfKeys } from './batch.ts'
+import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
@@ -338,7 +338,7 @@ export class Streams implements StreamService {
     this.staging.rejectWrite(batch.stream)
     const found = this.names.find(batch.stream, batch.partition ?? 0)
     const stream = found instanceof Promise ? await found : found
-    const packed = packBatch(batch.records, limitsOf(stream))
+    const packed = packBatch(batch.records)
     checkKeys(stream, hasKeys(batch.records))
     const location = this.locationOf(stream, batch.partition ?? this.partitionOf(batch, stream))
     let offset: number
@@ -525,7 +525,7 @@ export class Streams implements StreamService {
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
     this.staging.rejectWrite(name)
     const stream = await this.names.find(name)
-    const encoded = encodeBatch(records, limitsOf(stream))
+    const encoded = encodeBatch(records)
     checkKeys(stream, hasKeys(records))
     return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
   }

@@ -6,15 +6,14 @@ import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { type GivenRecord, headerInputs } from '../../../base/api/json/record.ts'
 import type { Partitioning } from '../../../base/api/streams/partitioner.ts'
 import { isError, RoundhouseError } from '../../../base/errors.ts'
-import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { isBlank, LineTooLarge, linesOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import type { Client } from '../../../client/client.ts'
 import { CallError } from '../../../client/core/call-error.ts'
-import { nameOf, Partitions } from '../../../client/streams/partitions.ts'
+import { Partitions } from '../../../client/streams/partitions.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
-import { type BatchLimits, encodeBatch, limitsOf } from '../../../cluster/node/streams/batch.ts'
+import { encodeBatch, produceLimits } from '../../../cluster/node/streams/batch.ts'
 import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
@@ -133,7 +132,7 @@ class ProduceRun {
     const { signal } = this.shell
     const late = delayedSignal(signal, limits.endingMs)
     const client = (await this.nodes.connected()).with({ signal: late })
-    const { read, lineBytesMax } = this.reader(common, await this.recordLimits())
+    const { read, lineBytesMax } = this.reader(common)
     const partitions = new Partitions(this.nodes.engine)
     const deadline = { timeoutMs: this.nodes.timeoutMs, signal }
     let partitioning: Partitioning =
@@ -282,31 +281,24 @@ class ProduceRun {
     }
   }
 
-  private async recordLimits(): Promise<BatchLimits> {
-    const request = { name: nameOf(this.stream) }
-    const { streams } = await this.nodes.call('read', StreamsClient, each => each.list, request)
-    return limitsOf({ configs: streams[0]?.kafkaConfigs ?? {} })
-  }
-
   /** `read` converts a line to a record, or returns null for a line that is skipped. */
   private reader(
     common: CommonFields,
-    allowed: BatchLimits,
   ): {
     readonly read: (line: Buffer, number: number) => GivenRecord | null
     readonly lineBytesMax: number
   } {
     const { json } = this.input.options
-    const { recordBytesMax } = allowed
-    // The length prefix of a large value takes two more bytes than that of an empty one.
-    const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }, allowed) - 2
+    const { recordBytesMax } = produceLimits
+    // The length prefix of a large value takes three more bytes than that of an empty one.
+    const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 3
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: freeBytes }
     const read = (line: Buffer, number: number) => {
       if (isBlank(line)) return null
       const own = recordOfLine(line, number)
       const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
       try {
-        if (line.length > recordBytesMax / 2) storedBytes(record, allowed)
+        if (line.length > recordBytesMax / 2) storedBytes(record)
         return record
       } catch (error) {
         throw isError(error, 'TOO_LARGE')
@@ -388,8 +380,8 @@ class ProduceRun {
 }
 
 /** Throws TOO_LARGE. */
-function storedBytes({ key, ...record }: GivenRecord, allowed: BatchLimits): number {
-  return encodeBatch([{ ...record, key: key ?? null }], allowed)[0]!.length
+function storedBytes({ key, ...record }: GivenRecord): number {
+  return encodeBatch([{ ...record, key: key ?? null }])[0]!.length
 }
 
 /** Yields the input until the signal aborts. */

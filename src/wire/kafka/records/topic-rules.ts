@@ -1,6 +1,6 @@
 /** Applies the configs of a topic to a producer's batch, before it is decoded. */
 import { crc32c } from '@node-rs/crc32'
-import { limitsOf } from '../../../cluster/node/streams/batch.ts'
+import { kafkaLimits } from '../../../cluster/node/streams/batch.ts'
 import { producerTimestampMsMax } from '../../../core/keyspace/streams/record-positions.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import { messageBytesMaxOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
@@ -25,7 +25,7 @@ export function applyTopicRules(batch: Buffer, topic: RuledTopic, nowMs: number)
   const { configs } = topic
   const eitherMs = configs?.['message.timestamp.difference.max.ms']
   return {
-    recordBytesMax: limitsOf(topic).recordBytesMax,
+    recordBytesMax: kafkaLimits.recordBytesMax,
     needsKeys: topic.compactAfterMs !== undefined,
     earliestMs: Math.max(0, nowMs - rangeOf(configs?.['message.timestamp.before.max.ms'] ?? eitherMs)),
     latestMs: Math.min(

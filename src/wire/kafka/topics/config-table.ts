@@ -78,7 +78,7 @@ const applied = {
   'compression.type': oneOf('producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'),
   'delete.retention.ms': long(maintenanceLimits.deletionMs, 0),
   // The limit of every batch applies too, when one arrives (decode-batch.ts).
-  'max.message.bytes': int(produceLimits.recordBytesMax, 0),
+  'max.message.bytes': int(produceLimits.batchBytesMax, 0),
   'message.timestamp.after.max.ms': long(longMax, 0),
   'message.timestamp.before.max.ms': long(longMax, 0),
   'message.timestamp.difference.max.ms': long(longMax, 0),

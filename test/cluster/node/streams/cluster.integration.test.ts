@@ -274,7 +274,7 @@ describe('streams on a cluster', () => {
     await clients[0]!.produce({ stream: 'bad', partition: 0, record: text('kept') })
     const consume = (client: StreamClient, request: Parameters<typeof ConsumeRequest.fromPartial>[0]) =>
       promised<ConsumeResponse>(done => client.log.consume(ConsumeRequest.fromPartial(request), done))
-    const large = Buffer.alloc(2 ** 20)
+    const large = Buffer.alloc(2 ** 23)
     for (const client of clients) {
       const wrong: readonly [Promise<unknown>, number, string][] = [
         [
@@ -311,7 +311,7 @@ describe('streams on a cluster', () => {
           client.produce({
             stream: 'bad',
             partition: 0,
-            records: Array.from({ length: 9 }, () => ({ value: large.subarray(1024) })),
+            records: Array.from({ length: 9 }, () => ({ value: large.subarray(0, 2 ** 20) })),
           }),
           status.INVALID_ARGUMENT,
           'TOO_LARGE',

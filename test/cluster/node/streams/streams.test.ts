@@ -208,9 +208,9 @@ describe('producing', () => {
     for (const [records, expected] of [
       [[], 'INVALID_ARGUMENT'],
       [many(10_001), 'INVALID_ARGUMENT'],
-      [many(1, new Uint8Array(1024 * 1024)), 'TOO_LARGE'],
+      [many(1, new Uint8Array(2 ** 23)), 'TOO_LARGE'],
       [many(9, new Uint8Array(1024 * 1024 - 64)), 'TOO_LARGE'],
-      [[{ ...record, key: new Uint8Array(2 ** 20) }], 'TOO_LARGE'],
+      [[{ ...record, key: new Uint8Array(2 ** 23) }], 'TOO_LARGE'],
       [
         [{ ...record, headers: Array.from({ length: 10_001 }, () => ({ name: 'h', value: record.value })) }],
         'INVALID_ARGUMENT',
@@ -219,7 +219,7 @@ describe('producing', () => {
         Array(65).fill({ ...record, headers: Array(10_000).fill({ name: 'h', value: record.value }) }),
         'INVALID_ARGUMENT',
       ],
-      [[{ ...record, headers: [{ name: 'h'.repeat(2 ** 20), value: record.value }] }], 'TOO_LARGE'],
+      [[{ ...record, headers: [{ name: 'h'.repeat(2 ** 23), value: record.value }] }], 'TOO_LARGE'],
       [[{ ...record, crc: 1 }], 'INVALID_ARGUMENT'],
     ] as const)
       await assert.rejects(bench.produce({ records }), code(expected))

@@ -128,8 +128,7 @@ describe('the records of a Kafka producer', () => {
     const kafka = new Kafka({ brokers: [...cluster.addresses], logLevel: logLevel.NOTHING })
     const [admin, producer] = [kafka.admin(), kafka.producer()]
     const copies = ['cli', 'replay', 'http', 'atomic']
-    const configEntries = [{ name: 'max.message.bytes', value: '5000000' }]
-    await admin.createTopics({ topics: ['odd', ...copies].map(topic => ({ topic, configEntries })) })
+    await admin.createTopics({ topics: ['odd', ...copies].map(topic => ({ topic })) })
     await producer.connect()
     const many = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`h${i}`, 'x']))
     const messages = [

@@ -156,9 +156,9 @@ describe('the stream subcommands', () => {
     await run('stream create mistaken')
     const numbers = Array.from({ length: 2_500 }, (_, i) => `${i}\n`)
     const json = numbers.map(each => `{"value":"${each.trim()}"}\n`).join('')
-    const [long, behind] = ['x'.repeat(2_000_000), '{"value":"behind"}\n']
+    const [long, behind] = ['x'.repeat(9_000_000), '{"value":"behind"}\n']
     const tooLarge =
-      /^2500 records were acknowledged before that\nerror: line 2501 is too large \(2,000,\d+ bytes; at most 1,04/
+      /^2500 records were acknowledged before that\nerror: line 2501 is too large \(9,000,\d+ bytes; at most 8,38/
     for (const [line, input, code, output] of [
       ['--json', `${json}{"key":"k"}\n${behind}`, 2, /^2500 records .*\nerror: line 2501: it has no value/],
       ['--json', `${json}{"value":"${long}"}\n${behind}`, 1, tooLarge],
@@ -178,7 +178,7 @@ describe('the stream subcommands', () => {
 
   it('accept a line of the maximum record size, and not one byte more', async () => {
     await run('stream create large')
-    const { err } = await run('produce large --key k --headers a=b', 'x'.repeat(2 ** 20))
+    const { err } = await run('produce large --key k --headers a=b', 'x'.repeat(2 ** 23))
     const max = Number(/at most ([\d,]+)\)/.exec(err)![1]!.replaceAll(',', ''))
     assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(max))).exit, 0)
     assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(max + 1))).exit, 1)

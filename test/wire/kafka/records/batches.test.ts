@@ -151,7 +151,7 @@ describe('a record batch', () => {
       ['INVALID_TIMESTAMP', batchOf([{ timestampMs: -14e9 }], { attributes: 1, compress: gzipSync })],
       ['UNKNOWN_PRODUCER_ID', batchOf(['a'], { producer: 2 ** 60, sequence: 0 })],
       ['UNSUPPORTED_COMPRESSION_TYPE', batchOf(['a'], { attributes: 5 })],
-      ['MESSAGE_TOO_LARGE', batchOf(['a'.repeat(1024 * 1024)])],
+      ['MESSAGE_TOO_LARGE', batchOf(['a'.repeat(2 ** 23)])],
       [
         'MESSAGE_TOO_LARGE',
         batchOf(['a'], { attributes: 1, compress: () => gzipSync(Buffer.alloc(9 << 20)) }),
