@@ -37,6 +37,8 @@ export interface StreamSettings extends Retention {
 export interface ChangeOptions extends StreamSettings {
   /** Adds partitions until the stream has this many. Keys then map to other partitions. */
   readonly partitions?: number | undefined
+  /** Allows that in a compacted stream, although a key's later records and tombstones then no longer replace its earlier ones. */
+  readonly force?: boolean | undefined
 }
 
 export interface CreateOptions extends StreamSettings {
@@ -144,14 +146,15 @@ export class Streams {
 
   /** Changes the given settings and keeps the others. */
   async change(name: string, options: ChangeOptions): Promise<StreamInfo> {
-    const { compression, partitions, ...retained } = optionsOf(
+    const { compression, partitions, force, ...retained } = optionsOf(
       options,
-      { ...retention, compression: oneOf(...compressions), partitions: integer(1) },
+      { ...retention, compression: oneOf(...compressions), partitions: integer(1), force: flag },
       change,
     )
     const { stream } = await this.write(change, each => each.change, {
       name,
       partitions,
+      force,
       ...protoRetention(retained, 0n),
       ...(compression === undefined ? {} : { compression }),
     })

@@ -111,7 +111,12 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
       })
     }),
     change: unary<ChangeStreamRequest>(
-      async ({ name, compression, partitions, kafkaConfigs, ...retention }, { streams }, _, session) => {
+      async (
+        { name, compression, partitions, force, kafkaConfigs, ...retention },
+        { streams },
+        _,
+        session,
+      ) => {
         const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
         const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
         const compactAfterMs = amountOf(retention.compactAfterMs, 'compact_after_ms')
@@ -123,6 +128,7 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
             ...(retentionBytes === undefined ? {} : { retentionBytes }),
             ...(compression === undefined ? {} : { compression }),
             ...(partitions === undefined ? {} : { partitions }),
+            ...(force === true ? { force } : {}),
             ...(kafkaConfigs === undefined ? {} : { configs: kafkaConfigs.configs }),
           },
           session,

@@ -86,6 +86,7 @@ export function streamRoutes(): readonly Route[] {
       summary: 'Changes the given settings of a stream, or adds partitions',
       query: {
         partitions: 'New number of partitions, which cannot be less than the current one',
+        force: 'With true, partitions can be added to a compacted stream',
         compression: 'How new records are stored: producer, uncompressed, gzip or snappy',
         retention: 'How long records are retained, such as 7d, or none',
         retention_bytes: 'Size limit per partition, such as 1GiB, or none',
@@ -96,8 +97,11 @@ export function streamRoutes(): readonly Route[] {
       async serve({ principal, query }, [part]) {
         const partitions = integerOf(query, 'partitions', null, 1, streamLimits.partitionsMax)
         const compression = query.get('compression')
+        const force = query.get('force') ?? 'false'
+        if (force !== 'true' && force !== 'false') throw invalid(`force ${force}`, 'true or false')
         const changes = {
           ...(partitions === null ? {} : { partitions }),
+          ...(partitions !== null && force === 'true' ? { force: true } : {}),
           ...(compression === null ? {} : { compression }),
           ...(query.has('retention') ? { retentionMs: retentionMsOf(query) } : {}),
           ...(query.has('retention_bytes') ? { retentionBytes: retentionBytesOf(query) } : {}),

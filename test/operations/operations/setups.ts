@@ -87,8 +87,8 @@ export const setupOperations: Readonly<Record<string, SetupOperation>> = {
       if (stream === undefined) return
       const [count, retentionMs] = [stream.partitions.length + 1, dayMs + dice.below(1_000)]
       await Promise.all([
-        dice.chance(0.5)
-          ? world.run(`stream change ${stream.name} --partitions ${count}`)
+        dice.chance(0.5) || stream.settings.compactAfterMs !== null
+          ? world.run(`stream change ${stream.name} --partitions ${count} --force`)
           : world.kafka('createPartitions', { topicPartitions: [{ topic: stream.name, count }] }),
         world.run(`stream change ${stream.name} --retention ${retentionMs}ms`),
       ])

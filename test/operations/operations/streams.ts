@@ -163,7 +163,8 @@ export const streamOperations: Readonly<Record<string, Operation>> = {
       const stream = world.someStream(dice)
       if (stream === undefined) return
       const count = stream.partitions.length + 1
-      if (dice.chance(0.5)) await world.run(`stream change ${stream.name} --partitions ${count}`)
+      if (dice.chance(0.5) || stream.settings.compactAfterMs !== null)
+        await world.run(`stream change ${stream.name} --partitions ${count} --force`)
       else await world.kafka('createPartitions', { topicPartitions: [{ topic: stream.name, count }] })
       changePartitions(world, stream.name, all => [...all, emptyPartition])
     },

@@ -29,7 +29,7 @@ describe('the Java client', { skip: noJava }, () => {
       'values [none, gzip, snappy, lz4, zstd]',
       'added 1 LogAppendTime true',
       'subscribed GroupSubscribedToTopicException',
-      'configs [5000, LogAppendTime, compact]',
+      'configs [500000, LogAppendTime, compact]',
       'newest 1000',
       'emptied PolicyViolationException',
       'offsets [java-1]',

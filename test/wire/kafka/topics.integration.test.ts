@@ -1,7 +1,6 @@
 /** Metadata and topic administration on three real nodes. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { gzipSync } from 'node:zlib'
 import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
 import { credentials, status } from '@grpc/grpc-js'

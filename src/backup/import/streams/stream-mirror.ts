@@ -87,7 +87,7 @@ export class StreamMirror {
       await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, ({ part, ranges }) =>
         part.run(ranges, 0),
       )
-      await this.change({ partitions })
+      await this.change({ partitions, force: true })
       if (this.copy.partitions !== partitions)
         throw this.rejection(
           `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,

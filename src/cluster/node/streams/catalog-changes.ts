@@ -45,6 +45,18 @@ interface Options
   readonly router: CallTarget
 }
 
+/** Compaction works within a partition, so a key that maps to another one would keep its old value despite its tombstone. */
+export function checkKeysStay(
+  stream: Pick<StreamRecord, 'name' | 'partitions'> & Pick<StreamChanges, 'compactAfterMs'>,
+  wanted: number,
+): void {
+  if (wanted <= stream.partitions || (stream.compactAfterMs ?? null) === null) return
+  throw invalid(
+    `partitions ${wanted} for the compacted stream ${stream.name}, whose keys would be separated from their tombstones`,
+    `${stream.partitions}; copy the records to a new stream, or use the option force of stream change`,
+  )
+}
+
 export class CatalogChanges {
   private readonly options: Options
   private readonly names: StreamNames
@@ -144,7 +156,7 @@ export class CatalogChanges {
 
   async change(
     given: string,
-    { partitions, ifId, compression, ...settings }: StreamChanges,
+    { partitions, force, ifId, compression, ...settings }: StreamChanges,
     session: Session | null,
   ): Promise<StreamRecord> {
     checkRetention(settings)
@@ -158,6 +170,7 @@ export class CatalogChanges {
       const stream = await this.names.lookUp(name)
       if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
       if (partitions !== undefined) this.checkExtension(stream, partitions)
+      if (partitions !== undefined && force !== true) checkKeysStay({ ...stream, ...settings }, partitions)
       this.checkReplicas(name, settings.configs, stream)
       // The revision turns a concurrent change of the other configs into STREAM_CHANGED, instead of overwriting it.
       const compressed =

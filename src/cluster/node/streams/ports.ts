@@ -163,6 +163,8 @@ export interface ProducedEncoded {
 export interface StreamChanges extends ChangedSettings {
   /** The new number of partitions, which cannot be less than the current one. */
   readonly partitions?: number
+  /** Allows adding partitions to a compacted stream. */
+  readonly force?: boolean
   /** Changes only this one of the configs. */
   readonly compression?: string
   /** The change fails with STREAM_CHANGED unless the stream has this ID. */

@@ -282,9 +282,7 @@ class ProduceRun {
   }
 
   /** `read` converts a line to a record, or returns null for a line that is skipped. */
-  private reader(
-    common: CommonFields,
-  ): {
+  private reader(common: CommonFields): {
     readonly read: (line: Buffer, number: number) => GivenRecord | null
     readonly lineBytesMax: number
   } {

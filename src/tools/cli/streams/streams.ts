@@ -188,6 +188,10 @@ const change: Subcommand = {
   positionals: [name],
   options: {
     partitions: { kind: 'text', alias: 'p', describe: 'New number of partitions, which can only grow' },
+    force: {
+      kind: 'boolean',
+      describe: 'Add partitions to a compacted stream, although its keys then keep their old values',
+    },
     ...retentionOptions,
     compression,
     ...outputOption,
@@ -207,7 +211,11 @@ const change: Subcommand = {
       }
       if (Object.keys(settings).length === 0)
         throw new UsageError(['--partitions, --retention, --retention-bytes or --compression is required'])
-      showChanged(input, shell, await streams.change(streamOf(input), settings))
+      showChanged(
+        input,
+        shell,
+        await streams.change(streamOf(input), { ...settings, force: input.options.force === true }),
+      )
     }),
 }
 

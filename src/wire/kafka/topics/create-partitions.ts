@@ -1,3 +1,4 @@
+import { checkKeysStay } from '../../../cluster/node/streams/catalog-changes.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
@@ -59,7 +60,8 @@ async function extend(
   isDryRun: boolean,
   context: RequestContext,
 ): Promise<object> {
-  const { id, partitions } = await currentTopic(name, context)
+  const topic = await currentTopic(name, context)
+  const { id, partitions } = topic
   const { partitionsMax } = streamLimits
   if (count <= partitions || count > partitionsMax)
     throw new KafkaError(
@@ -67,7 +69,9 @@ async function extend(
       `invalid partition count ${count}: expected more than the ${partitions} that ${name} has, and at most ${partitionsMax}`,
     )
   if (assignments !== null && assignments.length > 0) throw noAssignments()
-  if (isDryRun) requireAdministration(name, context)
-  else await context.service.streams.change(name, { partitions: count, ifId: id })
+  if (isDryRun) {
+    requireAdministration(name, context)
+    checkKeysStay(topic, count)
+  } else await context.service.streams.change(name, { partitions: count, ifId: id })
   return {}
 }

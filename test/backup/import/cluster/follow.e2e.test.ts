@@ -92,7 +92,7 @@ function randomChanges(t: TestContext, clients: readonly Client[]) {
       () => client.run('GEO.DROP', namespace),
       () => client.run('GROUP.DELETE', group),
       () => client.streams.delete(stream),
-      () => client.streams.change(stream, { partitions: pick(3, 4) }),
+      () => client.streams.change(stream, { partitions: pick(3, 4), force: true }),
       () =>
         client.streams.change(stream, {
           retentionMs: pick('1d', null),

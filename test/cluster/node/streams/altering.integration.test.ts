@@ -16,6 +16,7 @@ import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { mirrorSubcommand } from '../../../../src/tools/cli/streams/mirror.ts'
 import { streamSubcommands } from '../../../../src/tools/cli/streams/streams.ts'
+import { createPartitionsSchema } from '../../../../src/wire/kafka/topics/create-partitions.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
 import { describeConfigsSchema, resourceTypes } from '../../../../src/wire/kafka/topics/describe-configs.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
@@ -150,6 +151,31 @@ describe('adding partitions', () => {
     assert.equal(new Set((await source.streams.describe('each')).parts.map(({ shard }) => shard)).size, 4)
     await assert.rejects(source.streams.change('each', { partitions: 3 }), /cannot be removed/)
     assert.equal((await http('PATCH', '/streams/each')).status, 400)
+  })
+
+  it('to a compacted stream is rejected in every protocol, unless it is forced', async t => {
+    await source.streams.create('table', { compactAfterMs: '1m' })
+    const kafka = await RawKafkaClient.connect(from)
+    t.after(() => kafka.close())
+    for (const validateOnly of [true, false]) {
+      const request = { topics: [{ name: 'table', count: 2 }], validateOnly }
+      assert.match(
+        (await kafka.call(createPartitionsSchema, request)).results[0]!.errorMessage!,
+        /tombstones/,
+      )
+    }
+    await assert.rejects(source.streams.change('table', { partitions: 2 }), /tombstones/)
+    for (const query of ['', '&force=false', '&force=maybe'])
+      assert.equal((await http('PATCH', `/streams/table?partitions=2${query}`)).status, 400)
+    assert.equal((await source.streams.change('table', { partitions: 1 })).partitions, 1)
+
+    assert.equal((await source.streams.change('table', { partitions: 2, force: true })).partitions, 2)
+    await run(to, `mirror --from ${from} --streams table --once`)
+    assert.equal((await http('PATCH', '/streams/table?partitions=3&force=true')).status, 200)
+    assert.match(await run(from, 'stream change table --partitions 4 --force'), /4 partitions/)
+    await run(to, `mirror --from ${from} --streams table --once`)
+    assert.equal((await target.streams.describe('table')).parts.length, 4)
+    for (const client of [source, target]) await client.streams.delete('table')
   })
 
   it('does not double a request that is repeated with its idempotency key', async () => {

@@ -51,7 +51,7 @@ public class Scenario {
     var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
     try (var admin = Admin.create(options())) {
       print("brokers", admin.describeCluster().nodes().get().size());
-      var created = new NewTopic(topic, 1, (short) 3).configs(Map.of("cleanup.policy", "compact", "retention.ms", "5000"));
+      var created = new NewTopic(topic, 1, (short) 3).configs(Map.of("retention.ms", "500000"));
       var id = admin.createTopics(List.of(created)).topicId(topic).get();
       var ids = TopicCollection.ofTopicIds(List.of(id));
       for (var codec : List.of("none", "gzip", "snappy", "lz4", "zstd")) produce(codec, 0);
@@ -65,6 +65,8 @@ public class Scenario {
         var entry = new ConfigEntry("message.timestamp.type", "LogAppendTime");
         admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(entry, AlterConfigOp.OpType.SET)))).all().get();
         admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(2))).all().get();
+        var policy = new ConfigEntry("cleanup.policy", "compact");
+        admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(policy, AlterConfigOp.OpType.SET)))).all().get();
         var sent = produce("gzip", 1);
         var record = poll(consumer, 1).get(0);
         print("added", record.partition() + " " + record.timestampType() + " " + (record.timestamp() == sent.timestamp()));

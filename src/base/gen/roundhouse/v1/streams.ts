@@ -225,7 +225,11 @@ export interface ChangeStreamRequest {
     | bigint
     | undefined;
   /** Replaces all topic configs, as in CreateStreamRequest. They include the compression. */
-  kafkaConfigs?: KafkaConfigs | undefined;
+  kafkaConfigs?:
+    | KafkaConfigs
+    | undefined;
+  /** Allows adding partitions to a compacted stream. A key's later records and tombstones then no longer replace its earlier ones. */
+  force?: boolean | undefined;
 }
 
 export interface KafkaConfigs {
@@ -1689,6 +1693,7 @@ function createBaseChangeStreamRequest(): ChangeStreamRequest {
     compression: undefined,
     compactAfterMs: undefined,
     kafkaConfigs: undefined,
+    force: undefined,
   };
 }
 
@@ -1723,6 +1728,9 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     }
     if (message.kafkaConfigs !== undefined) {
       KafkaConfigs.encode(message.kafkaConfigs, writer.uint32(58).fork()).join();
+    }
+    if (message.force !== undefined) {
+      writer.uint32(64).bool(message.force);
     }
     return writer;
   },
@@ -1796,6 +1804,14 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.kafkaConfigs = KafkaConfigs.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1828,6 +1844,7 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     message.kafkaConfigs = (object.kafkaConfigs !== undefined && object.kafkaConfigs !== null)
       ? KafkaConfigs.fromPartial(object.kafkaConfigs)
       : undefined;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
