@@ -60,6 +60,14 @@ describe('Redis Cluster clients of three nodes', () => {
   )
 
   it(
+    'cannot combine a flush with other commands in MULTI',
+    shared(async (cluster, t) => {
+      const redis = open(t, portOf(cluster.node(1)))
+      await assert.rejects(redis.multi().flushdb().dbsize().exec(), /FLUSHDB cannot be part of a transaction/)
+    }),
+  )
+
+  it(
     'may send a long pipeline on one key to any node, which applies it in order',
     shared(async (cluster, t) => {
       const counts = Array.from({ length: 1_500 }, (_, i) => i + 1)

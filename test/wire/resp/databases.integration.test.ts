@@ -305,6 +305,17 @@ describe('databases on two nodes', () => {
     )
   })
 
+  it('fails a MULTI whose command on all keys needs rights that its user lacks', async () => {
+    for (const [user, lines, object] of [
+      ['zero', ['FLUSHALL', 'SET lost 1'], 'key@1:*'],
+      ['one', ['SELECT 1', 'KEYS *', 'GET a'], 'key@1:*'],
+    ] as const) {
+      const replies = await Promise.all(['MULTI', ...lines, 'EXEC'].map(await logIn(user)))
+      assert.ok(String(replies.at(-1)).startsWith(`-NOPERM ${user} may not read ${object}`), String(replies))
+    }
+    assert.deepEqual(await first('SELECT 0; GET lost'), ['OK', null])
+  })
+
   it('applies access rules per database', async () => {
     await first('SET a 0; SELECT 1; MSET a 1 b 1')
     const [zero, one] = [await logIn('zero'), await logIn('one')]
