@@ -98,13 +98,16 @@ export function guardedPops(pops: PopService, { authorize, guard }: Checks): Pop
       const { keys, database = 0, reader, isDeferred } = pop
       const actions =
         isDeferred === true || reader?.group === null ? (['read'] as const) : (['read', 'write'] as const)
+      const check = () => {
+        for (const key of keys) for (const action of actions) authorize(action, keyObject(database, key))
+      }
+      // The pop may name only some of the keys.
+      check()
       const abort = new AbortController()
       const leave = () => abort.abort(signal.reason)
       let revocation: Error | null = null
       const stop = onRulesChange(guard, () => {
-        revocation ??= errorOf(() => {
-          for (const key of keys) for (const action of actions) authorize(action, keyObject(database, key))
-        })
+        revocation ??= errorOf(check)
         if (revocation !== null) abort.abort()
       })
       signal.addEventListener('abort', leave)

@@ -39,7 +39,7 @@ export function plainPopOf(name: string, args: readonly Bytes[]): PlainPop | und
 const run =
   (name: string): Run =>
   (client, args) => {
-    const { type, keys, waitMs, plain } = splitPop(name, args)
+    const { type, keys, waitMs, plain, plainThrough } = splitPop(name, args)
     const { dispatcher, database } = client
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
@@ -48,14 +48,14 @@ const run =
       const length = await dispatcher.execute(client, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0
     }
-    const isReady = async () => (await firstReady(keys, lengthOf)) !== null
-    const pop = async () => {
-      const value = await dispatcher.execute(client, plain.command, plain.args)
+    const find = () => firstReady(keys, lengthOf)
+    const pop = async (last?: Bytes) => {
+      const value = await dispatcher.execute(client, plain.command, plainThrough(last).args)
       return value.kind === 'null' || value.kind === 'null-array' ? null : replyOf(name)(value)
     }
     return client.block(waitMs > 0, async (signal, onWait) => {
       const taken = await client.principal.service.pops.take(
-        { type, keys, database, isReady, pop, onWait, origin: client.origin },
+        { type, keys, database, find, pop, onWait, origin: client.origin },
         waitMs,
         signal,
       )

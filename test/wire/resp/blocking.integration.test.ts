@@ -58,6 +58,21 @@ describe('a blocking pop', () => {
     assert.deepEqual(await call(other, 'LRANGE jobs 0 -1'), ['c'])
   })
 
+  it('takes one log entry if the first of its keys has the element', async () => {
+    const entries = async () => {
+      const metrics = await (await fetch(`http://${cluster.addresses[0]}/metrics`)).text()
+      return Number(/^roundhouse_entries_applied_total\S* (\d+)$/m.exec(metrics)![1])
+    }
+    const jobs = Array.from({ length: 50 }, (_, i) => String(i))
+    await call(other, `LPUSH tasks ${jobs.join(' ')}`)
+    await call(other, 'LPUSH tasks:6 last')
+    const pop = () => call(other, 'BRPOP tasks tasks:3 tasks:6 tasks:9 0')
+    const before = await entries()
+    for (const job of jobs) assert.deepEqual(await pop(), ['tasks', job])
+    assert.ok((await entries()) - before < 1.5 * jobs.length)
+    assert.deepEqual(await pop(), ['tasks:6', 'last'])
+  })
+
   it('follows the responses of PING and ECHO that arrive in the same packet', async t => {
     const socket = connect(Number(cluster.addresses[0]!.split(':')[1]), '127.0.0.1')
     t.after(() => socket.destroy())

@@ -2,7 +2,7 @@
  * The blocking pop commands. Each one is a wait followed by a plain pop; only the plain pop enters the Raft log. This file
  * splits a call into those two parts, for the node and for the client.
  */
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 
 export type CollectionType = 'list' | 'zset'
 
@@ -20,6 +20,11 @@ export interface BlockingPop {
   readonly plain: PlainPop
   /** The plain pop restricted to one of `keys`. */
   plainFor(key: Bytes): PlainPop
+  /**
+   * The plain pop without the keys after `last`. If it finds an element, the whole pop would have taken the same one. The earlier
+   * keys remain because they must be empty at that moment, which takes a transaction if they are in other shards.
+   */
+  plainThrough(last?: Bytes): PlainPop
 }
 
 /** Why a call is invalid. The text for a timeout is Redis's, without the `ERR` prefix. */
@@ -71,18 +76,20 @@ export function parseBlockingPop(name: string, args: readonly Bytes[]): Blocking
   const given = form === 'counted' ? args.slice(1) : args.slice(0, -1)
   if (form === 'move') {
     const plain = { command, args: given }
-    return { type, keys: given.slice(0, 1), waitMs, plain, plainFor: () => plain }
+    return { type, keys: given.slice(0, 1), waitMs, plain, plainFor: () => plain, plainThrough: () => plain }
   }
   const plainArgs = form === 'keys' ? [fromLatin1(String(given.length)), ...given, fromLatin1(side!)] : given
   const count = Number(toLatin1(plainArgs[0]!))
   const isCount = Number.isInteger(count) && count > 0 && count < plainArgs.length - 1
-  return {
-    type,
-    keys: isCount ? plainArgs.slice(1, 1 + count) : [],
-    waitMs,
-    plain: { command, args: plainArgs },
-    plainFor: key => ({ command, args: [fromLatin1('1'), key, ...plainArgs.slice(1 + count)] }),
-  }
+  const keys = isCount ? plainArgs.slice(1, 1 + count) : []
+  const plain = { command, args: plainArgs }
+  const plainOf = (some: readonly Bytes[]) => ({
+    command,
+    args: [fromLatin1(String(some.length)), ...some, ...plainArgs.slice(1 + count)],
+  })
+  const plainThrough = (last?: Bytes) =>
+    last === undefined ? plain : plainOf(keys.slice(0, keys.findIndex(key => equalBytes(key, last)) + 1))
+  return { type, keys, waitMs, plain, plainFor: key => plainOf([key]), plainThrough }
 }
 
 /** Converts seconds to milliseconds, or returns what is wrong. */

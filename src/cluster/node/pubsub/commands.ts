@@ -81,9 +81,8 @@ export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes
   const { type, keys, database, waitMs, timeoutMs, signal, origin } = wait
   const find = () =>
     firstReady(keys, lengthReader(service, type, { ...plainCall('', [], timeoutMs), database }))
-  const isReady = async () => (await find()) !== null
   return service.pops.take(
-    { type, keys, database, isReady, pop: find, origin, isDeferred: true },
+    { type, keys, database, find, pop: find, origin, isDeferred: true },
     waitMs,
     signal,
   )
@@ -92,19 +91,15 @@ export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes
 async function blockingPop(service: Ports, name: string, call: Call): Promise<CallResult> {
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
   const { database, onWait, trace: origin } = call
-  const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
+  const { type, keys, waitMs, plainThrough } = checkedPop(name, call.args, database)
   const step = stepOf(call)
-  const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
-  const pop = async () => {
-    const result = await execute(service, { ...step, ...plain, trace: call.trace })
+  const find = () => firstReady(keys, lengthReader(service, type, step))
+  const pop = async (last?: Bytes) => {
+    const result = await execute(service, { ...step, ...plainThrough(last), trace: call.trace })
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
-  const result = await service.pops.take(
-    { type, keys, database, isReady, pop, onWait, origin },
-    waitMs,
-    signal,
-  )
+  const result = await service.pops.take({ type, keys, database, find, pop, onWait, origin }, waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 

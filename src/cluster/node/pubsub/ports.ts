@@ -84,12 +84,12 @@ export interface WaitingPop<Result> {
   /** The default is 0. */
   readonly database?: number | undefined
   /**
-   * Whether one of the keys has an element. This read comes first because even an empty pop is a log entry. Rejects if the
-   * first existing key has another type.
+   * The first key that has an element. This read comes first because even an empty pop is a log entry. Rejects if the first
+   * existing key has another type. Absent if the caller has just tried the pop.
    */
-  readonly isReady: () => Promise<boolean>
-  /** Resolves with null if there was no element. */
-  readonly pop: () => Promise<Result | null>
+  readonly find?: () => Promise<Bytes | null>
+  /** Resolves with null if there was no element. It may ignore the keys after `last`. */
+  readonly pop: (last?: Bytes) => Promise<Result | null>
   /** The connection, which the preview of a rewind names. */
   readonly origin?: Pick<Trace, 'client' | 'user' | 'clientName'> | undefined
   /** `pop` only reports an element; the client removes it in a separate request. */

@@ -66,13 +66,17 @@ export class WaitingPops implements PopService {
     const group = pop.reader?.group ?? null
     const kind = group === null ? pop.type : `group ${group.length} ${toLatin1(group)}`
     const names = pop.keys.map(key => `${pop.database ?? 0} ${kind} ${toLatin1(key)}`)
-    const isReady = await pop.isReady()
+    const versions = names.map(name => this.queues.get(name)?.version)
+    const ready = pop.find === undefined ? null : await pop.find()
     // An element that is popped for a caller that has gone is lost.
     if (signal.aborted) return null
     const isFirst = !names.some(name => this.queues.get(name)?.hasWaiters)
-    const found = isReady && isFirst ? await pop.pop() : null
+    let found = ready !== null && isFirst ? await pop.pop(ready) : null
+    // Another client was faster, but a later key may have had an element all along.
+    if (found === null && ready !== null && isFirst && ready !== pop.keys.at(-1) && !signal.aborted)
+      found = await pop.pop()
     // Earlier waiters may leave an element, or wait for other keys. Only the queues can tell.
-    const isUndecided = isReady && !isFirst
+    const isUndecided = ready !== null && !isFirst
     if (found === null && !isUndecided) pop.onWait?.()
     if (found !== null || signal.aborted) return found
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
@@ -94,7 +98,8 @@ export class WaitingPops implements PopService {
       signal.addEventListener('abort', end, { once: true })
       this.waiters.add(waiter)
       const queues = pop.keys.map((key, i) => this.queueOf(names[i]!, key, pop))
-      const served = queues.map(queue => queue.join(waiter))
+      const isEmpty = pop.find !== undefined && ready === null
+      const served = queues.map((queue, i) => queue.join(waiter, isEmpty ? versions[i] : undefined))
       if (isUndecided)
         void Promise.all(served).then(() => {
           if (this.waiters.has(waiter)) pop.onWait?.()
@@ -122,8 +127,8 @@ class Waiter {
   }
 
   /** Concurrent calls from the queues of several keys share one pop. */
-  tryPop(): Promise<void> {
-    this.attempt ??= this.request.pop().then(
+  tryPop(key: Bytes): Promise<void> {
+    this.attempt ??= this.request.pop(key).then(
       result => this.tried(result, null),
       (error: Error) => this.tried(null, error),
     )
@@ -166,6 +171,8 @@ class KeyQueue {
   private serving: Promise<void> | null = null
   private isDue = false
   private isRetrying = false
+  /** Rises whenever the key may have changed. */
+  version = 0
 
   constructor(options: WaitingPopsOptions, key: Bytes, pop: WaitingPop<unknown>, onEnd: () => void) {
     this.options = options
@@ -181,12 +188,12 @@ class KeyQueue {
     return this.waiters.size > 0
   }
 
-  /** Resolves once the waiter has had its turn at the elements that are there now. */
-  join(waiter: Waiter): Promise<void> {
+  /** Resolves once the waiter has had its turn at the elements that are there now. The key had none for it after `emptyVersion`. */
+  join(waiter: Waiter, emptyVersion: number | undefined): Promise<void> | null {
     this.cancelEnd?.()
     this.cancelEnd = null
     this.waiters.add(waiter)
-    return this.serve()
+    return emptyVersion === this.version ? null : this.serve()
   }
 
   leave(waiter: Waiter): void {
@@ -241,6 +248,7 @@ class KeyQueue {
 
   /** Hands out elements until the key or the queue is empty. */
   private serve(): Promise<void> {
+    this.version++
     this.isDue = true
     this.serving ??= this.handOut()
     return this.serving
@@ -275,7 +283,7 @@ class KeyQueue {
       }
       this.claims.push(this.options.clock.after(claimMs, expire))
     }
-    return waiter.tryPop()
+    return waiter.tryPop(this.key)
   }
 
   /** Returns the waiters for which there are unclaimed elements. A key of another type counts as empty. */

@@ -57,7 +57,7 @@ export async function startRead<Result extends { readonly reply: Reply }>(
   const reader = group === null ? { group, after: after! } : { group, count }
   return {
     kind: 'waiting',
-    pop: { type: 'stream', keys, reader, isReady: async () => false, pop },
+    pop: { type: 'stream', keys, reader, pop },
     waitMs: Math.min(waitMs, waitMsMax),
   }
 }

@@ -29,8 +29,7 @@ export function waitForEntry(
       })
       return readersToWake(key, tailIn(reply), [{ request: { keys, reader } }], 0).length
     })
-  const isReady = async () => (await find()) !== null
-  const pop = { type: 'stream', keys, database, reader, isReady, pop: find, origin } as const
+  const pop = { type: 'stream', keys, database, reader, find, pop: find, origin } as const
   return service.pops.take(reader.group === null ? pop : { ...pop, isDeferred: true }, waitMs, signal)
 }
 

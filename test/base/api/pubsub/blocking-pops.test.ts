@@ -28,4 +28,13 @@ describe('parseBlockingPop', () => {
     ['BLPOP a 1e9', 'timeout is out of range'],
   ] as const)
     it(`reads ${line}`, () => assert.equal(split(line), expected))
+
+  it('omits only the keys after the one that has an element', () => {
+    const pop = parseBlockingPop('BLMPOP', '0 3 a b c LEFT COUNT 2'.split(' ').map(fromLatin1))
+    assert.ok('keys' in pop)
+    assert.deepEqual(
+      [...['a', 'b'].map(fromLatin1), undefined].map(last => lineOf(pop.plainThrough(last))),
+      ['LMPOP 1 a LEFT COUNT 2', 'LMPOP 2 a b LEFT COUNT 2', 'LMPOP 3 a b c LEFT COUNT 2'],
+    )
+  })
 })

@@ -477,7 +477,7 @@ describe('watches of a node', () => {
     }
     const pops = new WaitingPops({ execute, watches, clock, timeoutMs: 1_000 })
     const keys = Array.from({ length: watchLimits.watchesMax + 1 }, (_, i) => fromUtf8(`list${i}`))
-    const pop = { type: 'list', keys, isReady: async () => false, pop: async () => count-- } as const
+    const pop = { type: 'list', keys, pop: async () => count-- } as const
     const taken = pops.take(pop, 0, new AbortController().signal)
     while (watches.size < keys.length || counted.length < 2 * keys.length) await settle()
     await settle()
@@ -498,6 +498,42 @@ describe('watches of a node', () => {
     assert.deepEqual(counted, ['list7'])
     await clock.pass(60_000)
     assert.equal(watches.size, 0)
+  })
+
+  it('spare a blocking pop a second count of its keys, unless one has changed since the first', async () => {
+    const bench = new Bench()
+    bench.createReplica(0, 0)
+    const counted: string[] = []
+    const filled = new Set<string>()
+    const execute = async ({ args }: Call): Promise<CallResult> => {
+      counted.push(toUtf8(args[0]!))
+      return { reply: { kind: 'count', count: Number(filled.has(counted.at(-1)!)) }, revision: 0, lagMs: 0 }
+    }
+    const pops = new WaitingPops({ execute, watches: bench.nodes[0]!, clock: bench.clock, timeoutMs: 1_000 })
+    const keys = ['a', 'b'].map(fromUtf8)
+    const pop = async (last = keys[1]!) => (filled.delete(toUtf8(last)) ? toUtf8(last) : null)
+    const take = (find: () => Promise<Uint8Array | null>) =>
+      pops.take({ type: 'list', keys, find, pop }, 0, new AbortController().signal)
+    const rest = async () => {
+      for (let i = 0; i < 5; i++) await settle()
+    }
+    const push = async (key: string) => {
+      await rest()
+      filled.add(key)
+      bench.write(key)
+      bench.apply(0)
+      await rest()
+      return null
+    }
+    assert.equal((await Promise.all([take(async () => null), push('a')]))[0], 'a')
+    counted.length = 0
+    assert.equal((await Promise.all([take(async () => null), push('b')]))[0], 'b')
+    assert.deepEqual(counted, ['b'])
+    assert.equal(await take(() => push('a')), 'a')
+    // Another client takes the element that was found.
+    filled.add('b')
+    counted.length = 0
+    assert.deepEqual([await take(async () => keys[0]!), counted], ['b', []])
   })
 
   it('show each entry once and in order under any replica failure, except for ranges reported as COMPACTED', async () => {
