@@ -42,6 +42,7 @@ import {
   type TransactionPort,
 } from './ports.ts'
 import { Redirects } from './redirects.ts'
+import { CommandsInFlight, invitesRetry, mayChangeData } from './retry-errors.ts'
 import { redisFactsOf } from './slow-words.ts'
 import { Subscriptions } from './subscriptions.ts'
 import type { RespError } from './values.ts'
@@ -64,6 +65,7 @@ export class RespClient implements PipelineProtocol<Request> {
   readonly isDense = true
   readonly id: number
   readonly order = new CallOrder()
+  private readonly inFlight = new CommandsInFlight()
   private ownTotalOrder: TotalOrder | null = null
   /** Aborts when the connection is closed. */
   readonly signal: AbortSignal
@@ -342,7 +344,7 @@ export class RespClient implements PipelineProtocol<Request> {
       return
     }
     if (this.replies === 'skip') this.replies = 'skipped'
-    const { tracking, blocks } = this
+    const { tracking, blocks, inFlight } = this
     const startedMs = this.dispatcher.options.clock.now()
     const trace = new Trace()
     trace.shareWaitMs = this.connection.costs.takeShareWaitMs()
@@ -351,7 +353,9 @@ export class RespClient implements PipelineProtocol<Request> {
     this.trace = trace
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
     this.lastCommandMs = startedMs
+    const mayWrite = request.kind === 'command' && !isQueued && mayChangeData(request)
     if (request.kind === 'command') {
+      inFlight.noteStarted(mayWrite)
       this.unshownCommand = this.dispatcher.fullNameOf(request)
       if (isQueued || !isBlockingRead(request.name, request.args)) this.showCommand()
       tracking?.starting(request)
@@ -370,7 +374,12 @@ export class RespClient implements PipelineProtocol<Request> {
         this.sampleRequest(request, value, trace)
       // After a forced close the pipeline writes nothing more, so no later reply can be taken for this one.
       const isDropped = isSilent || this.connection.isForceClosed
-      if (isDropped || value instanceof Error || value.kind === 'pushes' || !isLongValue(value))
+      const isRetryable = hasCode(value) && invitesRetry(value.message)
+      if (request.kind === 'command') inFlight.noteAnswered(mayWrite && isRetryable)
+      // The commands that fail together with this one are all counted first.
+      if (isRetryable)
+        queueMicrotask(() => respond(this.encode(value, isDropped || this.connection.isForceClosed)))
+      else if (isDropped || value instanceof Error || value.kind === 'pushes' || !isLongValue(value))
         respond(this.encode(value, isDropped))
       else this.encodeLong(value, respond)
       // Each further write could wait for a whole timeout too, and the last would take effect long after its client has gone.
@@ -444,6 +453,7 @@ export class RespClient implements PipelineProtocol<Request> {
     if (this.redirects !== null && known !== null && (known.command?.keys ?? 'none') !== 'none')
       this.keyedInChunk++
     const args = withoutRepeatedOptions(name, given)
+    this.inFlight.noteReceived()
     this.pipeline.enqueue({ kind: 'command', written, name, known, args, bytes }, bytes)
   }
 
@@ -531,7 +541,13 @@ export class RespClient implements PipelineProtocol<Request> {
     this.dispatcher.totals.noteActive(this)
     if (value instanceof Error) {
       // Also for a silent command, because this reports unexpected errors.
-      const text = this.dispatcher.errorText(value)
+      const own = this.dispatcher.errorText(value)
+      // Cluster clients repeat only the commands that have failed.
+      const isUnsafe =
+        this.mode !== 'cluster' &&
+        invitesRetry(own) &&
+        (this.inFlight.mayWrite || this.pipeline.inputBytes > 0)
+      const text = isUnsafe ? `ERR ${own}` : own
       this.dispatcher.stats.noteError(text)
       if (!isSilent) writer.error(text)
     } else if (value.kind === 'pushes') for (const items of value.items) writer.push(items)

@@ -331,9 +331,18 @@ describe('a pipeline that meets an unavailable shard', () => {
       assert.ok(names.some(isLost) && !names.every(isLost))
       assert.deepEqual(
         replies,
-        names.flatMap(key => (isLost(key) ? ['CLUSTERDOWN', 'CLUSTERDOWN'] : [1, '1'])),
+        names.flatMap(key => (isLost(key) ? ['ERR', 'ERR'] : [1, '1'])),
       )
     }
+    // Clients send a whole pipeline again after CLUSTERDOWN, so they get it only if that repeats no write.
+    const [lost, healthy] = [true, false].map(
+      wanted => keys('retry', 40).find(key => isLost(key) === wanted)!,
+    ) as [string, string]
+    const repliesTo = (...commands: Words[]) => pipelined(redis, commands)
+    assert.deepEqual(await repliesTo(['INCR', lost]), ['CLUSTERDOWN'])
+    assert.deepEqual(await repliesTo(['INCR', lost], ['GET', healthy]), ['CLUSTERDOWN', null])
+    assert.deepEqual(await repliesTo(['GET', lost], ['INCR', healthy]), ['ERR', 1])
+    assert.deepEqual(await repliesTo(['INCR', healthy], ['GET', lost]), [2, 'ERR'])
     await own.cluster.nodes[1]!.start()
   })
 })

@@ -1,0 +1,43 @@
+/**
+ * Some clients, such as go-redis and redis-py, send a whole pipeline again after one error that invites a retry. That would repeat
+ * its other writes. Such an error therefore gets the prefix `ERR` unless the commands that travel with it certainly write nothing.
+ */
+
+import type { RedisRequest } from './ports.ts'
+
+export const invitesRetry = (text: string): boolean => /^(CLUSTERDOWN|LOADING|TRYAGAIN) /.test(text)
+
+/** The commands of this protocol itself that pop, publish or run a transaction. */
+const ownWrites = /^(EXEC|S?PUBLISH|B[A-Z]+)$/
+
+export const mayChangeData = ({ name, known }: RedisRequest): boolean =>
+  known?.command?.access === 'write' || (known?.isOwn === true && ownWrites.test(name))
+
+/** The commands that a connection has received since it last had none without a reply. */
+export class CommandsInFlight {
+  private unstarted = 0
+  private unanswered = 0
+  /** Those that may write, and have not failed with such an error. */
+  private writes = 0
+
+  noteReceived(): void {
+    if (this.unanswered++ === 0) this.writes = 0
+    this.unstarted++
+  }
+
+  noteStarted(mayWrite: boolean): void {
+    this.unstarted--
+    if (mayWrite) this.writes++
+  }
+
+  /** `isUnappliedWrite`: it was started as one that may write, and has had no effect. */
+  noteAnswered(isUnappliedWrite: boolean): void {
+    this.unanswered--
+    if (isUnappliedWrite) this.writes--
+  }
+
+  /** Whether repeating all of them could repeat a write. */
+  get mayWrite(): boolean {
+    return this.writes + this.unstarted > 0
+  }
+}
