@@ -226,8 +226,8 @@ const all: readonly Mutation[] = [
     name: 'resolver-leaves-no-record',
     reason: 'A PREPARE that is sent again after a resolver has applied its piece is committed a second time.',
     file: 'src/cluster/node/transactions/resolver.ts',
-    find: 'revision > 0 && step === pieceSteps.parallel',
-    replace: 'revision < 0 && step === pieceSteps.parallel',
+    find: 'revision > 0 && step !== pieceSteps.piece',
+    replace: 'revision < 0 && step !== pieceSteps.piece',
   },
   {
     name: 'parallel-failure-drops-pieces',

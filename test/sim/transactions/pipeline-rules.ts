@@ -114,7 +114,7 @@ class PipelineRules {
     execute(node, callOf(['MSET', stuck[0], '0', stuck[1], '0'])).catch(() => {})
     await this.pause(5)
     for (const machine of this.cluster.machines) {
-      const send = this.open(machine)
+      const send = openConnection(this.cluster, machine)
       for (const key of [keyOf(second!, 'beside'), stuck[0]]) send(['INCR', key]).catch(() => {})
     }
   }
@@ -123,30 +123,9 @@ class PipelineRules {
     return new Promise(resolve => this.cluster.world.at(ms, resolve))
   }
 
-  /** Returns a function that pipelines a call, as a Redis connection to a main port does. */
-  private open({ node }: SimMachine) {
-    const session = new Session(this.cluster, 0)
-    const takeSequence = () => {
-      const use = session.start()
-      return {
-        ...use,
-        id: Buffer.from(use.id),
-        ackedBelow: () => use.ackedBelow,
-        settle: () => session.end(use),
-      }
-    }
-    const order = new CallOrder()
-    const totalOrder = new TotalOrder({ takeSequence, isBackedUp: () => false })
-    return (words: Words) => {
-      const use = session.start()
-      const call: Call = { ...callOf(words), session: use, isSessionOwn: true, order, totalOrder }
-      return execute(node!, call).finally(() => session.end(use))
-    }
-  }
-
   private async connect(machine: SimMachine, number: number, shards: readonly number[]): Promise<void> {
     const { random } = this
-    const send = this.open(machine)
+    const send = openConnection(this.cluster, machine)
     const mayFail = machine === this.victim && this.fault === 'crash'
     const isSpared = shards.every(shard => !this.affected.has(shard))
     // One that waits for a failed shard also delays those that queue for its keys.
@@ -177,7 +156,7 @@ class PipelineRules {
 
   /** Returns how long the call took. The script and MULTI write a value in between that no watch may see. */
   private async increment(
-    send: ReturnType<PipelineRules['open']>,
+    send: ReturnType<typeof openConnection>,
     shard: number,
     key: string,
     mayBeScript: boolean,
@@ -244,6 +223,27 @@ class PipelineRules {
   }
 }
 
-const keyOf = (shard: number, name: string) => `{${keyIn(shard, shardCount)}}${name}`
+/** Returns a function that pipelines a call, as a Redis connection to a main port does. */
+export function openConnection(cluster: SimCluster, { node }: SimMachine) {
+  const session = new Session(cluster, 0)
+  const takeSequence = () => {
+    const use = session.start()
+    return {
+      ...use,
+      id: Buffer.from(use.id),
+      ackedBelow: () => use.ackedBelow,
+      settle: () => session.end(use),
+    }
+  }
+  const order = new CallOrder()
+  const totalOrder = new TotalOrder({ takeSequence, isBackedUp: () => false })
+  return (words: Words) => {
+    const use = session.start()
+    const call: Call = { ...callOf(words), session: use, isSessionOwn: true, order, totalOrder }
+    return execute(node!, call).finally(() => session.end(use))
+  }
+}
+
+export const keyOf = (shard: number, name: string) => `{${keyIn(shard, shardCount)}}${name}`
 
 const callOf = ([command, ...args]: Words) => plainCall(command, args.map(fromUtf8), timeoutMs)

@@ -56,8 +56,8 @@ export interface TransactionState extends StepScope {
   preparedCount: number
   /** For each shard that a trial has read at its leader, the revision and log clock there. */
   leaderStates?: Map<number, Pick<Read, 'sinceRevision' | 'sinceMs'>>
-  /** A time that the primary shard's log clock is known to have reached, in ms since 1970. */
-  primaryClockMs: number
+  /** A time that the log clock of a shard has reached, in which an earlier attempt was aborted, in ms since 1970. */
+  decidingClockMs: number
   /** The current attempt has committed its writes, or may have. */
   mayBeApplied: boolean
   /** For each shard, a revision that it is known to have reached. */
@@ -140,7 +140,7 @@ export class Attempt {
     const { clock, timeoutMsMax, nodeId, random } = steps.options
     // A large transaction has more time than a call, and its attempts must last as long. Whole seconds keep the rank of the others.
     const addedMs = 1_000 * Math.max(0, Math.floor((state.deadline - clock.now() - timeoutMsMax) / 1_000))
-    const startMs = Math.max(steps.timeMs, state.primaryClockMs)
+    const startMs = Math.max(steps.timeMs, state.decidingClockMs)
     this.id = newTransactionId(startMs + transactionLimits.attemptMs + addedMs, nodeId, random)
     this.mayBeWithdrawn = steps.level >= featureLevels.withdrawals
     this.expiresMs = clock.now() + transactionLimits.attemptMs + addedMs
@@ -392,12 +392,12 @@ export class Attempt {
   }
 
   private async resolve(note: Bytes): Promise<CallOutcome<Verdict>> {
-    const { id, primary, transactionState } = this
+    const { id, transactionState } = this
     const outcome = await this.abortUnlessCommitted(transactionState.trace)
     if (outcome.status !== 'applied') return outcome
-    const { isCommitted, isForgotten, logClockMs, revision } = outcome.result
-    transactionState.primaryClockMs = logClockMs
-    transactionState.revisions.set(primary, revision)
+    const { shard, isCommitted, isForgotten, logClockMs, revision } = outcome.result
+    transactionState.decidingClockMs = Math.max(transactionState.decidingClockMs, logClockMs)
+    transactionState.revisions.set(shard, revision)
     if (!isCommitted) return applied(isForgotten ? 'forgotten' : 'aborted')
     this.result = { reply: committedReply({ id, note, replies: emptyBytes }), revision, lagMs: 0 }
     return applied('committed')
@@ -407,8 +407,11 @@ export class Attempt {
   private async abortUnlessCommitted(trace?: Trace): Promise<CallOutcome<Resolution>> {
     const { id, primary, steps } = this
     if (this.parallelShards === null) return await steps.resolve(primary, id, trace)
-    // The primary shard may be the one that has failed. A leader on this node is the least likely to.
-    const shards = this.mayBeWithdrawn ? [...this.responsive] : []
+    // The primary shard may be the one that has failed. A leader on this node is the least likely to. But a shard that has rejected
+    // its piece comes first: the ID may have expired by its clock, which the next attempt must know.
+    const rejecting = this.conflicting.map(({ shard }) => shard)
+    const responded = rejecting.length > 0 ? [Math.max(...rejecting)] : [...this.responsive]
+    const shards = this.mayBeWithdrawn ? responded : []
     const shard =
       shards.find(each => steps.leaderOf(each) === steps.options.nodeId) ?? shards.at(-1) ?? primary
     let outcome = await steps.decide(shard, id, aborted, trace)

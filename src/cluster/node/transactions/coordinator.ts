@@ -1,5 +1,6 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { incrementItems, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
@@ -139,7 +140,7 @@ export class Coordinator {
     // A retry needs the same primary shard, whose session must store the others' replies. A read is here only if its keys keep changing.
     const isFree = !run.isRetried && split.statements.some(({ command }) => isWriting(command))
     // Such a batch never sends COMMIT, which would keep its keys locked for as long as the primary shard is down.
-    const staysParallel = isFree && run.batch !== undefined
+    const staysParallel = isFree && run.batch !== undefined && this.steps.level >= featureLevels.withdrawals
     const mayChoose =
       isFree && !staysParallel && split.statements.length <= transactionLimits.unpausedArgumentsMax
     return this.repeat(state, async count => {
@@ -187,8 +188,9 @@ export class Coordinator {
     const others = pieces.filter(({ shard }) => shard !== attempt.primary)
     const frees = this.frees(pieces)
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
-    // In a batch without MULTI, they fail only their own command.
-    const mayFail = split.mayOverflow && (run.isRetried || run.batch === undefined || run.steps !== undefined)
+    // In a batch, they fail only their own command unless that is in a MULTI. A node-wide commit has no such batch.
+    const hasMulti = run.steps !== undefined && run.isNodeWide !== true
+    const mayFail = split.mayOverflow && (run.isRetried || run.batch === undefined || hasMulti)
     const isChecked = mayFail && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
     if (mayBeParallel && !isChecked && this.fitsParallel(run, pieces)) {
       const replies = await attempt.commitInParallel(pieces, { frees, checkReplies: tooLargeError })
@@ -486,7 +488,7 @@ export class Coordinator {
       trace,
       batch,
       patienceMs,
-      primaryClockMs: 0,
+      decidingClockMs: 0,
       mayBeApplied: false,
       revisions: new Map(),
       onStage: this.onStage,

@@ -29,8 +29,8 @@ interface SharedCommit<Job> {
 }
 
 export interface QueueOwner<Job> {
-  /** Resolves with whether the transactions were applied. It must not reject. */
-  run(jobs: readonly Job[]): Promise<boolean>
+  /** Resolves with whether the transactions were applied. It must not reject. After `onSlow`, only their keys delay others. */
+  run(jobs: readonly Job[], onSlow: () => void): Promise<boolean>
   /** Called for a waiting transaction when one that it has waited for is applied. */
   noteProgress(job: Job): void
   /** The most node-wide commits that run at a time. */
@@ -53,7 +53,8 @@ export class TransactionQueue<Job extends Queued> {
   /** A transaction waits because too many keys are in use. Later ones wait behind it, or it could starve. */
   private isFull = false
   private isSolitaryRunning = false
-  private nodeWideRunning = 0
+  /** The first transaction of each node-wide commit that runs and is not slow. */
+  private readonly nodeWide = new Set<Job>()
 
   constructor(owner: QueueOwner<Job>) {
     this.owner = owner
@@ -84,11 +85,12 @@ export class TransactionQueue<Job extends Queued> {
   }
 
   /** Whether a further commit may start with this transaction. If so, it is counted as running. */
-  private mayOpen({ commitKind, isSolitary }: Job): boolean {
+  private mayOpen(job: Job): boolean {
+    const { commitKind, isSolitary } = job
     if (isSolitary === true) this.isSolitaryRunning = true
     if (commitKind !== nodeWideKind) return true
-    if (this.nodeWideRunning >= this.owner.nodeWideMax()) return false
-    this.nodeWideRunning++
+    if (this.nodeWide.size >= this.owner.nodeWideMax()) return false
+    this.nodeWide.add(job)
     return true
   }
 
@@ -99,14 +101,16 @@ export class TransactionQueue<Job extends Queued> {
 
   private start(jobs: readonly Job[]): void {
     for (const job of jobs) this.running.add(job, job.locks)
-    void this.owner.run(jobs).then(isApplied => this.finish(jobs, isApplied))
+    const onSlow = () => {
+      if (this.nodeWide.delete(jobs[0]!)) this.advance()
+    }
+    void this.owner.run(jobs, onSlow).then(isApplied => this.finish(jobs, isApplied))
   }
 
   private finish(jobs: readonly Job[], isApplied: boolean): void {
     const isSolitary = jobs[0]!.isSolitary === true
-    const isNodeWide = jobs[0]!.commitKind === nodeWideKind
+    const isNodeWide = this.nodeWide.delete(jobs[0]!)
     if (isSolitary) this.isSolitaryRunning = false
-    if (isNodeWide) this.nodeWideRunning--
     const successors = new Set<Job>()
     for (const job of jobs) {
       this.running.remove(job, job.locks)

@@ -200,8 +200,9 @@ export class Resolver {
         id,
         verdict: revision > 0 ? 'commit' : 'abort',
         revision,
-        // The coordinator may still be sending this PREPARE. Without a record here, it would commit the new piece as well.
-        participants: revision > 0 && step === pieceSteps.parallel ? participants : undefined,
+        // The coordinator may still be sending this PREPARE, or withdraw it. Without a record here, it would commit the new piece as
+        // well, or abort the others. A holder of mere locks may have become such a piece during the recovery.
+        participants: revision > 0 && step !== pieceSteps.piece ? participants : undefined,
       })
       if (status === 'applied') this.counters.resolved++
     }

@@ -7,13 +7,14 @@
  */
 
 import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { RecentMinimum } from '../../../base/lib/recent-minimum.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import { type BatchReport, newBatchReport } from '../ports.ts'
 import { isPatient } from '../routing/busy-shards.ts'
 import { type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
-import type { Coordinator } from './coordinator.ts'
+import type { Coordinator, SplitRun } from './coordinator.ts'
 import { type Job, runJobs } from './jobs.ts'
 import { nodeWideKind, TransactionQueue } from './queue.ts'
 import type { Resolver } from './resolver.ts'
@@ -29,6 +30,9 @@ const smoothing = 1 / 4
 /** One more node-wide commit runs at a time for each such wait. */
 const waitMsPerCommit = 10
 
+/** Such a batch shares a commit only with those that have waited for the same keys. */
+const apartKind = 'apart'
+
 /** A job that is parked, and the shards that it still waits for. */
 interface Parked {
   readonly job: Job
@@ -42,7 +46,7 @@ export class Scheduler {
   private readonly resolver: Pick<Resolver, 'isLockedFor'>
   private readonly options: Steps['options']
   private readonly queue = new TransactionQueue<Job>({
-    run: jobs => this.run(jobs).catch(error => failAll(jobs, error)),
+    run: (jobs, onSlow) => this.run(jobs, onSlow).catch(error => failAll(jobs, error)),
     noteProgress: job => this.renew(job),
     // Behind a slow disk or link, one commit at a time would leave the thread idle.
     nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
@@ -53,6 +57,8 @@ export class Scheduler {
   /** The batches that need a key which has been locked for longer than their patience. */
   private readonly lockedOut = new Set<Job>()
   private readonly slowShards = new Set<number>()
+  /** The `settle` of the jobs that have failed for lack of time. A shared trial does that while its commit may still be repeated. */
+  private readonly over = new WeakSet<Job['settle']>()
   private usualCommitMs = 0
   /** What a write waits for the disk and the network. The period is long, because a saturated node measures its own queues. */
   private readonly idleWaitMs = new RecentMinimum(600_000)
@@ -79,7 +85,7 @@ export class Scheduler {
       batch.mayBeApplied ||= outcome.status === 'applied' || outcome.status === 'unknown'
       job.settle(outcome)
     }
-    this.enqueue({ ...job, commitKind: commitKindOf(job, batch), settle } as Job)
+    this.enqueue({ ...job, commitKind: commitKindOf(job, batch, this.steps.level), settle } as Job)
   }
 
   /** A batch does not join others, or lock anything, for a wait that is already known. */
@@ -145,8 +151,10 @@ export class Scheduler {
   }
 
   private readonly failIfOver = ({ call, run, queuedMs, settle }: Job): boolean => {
+    if (this.over.has(settle)) return true
     const untilMs = Math.min(run.deadline, queuedMs + (call.startWithinMs ?? Number.POSITIVE_INFINITY))
     if (call.signal?.aborted !== true && this.options.clock.now() < untilMs) return false
+    this.over.add(settle)
     settle(
       notSent(
         new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }),
@@ -156,9 +164,12 @@ export class Scheduler {
   }
 
   /** Resolves with whether anything was applied. */
-  private async run(queued: readonly Job[]): Promise<boolean> {
+  private run(queued: readonly Job[], onSlow: () => void): Promise<boolean> {
     for (const job of queued) this.dequeued(job)
-    return await this.commit(queued.filter(job => !this.failIfOver(job)))
+    const committing = this.commit(queued.filter(job => !this.failIfOver(job)))
+    if (queued[0]!.commitKind !== nodeWideKind) return committing
+    // The abort of an attempt may have to wait for a failed shard too.
+    return committing.finally(this.options.clock.after(1.25 * this.patienceMs, onSlow))
   }
 
   private async commit(jobs: readonly Job[]): Promise<boolean> {
@@ -265,14 +276,22 @@ export class Scheduler {
 const isOfConnection = ({ call }: Job) => call.batch !== undefined && call.isSessionOwn === true
 
 /** Shards limit the steps of a batch, so it shares no commit with a transaction that a client has asked for. */
-function commitKindOf({ commitKind }: Job, { mayBeMerged, isStepwise }: BatchReport): string | null {
-  if (!mayBeMerged || commitKind === null) return null
-  return commitKind === 'write' && isStepwise ? nodeWideKind : `${commitKind} of a connection ${isStepwise}`
+function commitKindOf(job: Job, { mayBeMerged, isStepwise }: BatchReport, level: number): string | null {
+  if (!mayBeMerged || job.commitKind === null) return null
+  const isPlainWrite = job.kind === 'split' && job.commitKind === 'write' && isStepwise
+  if (isPlainWrite && level >= featureLevels.withdrawals)
+    return needsOneRound(job.run) ? nodeWideKind : apartKind
+  return `${job.commitKind} of a connection ${isStepwise}`
 }
 
-/** The job then shares a commit only with those that have waited for the same keys. */
+/** Only a parallel commit can be withdrawn from a shard that fails. Draws precede it, and checked replies rule it out. */
+function needsOneRound({ split, steps }: SplitRun): boolean {
+  const isChecked = split.mayOverflow && steps !== undefined
+  return !isChecked && split.statements.every(({ command }) => command.draws === undefined)
+}
+
 function apart(job: Job): Job {
-  return job.commitKind === nodeWideKind ? { ...job, commitKind: 'apart' } : job
+  return job.commitKind === nodeWideKind ? { ...job, commitKind: apartKind } : job
 }
 
 /** The job's session may have stored the rejection of the shared commit. */

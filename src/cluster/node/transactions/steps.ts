@@ -68,6 +68,8 @@ export class Rejected extends Error {
 }
 
 export interface Resolution extends Outcome {
+  /** The shard that has responded. */
+  readonly shard: number
   /** The primary shard has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
   readonly isForgotten: boolean
   /** Set instead of an outcome if the shard has a piece of a parallel commit. See `PreparedPiece`. */
@@ -229,18 +231,22 @@ export class Steps {
 
   /** Returns the shard's outcome of the transaction. If it had none, and no piece of a parallel commit, it now has an abort. */
   resolve(shard: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
-    return this.call(shard, resolve, encodeIds([id]), { ...unscoped, trace }).then(resolutionOf)
+    return this.call(shard, resolve, encodeIds([id]), { ...unscoped, trace }).then(outcome =>
+      resolutionOf(shard, outcome),
+    )
   }
 
   /** Returns the outcome of a parallel commit, which is the proposed one unless it had another. */
   decide(
-    primary: number,
+    shard: number,
     id: string,
     { isCommitted, participants }: Outcome,
     trace?: Trace,
   ): Promise<CallOutcome<Resolution>> {
     const args = encodeDecide({ id, isCommitted, participants })
-    return this.call(primary, decide, args, { ...unscoped, trace }).then(resolutionOf)
+    return this.call(shard, decide, args, { ...unscoped, trace }).then(outcome =>
+      resolutionOf(shard, outcome),
+    )
   }
 
   /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */
@@ -274,7 +280,7 @@ export class Steps {
   }
 }
 
-function resolutionOf(outcome: CallOutcome): CallOutcome<Resolution> {
+function resolutionOf(shard: number, outcome: CallOutcome): CallOutcome<Resolution> {
   if (outcome.status !== 'applied') return outcome
   const { reply, revision } = outcome.result
   const response = readResponse(reply, 2)
@@ -285,6 +291,7 @@ function resolutionOf(outcome: CallOutcome): CallOutcome<Resolution> {
   const prepared = standing === 'prepared' ? { revision: reader.varint(), shards: readShards(reader) } : null
   const { isCommitted, participants } = prepared === null ? decodeOutcome(response.bytes) : aborted
   return applied({
+    shard,
     isCommitted,
     participants,
     isForgotten: standing === 'forgotten',
