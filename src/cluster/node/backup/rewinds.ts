@@ -1,7 +1,6 @@
 /** Holds and releases all shards for a rewind. docs/internals/rewind.md has the safety argument. Every call can be repeated at any node. */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -9,7 +8,6 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
 import { streamDrop } from '../../../core/commands/streams/streams.ts'
 import { rangesOf } from '../../../core/keyspace/streams/deleted-streams.ts'
-import { requireLevel } from '../../../core/metadata/feature-level.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
@@ -69,7 +67,7 @@ export class Rewinds {
   /** Starts or resumes a rewind. Returns once no client can read or write, and every transaction is applied everywhere or nowhere. */
   async hold(request: StartRewind, session: Session | null): Promise<Held> {
     const { metadata, decide } = this.options
-    requireLevel(metadata(), 'a rewind', featureLevels.rewinds)
+    requireJoined(metadata())
     const plan = () => ({ command: 'META.REWIND.START', request })
     const { response: rewind } = await decide<RewindRecord>(session, plan)
     if (rewind.phase === 'holding') await this.drainNodes(rewind)
@@ -117,7 +115,7 @@ export class Rewinds {
   /** Serves clients again, with the data as it is. */
   async release(request: EndRewind): Promise<void> {
     const { meta, metadata, catchUp } = this.options
-    requireLevel(metadata(), 'a rewind', featureLevels.rewinds)
+    requireJoined(metadata())
     const number = await meta<number>('META.REWIND.RELEASE', request)
     if (number === 0) return
     if (!(await catchUp())) throw new RoundhouseError('NOT_READY', { why: 'its metadata is behind' })

@@ -3,7 +3,6 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
@@ -86,11 +85,10 @@ export class CatalogChanges {
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
     const slots = options.slots ?? this.slotsFor(name, partitions)
-    const level = this.options.metadata()?.level ?? 0
     const more = {
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
-      ...(firstPartitions !== undefined && level >= featureLevels.groupAges && { firstPartitions }),
+      ...(firstPartitions !== undefined && { firstPartitions }),
       ...partitionerField(options.partitioner ?? defaultPartitioner),
       ...configsField(options.configs),
     }

@@ -207,10 +207,8 @@ export async function giveUp(nodes: Nodes, input: Input, shell: Shell): Promise<
     }
   }
   // Without a rewind, this releases the shards of one whose record a forced recovery has lost.
-  if ((await fetchStatus(nodes)).featureLevel >= featureLevels.rewinds) {
-    const request = { restoreId: unfinished?.restoreId ?? '', ifUnchanged: !isMixed }
-    await nodes.admin('endRewind', request, nodes.timeoutMs)
-  }
+  const request = { restoreId: unfinished?.restoreId ?? '', ifUnchanged: !isMixed }
+  await nodes.admin('endRewind', request, nodes.timeoutMs)
   if (unfinished === undefined) await nodes.admin('restore', RestoreRequest.create({ note: '' }))
   shell.stdout.write('no restore is in progress now\n')
   return exitCodes.done
