@@ -55,6 +55,7 @@ class Bench {
     this.node = new Streams({
       nodeId: 'n1',
       contact: { check: () => null, isBypassed: () => false, isAvoided: () => false },
+      hold: { isOn: false },
       host: { all: () => [], background: { run: (step: () => unknown) => step() } },
       peers: { request: async () => assert.fail('not in this test') },
       clock: {
