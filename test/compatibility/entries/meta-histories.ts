@@ -47,6 +47,12 @@ export const metaHistories: Record<string, History> = {
     restore(log, 'running', { id: 'first', continues: true })
     restore(log, 'running', { id: 'second' })
   }),
+  liveRewinds: inCluster(log => {
+    createStream(log, 'orders')
+    log.request('META.REWIND.START', { restoreId: 'rewind', note: '{}', selection: 'all', resumeCommand: [] })
+    const streams = [{ name: 'orders', partitions: 1, slots: [7], isReplacing: true }]
+    log.request('META.STREAM.STAGE', { restoreId: 'rewind', leastId: 100, streams })
+  }, 14),
   latePlans: inCluster(log => {
     log.request('META.OPEN', { group: 0, replaces: 0, ...replicaOn('node2', 999) })
     log.request('META.OPEN', { group: 1, replaces: 0, ...replicaOn('node2', null) })
