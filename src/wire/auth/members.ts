@@ -15,11 +15,9 @@ export interface Members {
   readonly ownId: string
   /** The peer address of each member, by node ID. Empty until this node has joined and has read its metadata. */
   addresses(): ReadonlyMap<string, string>
-  /** Whether a member may run release 0.13.0, which sends the peer secret only if it has users or rules. */
-  mayOmitSecret(): boolean
 }
 
-export const noMembers: Members = { ownId: '', addresses: () => new Map(), mayOmitSecret: () => false }
+export const noMembers: Members = { ownId: '', addresses: () => new Map() }
 
 /** Resolves at the first match, so that the name of a lost member cannot delay the others. */
 export function isMemberAddress(members: Members, ip: string): Promise<boolean> {

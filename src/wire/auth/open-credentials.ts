@@ -4,7 +4,6 @@ import type { AccessControl, Origin } from './access.ts'
 import type { Caller } from './caller.ts'
 import { type Credentials, fixedCredentials } from './credentials.ts'
 import { forMembersOnly, isMemberAddress, type Members } from './members.ts'
-import { noPeerProof } from './peer-proof.ts'
 import { type NodePorts, type Principal, rejectedPrincipal, trustedPrincipal } from './principal.ts'
 import type { UsedSecrets } from './secret.ts'
 import { untrustedReason } from './trusted-networks.ts'
@@ -47,11 +46,12 @@ export function openCredentials({
   let peer: Principal | null = null
   let member: Principal | null = null
 
+  /** For a peer without a trusted address, if the node has no peer secret. */
   const admitMember = async () => {
     // A member would take any other error as final.
-    if (!origin.isTrusted && members.addresses().size === 0)
+    if (members.addresses().size === 0)
       throw new RoundhouseError('NOT_READY', { why: `it knows no members yet; ${why}` })
-    if (!origin.isTrusted && !(await isMemberAddress(members, origin.address))) throw peerRejection()
+    if (!(await isMemberAddress(members, origin.address))) throw peerRejection()
     const peerService = forMembersOnly(node.peerService, members, peerRejection)
     member ??= trustedPrincipal({ ...node, peerService }, caller)
     return member
@@ -68,7 +68,7 @@ export function openCredentials({
         peer ??= trustedPrincipal(node, caller)
         return peer
       }
-      if (access !== null && !(proof === noPeerProof && members.mayOmitSecret())) throw peerRejection()
+      if (access !== null) throw peerRejection()
       return member ?? admitMember()
     },
   }

@@ -31,10 +31,9 @@ async function accessOf(t: TestContext, policy: string | null): Promise<AccessCo
   return access
 }
 
-const membersAt = (address: string, mayOmitSecret = false) => ({
+const membersAt = (address: string) => ({
   ownId: 'n1',
   addresses: () => new Map([['n2', address]]),
-  mayOmitSecret: () => mayOmitSecret,
 })
 
 for (const endpoint of endpoints)
@@ -193,15 +192,9 @@ describe('peers', () => {
     assert.equal(await outcomes(t, { ...options, ...elsewhere }, 'another', secret), 'ok ok ok')
   })
 
-  it('may omit the secret while members can run release 0.13.0, unless the node has rules', async t => {
-    const options = { ...elsewhere, access: await accessOf(t, null), members: membersAt('127.0.0.1:1', true) }
-    assert.equal(await outcomes(t, options, noPeerProof), 'ok ok DENIED')
-    assert.equal(await outcomes(t, options, 'another'), denied)
-    assert.equal(
-      await outcomes(t, { ...options, members: membersAt('192.0.2.1:1', true) }, noPeerProof),
-      denied,
-    )
+  it('need the peer secret on a node with rules', async t => {
     const access = await accessOf(t, 'p, anonymous, *, read')
-    assert.equal(await outcomes(t, { ...options, access }, noPeerProof), 'NOT_A_PEER failed NOT_A_PEER')
+    const options = { ...elsewhere, access, members: membersAt('127.0.0.1:1') }
+    assert.equal(await outcomes(t, options, noPeerProof), 'NOT_A_PEER failed NOT_A_PEER')
   })
 })
