@@ -65,7 +65,7 @@ it('without trusted networks, members replicate, and other machines can neither 
 
   for (const node of startBoth('')) node.stderr.resume()
   const succeeds = (words: readonly string[]) => run(words).then(Boolean, () => false)
-  await until('a write through b succeeds', () => succeeds(cli(b, 'set k v --node 10.77.0.2:8080')), 90_000)
+  await until('a write through b succeeds', () => succeeds(cli(b, 'set k v --node 127.0.0.1:8080')), 90_000)
   assert.equal(await run(cli(a, 'get k --node 127.0.0.1:8080')), 'v\n')
   // The port forwarder of a rootless container connects from the machine's own address.
   for (const machine of [a, b])
