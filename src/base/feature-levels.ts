@@ -147,8 +147,6 @@ export const featureLevels = {
   /** The event log recognizes the reports of one silence by their time, even if their keys differ. */
   oneEventPerSilence: 13,
 
-  /** A node without users or rules sends its peer secret, so the others can require it. */
-  peerSecretAlone: 14,
   /** Nodes register their machines, and no machine holds a majority of a group's voters. */
   machines: 14,
   /** META.REWIND.*, SHARD.HOLD, SHARD.RELEASE and IMAGE.PRUNE. */

@@ -1,4 +1,3 @@
-import { featureLevels } from '../base/feature-levels.ts'
 import { BrokenInvariant } from '../base/lib/assert.ts'
 import { systemClock } from '../base/lib/clock.ts'
 import { Durations } from '../base/lib/durations.ts'
@@ -7,7 +6,6 @@ import { programVersion } from '../base/lib/version.ts'
 import type { Node } from '../cluster/node/node.ts'
 import { commands } from '../core/commands/table.ts'
 import { restoreHold } from '../core/metadata/backups.ts'
-import { levelIn } from '../core/metadata/feature-level.ts'
 import { trustIn } from '../wire/auth/trusted-networks.ts'
 import type { Admission } from '../wire/peer/admission.ts'
 import { createServer } from '../wire/server.ts'
@@ -106,7 +104,6 @@ export function openServer(
     members: {
       ownId: settings.nodeId,
       addresses: () => new Map(node.nodes.known.map(id => [id, node.nodes.lastAddressOf(id)!])),
-      mayOmitSecret: () => levelIn(node.controller.metadata) < featureLevels.peerSecretAlone,
     },
     onRejected: rejection => log.warn('a request was rejected', { ...rejection }),
     onUnexpected: error => {

@@ -145,7 +145,11 @@ describe('a real node with users and rules', () => {
     await until('it is refused at each node', () => areAll(403), changeMsMax)
     change('p, rita, key:a*, raed\n')
     const metrics = async () => (await fetch(`http://${cluster.addresses[0]}/metrics`)).text()
-    await until('the alert can fire', async () => /^roundhouse_work_failing\S* 1$/m.test(await metrics()), changeMsMax)
+    await until(
+      'the alert can fire',
+      async () => /^roundhouse_work_failing\S* 1$/m.test(await metrics()),
+      changeMsMax,
+    )
     change(rules + rita)
     await until('it is allowed at each node', () => areAll(404), changeMsMax)
     assert.deepEqual(
