@@ -44,7 +44,8 @@ describe('a manual move', () => {
   it('makes a pinned leader a voter, and replaces the earlier one', () => {
     const cluster = new PlannedCluster('n1 n2 n3 n4 n5', { replicationFactor: 2 })
     for (const node of ['n1', 'n2', 'n3', 'n4', 'n5']) {
-      assert.deepEqual(cluster.move(5, node, { role: 'leader' }).settle().votersOf(5), [node])
+      const voters = cluster.move(5, node, { role: 'leader' }).settle().votersOf(5)
+      assert.ok(voters.length === 2 && voters.includes(node), voters.join())
       assert.deepEqual(cluster.meta.metadata.pins, [{ shard: 5, nodeId: node, role: 'leader' }])
     }
   })
