@@ -8,7 +8,7 @@ import { median } from '../../../../src/tools/bench/against/ratio.ts'
 import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import type { OwnProcess } from '../../../../src/tools/bench/own-process.ts'
 import { spaceNeeded } from './disk-space.ts'
-import { type Call, callEveryMs, observe, observeAt, type Run } from './small-client.ts'
+import { type Call, callEveryMs, observe, observeAt, type Run, withPipelines } from './small-client.ts'
 import { type Cell, type Context, eachOf, type Suite, withCluster } from './suite.ts'
 
 const storedKeys = 20_000
@@ -70,11 +70,15 @@ async function warmUp(cluster: OwnCluster, ms: number): Promise<void> {
 }
 
 /** The rows, by name. etcd's victim is always its leader. */
-const events: Readonly<Record<string, { readonly fault: Fault; readonly isOfMetaLeader?: true }>> = {
+const events: Readonly<
+  Record<string, { readonly fault: Fault; readonly isOfMetaLeader?: true; readonly hasPipelines?: true }>
+> = {
   stop: { fault: 'stop' },
   crash: { fault: 'crash' },
   'crash of the meta leader': { fault: 'crash', isOfMetaLeader: true },
+  'crash with pipelines': { fault: 'crash', hasPipelines: true },
   freeze: { fault: 'freeze' },
+  'freeze with pipelines': { fault: 'freeze', hasPipelines: true },
 }
 
 async function measureOurs(
@@ -91,14 +95,15 @@ async function measureOurs(
   }
   await load(cluster)
   await warmUp(cluster, warmUpMs.cluster)
-  for (const [name, { fault, isOfMetaLeader = false }] of Object.entries(events)) {
+  for (const [name, { fault, isOfMetaLeader = false, hasPipelines }] of Object.entries(events)) {
     if (fault === 'freeze' && !isSmall) continue
     runs.set(name, [])
     for (let round = 0; round < rounds; round++) {
       const { meta } = await cluster.status()
       const victim = cluster.nodes.findLast(({ id }) => (id === meta?.leader) === isOfMetaLeader)!
       const { address } = cluster.nodes.find(each => each !== victim)!
-      const run = await observeAt(address, () => inflict(fault, victim.process))
+      const loaded = hasPipelines ? cluster.nodes.map(each => each.address) : []
+      const run = await withPipelines(loaded, () => observeAt(address, () => inflict(fault, victim.process)))
       context.print(`${name}: ${Math.round(run.worstMs)} ms, ${run.failed} failed`)
       runs.get(name)!.push(run)
       // The other returns are not observed, so that their nodes warm up while they take their leaders back.

@@ -62,3 +62,36 @@ export async function observeAt(address: string, event: () => Promise<unknown>):
     for (const redis of all) redis.disconnect()
   }
 }
+
+const pipelines = { connectionsPerNode: 2, calls: 8, pauseMs: 20 }
+
+/** Pipelines writes of the small client's keys at every address while `run` runs, so that a fault finds some of them locked. */
+export async function withPipelines<Result>(
+  addresses: readonly string[],
+  run: () => Promise<Result>,
+): Promise<Result> {
+  const options = { retryStrategy: () => null }
+  const all = addresses.flatMap(address =>
+    Array.from({ length: pipelines.connectionsPerNode }, () =>
+      new Redis(`redis://${address}`, options).on('error', () => {}),
+    ),
+  )
+  const keepPipelining = async (redis: Redis) => {
+    for (; redis.status !== 'end'; await sleep(pipelines.pauseMs * Math.random())) {
+      const keys = Array.from(
+        { length: pipelines.calls },
+        () => `small:${Math.floor(Math.random() * clientKeys)}`,
+      )
+      await redis
+        .pipeline(keys.map(key => ['set', key, 'value']))
+        .exec()
+        .catch(() => {})
+    }
+  }
+  for (const redis of all) void keepPipelining(redis)
+  try {
+    return await run()
+  } finally {
+    for (const redis of all) redis.disconnect()
+  }
+}
