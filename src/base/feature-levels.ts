@@ -147,8 +147,6 @@ export const featureLevels = {
   /** The event log recognizes the reports of one silence by their time, even if their keys differ. */
   oneEventPerSilence: 13,
 
-  /** Nodes register their machines, and no machine holds a majority of a group's voters. */
-  machines: 14,
   /** META.REWIND.*, SHARD.HOLD, SHARD.RELEASE and IMAGE.PRUNE. */
   rewinds: 14,
   /** Long members with equal scores are in the order of all their bytes (keyspace/types/tied-members.ts). */
@@ -165,8 +163,6 @@ export const featureLevels = {
   scriptReads: 14,
   /** A flush takes constant time even if its script or transaction has already written. */
   flushAfterWrites: 14,
-  /** The steps of a transaction say whether they belong to a batch (node/transactions/steps.ts). */
-  batchSteps: 14,
   /** Watches see each command of a batch as a change of its own (KEY.STEPWISE, `Piece.isStepwise`). */
   stepwiseChanges: 14,
   /** A transaction commits when all its pieces are prepared (TXN.DECIDE), and leaders hold FINISH back. */
@@ -175,16 +171,12 @@ export const featureLevels = {
   blindPieces: 14,
   /** STREAM.DROP RANGES names the deleted streams instead of all others. */
   droppedRanges: 14,
-  /** FENCE.SET can list only the fences that were added or removed. */
-  fenceChanges: 14,
   /** A group records since when it exists, so that a newer partition starts at its first record. */
   groupAges: 14,
   /** A full shard evicts only groups without offsets. */
   keptOffsets: 14,
   /** A Kafka transaction has the number of the one before it, by which a node recognizes a request that may be late. */
   priorTransactions: 14,
-  /** GROUP.MOVE, with which a transaction across shards locks a group, and UNCHECKED of GROUP.RESET. */
-  groupMoves: 14,
 
   /** A stream that a rewind replaces keeps its topic ID, and nodes report what the preview of a rewind needs. */
   liveRewinds: 15,
