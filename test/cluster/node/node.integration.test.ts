@@ -193,8 +193,9 @@ describe('a bootstrapping node', () => {
   })
 
   /** Empties the first `lost` nodes, and restarts them while the others run. The first `seedCount` nodes are the seeds. */
-  async function startOver(nodes: number, lost: number, seedCount = lost) {
-    const created = await cluster(nodes, nodes)
+  async function startOver(nodes: number, lost: number, seedCount = lost, replicationFactor = 3) {
+    const created = new SimCluster(nodes, { shardCount: 8, replicationFactor })
+    assert.ok(await created.boot(nodes))
     const { clusterId } = created.machines[0]!.node!.status()
     const seeds = created.machines.slice(0, seedCount).map(machine => machine.address)
     const emptied = created.machines.slice(0, lost).map(machine => withNewVolume(created, machine))
@@ -208,20 +209,21 @@ describe('a bootstrapping node', () => {
     return { formerId: clusterId, ids: emptied.map(machine => machine.node!.status().clusterId), ends }
   }
 
-  for (const nodes of [4, 6])
-    it(`starts over with its two seeds while the rest of ${nodes} nodes still run`, async () => {
-      const { formerId, ids, ends } = await startOver(nodes, 3)
-      assert.ok(ids[0] !== '' && ids[0] !== formerId)
-      assert.deepEqual([new Set(ids).size, ends], [1, []])
-    })
+  it('starts over with its two seeds while a fourth node still runs', async () => {
+    const { formerId, ids, ends } = await startOver(4, 3)
+    assert.ok(ids[0] !== '' && ids[0] !== formerId)
+    assert.deepEqual([new Set(ids).size, ends], [1, []])
+  })
 
-  for (const [reason, nodes, lost, seedCount] of [
-    ['the other nodes are a majority', 7, 3, 3],
-    ['every shard still has a copy', 3, 2, 2],
-    ['a seed still has its directory', 4, 2, 3],
+  for (const [reason, nodes, lost, seedCount, factor] of [
+    ['the other nodes are a majority', 7, 3, 3, 3],
+    ['two other nodes can be the quorum of a shard', 5, 3, 3, 3],
+    ['the other node is the sole voter of a shard', 4, 3, 3, 1],
+    ['every shard still has a copy', 3, 2, 2, 3],
+    ['a seed still has its directory', 4, 2, 3, 3],
   ] as const)
     it(`does not start over if ${reason}`, async () => {
-      assert.equal((await startOver(nodes, lost, seedCount)).ids[0], '')
+      assert.equal((await startOver(nodes, lost, seedCount, factor)).ids[0], '')
     })
 
   /** The first node has lost its volume, and has created a cluster while the others could not reach it. */

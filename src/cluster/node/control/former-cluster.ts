@@ -5,7 +5,7 @@
  * cluster. If the others were silent while it waited, and it has created one, it stops as soon as they are back. It remembers
  * the caller durably in both cases, because a supervisor restarts it, and the others may be silent again by then.
  *
- * The exception is a cluster that has been started over, and of which a few nodes were left running (`isLeftover`).
+ * The exception is a cluster that has been started over, and of which one node was left running that serves nothing (`isLeftover`).
  */
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import type { MemberRecord } from '../../../core/gossip/member.ts'
@@ -24,6 +24,8 @@ const emptiedNodesMin = 3
 export class FormerCluster {
   /** The address of one of its members, or null if none has called. */
   address: string | null
+  /** The address of a leftover node that led a shard at its last heartbeat, or null. No cluster may be created beside it. */
+  servingLeftover: string | null = null
   private readonly options: Options
   /** The members that have called since this node has had a cluster of its own. They are fewer than that cluster's. */
   private readonly callers = new Set<string>()
@@ -37,8 +39,11 @@ export class FormerCluster {
 
   /** Checks a heartbeat that a node without a cluster has received. */
   observeAsNew({ view }: Heartbeat): void {
-    if (this.options.isBootstrap && this.formerSelfIn(view) !== undefined && !this.isLeftover(view))
-      this.remember(view[0]!.peerAddress)
+    if (!this.options.isBootstrap || this.formerSelfIn(view) === undefined) return
+    const { peerAddress, leads } = view[0]!
+    if (!this.isLeftover(view)) this.remember(peerAddress)
+    // This is not stored, because a leader without a quorum steps down within seconds. Only a sole voter does not.
+    else this.servingLeftover = leads.length > 0 ? peerAddress : null
   }
 
   /** A seed that rejects the join of a node without a cluster for its store lists it too. */
@@ -55,7 +60,7 @@ export class FormerCluster {
     const { nodeId, storeId, peerAddress } = view[0]!
     // A member that has just started withholds its cluster's ID, and may not know yet that this node was replaced.
     if (own.nodes.some(node => node.storeId === storeId || node.lostStoreId === storeId)) return
-    if (this.isLeftover(view)) {
+    if (this.isLeftover(view) && view[0]!.leads.length === 0) {
       this.reportLeftover(view[0]!)
       return
     }
@@ -79,16 +84,16 @@ export class FormerCluster {
   }
 
   /**
-   * Whether the seeds decide, and not the sender of this view: it is no seed, and this node and its seeds are at least half of its
-   * cluster. The node creates a cluster only once every seed has responded that it has none. All of them have then lost their
-   * directories, and the remaining nodes are no majority. A seed that still has its directory rejects the node or calls it.
+   * Whether the sender of this view is the only member of its cluster besides this node and its seeds. The node creates a cluster only
+   * once every seed has responded that it has none, so all the others have then lost their directories. A minority is not enough:
+   * any two nodes can be the quorum of a shard, and would keep serving it beside the new cluster.
    */
   private isLeftover(view: readonly MemberRecord[]): boolean {
     const { peerAddress, seeds } = this.options
     const isOwn = (member: MemberRecord) =>
       member.peerAddress === peerAddress || seeds.includes(member.peerAddress)
-    const members = view.filter(({ state }) => state !== 'left')
-    return !isOwn(view[0]!) && members.filter(isOwn).length >= Math.max(emptiedNodesMin, members.length / 2)
+    const others = view.slice(1).filter(({ state }) => state !== 'left')
+    return !isOwn(view[0]!) && others.length >= emptiedNodesMin && others.every(isOwn)
   }
 
   private reportLeftover({ nodeId, peerAddress }: MemberRecord): void {

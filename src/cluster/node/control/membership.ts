@@ -229,7 +229,16 @@ export class Membership {
       }
       // A DNS name without addresses counts as a silent seed.
       const leftMs = earliestMs - clock.now()
-      const isUnopposed = this.deniedCaller === null && seeds.every(seed => withoutCluster.has(seed))
+      const { servingLeftover } = this.former
+      if (servingLeftover !== null && round % 20 === 19)
+        this.options.log.warn(
+          'a node of an earlier cluster still leads shards, so this node creates no cluster; to start over, stop that node and restart this one',
+          { address: servingLeftover },
+        )
+      const isUnopposed =
+        this.deniedCaller === null &&
+        servingLeftover === null &&
+        seeds.every(seed => withoutCluster.has(seed))
       if (isResolved && isUnopposed && leftMs <= 0) return true
       await sleep(clock, leftMs > 0 ? Math.min(Math.ceil(leftMs), joinPauseMs) : joinPauseMs)
     }
