@@ -16,6 +16,7 @@ import { type SequenceNumber, Sessions } from '../../base/api/sessions.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import { Aborts } from './aborts.ts'
+import { reportingAwaiters } from './awaiters.ts'
 import { ByteWindow } from './byte-window.ts'
 import {
   aborted,
@@ -249,7 +250,9 @@ export class Engine {
       await this.drain([...this.watches].filter(({ isLast }) => isLast))
       this.nodes.close()
     })()
-    return this.closed
+    return reportingAwaiters(this.closed, awaiters => {
+      for (const watch of this.watches) watch.onAwaited?.(awaiters)
+    })
   }
 
   /** Fails all calls immediately. Writes that were already sent have an unknown outcome. */

@@ -15,6 +15,7 @@ import { isTransient } from '../../base/errors.ts'
 import { Pause } from '../../base/lib/clock.ts'
 import type { AtomicCommand } from '../commands/atomic.ts'
 import type { Decode } from '../commands/reply.ts'
+import { type FunctionId, loopFunctions, reportingAwaiters } from '../core/awaiters.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { Closer } from '../core/engine-options.ts'
 import { integer, optionsOf } from '../core/options.ts'
@@ -80,12 +81,11 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private inHand: Delivery | null = null
   private readonly finishing = new Pause()
   private isAbandoned = false
+  private loop: readonly FunctionId[] = []
   private readonly closer: Closer = {
     close: () => this.close(),
-    destroy: () => {
-      this.isAbandoned = true
-      this.wake()
-    },
+    destroy: () => this.abandon(),
+    onAwaited: awaiters => this.onAwaited(awaiters),
   }
   /** The seeks in progress, which run in the order of their calls. It never rejects. */
   private seeking: Promise<unknown> | null = null
@@ -216,12 +216,12 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. Inside the loop, use `break`,
-   * because a loop that awaits this waits for itself until `processingTimeout`.
+   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. If the loop itself awaits it,
+   * it leaves after a second, and the group delivers that record or batch again.
    */
   close(): Promise<void> {
     this.closed ??= this.end()
-    return this.closed
+    return reportingAwaiters(this.closed, awaiters => this.onAwaited(awaiters))
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -237,6 +237,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (this.isIterated)
       throw new TypeError('a consumer can be iterated only once; create another one from its positions')
     this.isIterated = true
+    if (this.context.requested.group !== undefined) this.loop = loopFunctions()
     try {
       await this.ready()
       const { session, decode } = this
@@ -356,6 +357,17 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       await this.session.leave(signal?.aborted !== true)
     }
     engine.unwatch(this.closer)
+  }
+
+  /** A loop that awaits `close` cannot finish its delivery, and processes nothing meanwhile. */
+  private onAwaited(awaiters: readonly FunctionId[]): void {
+    if (awaiters.some(each => this.loop.includes(each))) this.abandon()
+  }
+
+  /** Makes `end` stop waiting for the loop. */
+  private abandon(): void {
+    this.isAbandoned = true
+    this.wake()
   }
 
   private growSoon(): void {

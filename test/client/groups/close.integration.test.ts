@@ -63,6 +63,20 @@ describe('closing a member during a batch', { concurrency: true }, () => {
         assert.equal(await remaining(group), '')
       })
 
+  for (const closed of ['consumer', 'client'] as const)
+    it(`through its ${closed} does not wait for a loop that awaits it, even beside another caller`, async t => {
+      const [group, own] = [`inside-${closed}`, await open()]
+      t.after(() => own.destroy())
+      const consumer = own.consume('mail', { group, follow: true })
+      const close = () => (closed === 'client' ? own : consumer).close()
+      for await (const { value } of consumer) {
+        if (value !== 'b') continue
+        void close()
+        await close()
+        assert.equal(await remaining(group), 'bc')
+      }
+    })
+
   it('through its signal keeps its partitions too, and commits nothing', async () => {
     const abort = new AbortController()
     const { loop, finish } = await hold(client.consume('mail', { group: 'aborted', signal: abort.signal }))
