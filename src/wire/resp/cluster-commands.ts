@@ -51,7 +51,9 @@ function slots(nodes: readonly MapNode[], client: RespClient): RedisValue {
   const all = nodes
     .flatMap(node => node.ranges.map(([from, to]) => ({ from, to, nodes: [node] })))
     .sort((a, b) => a.from - b.from)
-  const others = nodes.filter(({ isContact, ranges }) => isContact && ranges.length === 0)
+  // With `useReplicas`, node-redis waits for a connection to every replica, even a dead one. It remembers its root nodes anyway.
+  const needsContacts = !client.library.name.startsWith('node-redis')
+  const others = nodes.filter(({ isContact, ranges }) => needsContacts && isContact && ranges.length === 0)
   const last = all.at(-1)
   if (last !== undefined && others.length > 0) {
     all.push({ from: last.to - 1, to: last.to, nodes: [...last.nodes, ...others] })

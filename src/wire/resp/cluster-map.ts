@@ -10,6 +10,7 @@ import type { NodeAddresses } from '../shared/advertised.ts'
 import { isCutOff } from '../shared/cut-off.ts'
 import type { NodeView } from '../shared/options.ts'
 import { FormerShards } from './former-shards.ts'
+import { MapHistory } from './map-history.ts'
 
 /** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down or stopping. */
 const settledMs = 2_000
@@ -55,6 +56,7 @@ export class ClusterMap {
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
   private readMs = Number.NEGATIVE_INFINITY
+  readonly history: MapHistory
   shardCount = 0
   epoch = 0
 
@@ -63,16 +65,20 @@ export class ClusterMap {
     this.service = service
     this.clock = clock
     this.former = new FormerShards(clock)
+    this.history = new MapHistory(clock)
   }
 
   /** Starts to record the shards that this node loses, and returns the function that stops it. */
   followLeaders(countKeys: () => Promise<number>): () => void {
-    const { service, clock, isStopping, former } = this
+    const { service, clock, isStopping, former, history } = this
     former.follow({
       assigned() {
         // A new map shows each leader at once.
         const map = new ClusterMap(service, clock, isStopping)
-        return { all: map.shardsWhere(({ shown }) => shown !== null), own: map.ownShards() }
+        const own = map.ownShards()
+        const masters = map.nodes.filter(({ ranges }) => ranges.length > 0).map(({ nodeId }) => nodeId)
+        history.note(own, masters)
+        return { all: map.shardsWhere(({ shown }) => shown !== null), own }
       },
       countKeys,
     })
@@ -122,6 +128,12 @@ export class ClusterMap {
   isOwn(slot: number): boolean {
     this.refresh()
     return this.leads.get(shardOfSlot(slot, this.shardCount))?.shown === this.service.nodeId
+  }
+
+  /** The node to which the map assigns the shard. */
+  masterOf(shard: number): string | null {
+    this.refresh()
+    return this.leads.get(shard)?.shown ?? null
   }
 
   /** The shards whose slots the map assigns to this node, in ascending order. */

@@ -62,15 +62,16 @@ export function withCursor(
  * combine the replies. FLUSHALL stays cluster-wide, so that a leader change cannot make it miss a shard.
  */
 export function shardsCovered(
-  { redirects, dispatcher }: RespClient,
+  { redirects, dispatcher, library, sinceMs }: RespClient,
   name: string,
   args: readonly Bytes[],
 ): ReadonlySet<number> | undefined {
   if (redirects === null) return undefined
   if (name === 'DBSIZE' || name === 'RANDOMKEY') return new Set(dispatcher.map.ownShards())
-  if (name === 'KEYS') return new Set([...dispatcher.map.ownShards(), ...redirects.forwardedShards])
-  if (name !== 'SCAN') return undefined
-  const shards = new Set([...dispatcher.map.scannedShards(), ...redirects.forwardedShards])
+  if (name !== 'KEYS' && name !== 'SCAN') return undefined
+  const stranded = redirects.strandedShards(dispatcher.map, library.name, sinceMs)
+  if (name === 'KEYS') return new Set([...dispatcher.map.ownShards(), ...stranded])
+  const shards = new Set([...dispatcher.map.scannedShards(), ...stranded])
   // A scan finishes the shard that it is in, even if another node has taken it over.
   if (!equalBytes(args[0]!, scanEnd)) shards.add(readKeyCursor(args[0]!).shard)
   return shards

@@ -15,17 +15,30 @@ const mayBeIoredis = /^$|^io(redis|valkey)/
 export class Redirects {
   /** Whether several commands on keys have arrived together. */
   hasPipelined = false
-  /**
-   * The shards of other nodes that the client still expects here. Its map may lack their nodes, so this connection's SCAN and
-   * KEYS must cover them.
-   */
-  readonly forwardedShards = new Set<number>()
+  private readonly forwardedShards = new Set<number>()
 
   /** Returns the node to redirect to, or null if this node serves the slot. */
   targetOf(slot: number, map: ClusterMap, libraryName: string): MapNode | null {
     const node = map.elsewhere(slot)
-    if (node === null || map.isLeaving || !this.hasPipelined || !mayBeIoredis.test(libraryName)) return node
+    if (node === null || map.isLeaving || !this.isForwarded(libraryName)) return node
     this.forwardedShards.add(shardOfSlot(slot, map.shardCount))
     return null
+  }
+
+  /**
+   * The shards that SCAN and KEYS must cover for other nodes. Without MOVED the client keeps its map, and lists keys only on the
+   * masters of that map. Those cover their own shards, so this node adds only what it has lost to a node that the map may lack.
+   */
+  strandedShards(map: ClusterMap, libraryName: string, connectedMs: number): number[] {
+    if (!this.isForwarded(libraryName)) return []
+    const held = map.history.shardsSince(connectedMs)
+    const forwarded = [...this.forwardedShards]
+    // The client expects a shard here that had left before it connected, so its map is older than that, and may lack any node.
+    if (forwarded.some(shard => !held.includes(shard))) return [...held, ...forwarded]
+    return held.filter(shard => !map.history.isMasterSince(map.masterOf(shard) ?? '', connectedMs))
+  }
+
+  private isForwarded(libraryName: string): boolean {
+    return this.hasPipelined && mayBeIoredis.test(libraryName)
   }
 }

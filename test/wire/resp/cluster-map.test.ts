@@ -79,7 +79,7 @@ describe('the slot map of a node that cannot reach another', () => {
 
 describe('CLUSTER SLOTS', () => {
   /** The reply of `a`, which leads the only shard, as ranges with the ports of their nodes. `a` has port 1, `b` 2 and `c` 3. */
-  const slotsWith = (down: string, isServing = true) => {
+  const slotsWith = (down: string, isServing = true, name = '') => {
     const nodes = ['a', 'b', 'c'].map((nodeId, i) => ({
       ...someStatus.nodes[0]!,
       nodeId,
@@ -95,7 +95,12 @@ describe('CLUSTER SLOTS', () => {
       isServing: () => isServing,
     }
     const map = new ClusterMap(node as NodeView, systemClock)
-    const client = { mode: 'cluster', dispatcher: { map }, connection: { addressKind: 'peer' } }
+    const client = {
+      mode: 'cluster',
+      library: { name },
+      dispatcher: { map },
+      connection: { addressKind: 'peer' },
+    }
     const numbersIn = (value: RedisValue): unknown[] =>
       value.kind === 'array' ? value.items.flatMap(numbersIn) : value.kind === 'integer' ? [value.value] : []
     const reply = clusterCommands[0]!.run(client as RespClient, [Buffer.from('SLOTS')]) as RedisValue
@@ -111,5 +116,9 @@ describe('CLUSTER SLOTS', () => {
   it('lists every member once most are out of reach, because any of them may survive', () => {
     assert.deepEqual(slotsWith('bc'), ['0 16382 1', '16383 16383 1 2 3'])
     assert.deepEqual(slotsWith('bc', false), ['0 16382 1', '16383 16383 1 2 3'])
+  })
+
+  it('names no dead node to node-redis, which would wait for it as a replica', () => {
+    assert.deepEqual(slotsWith('bc', false, 'node-redis'), ['0 16383 1'])
   })
 })

@@ -1,0 +1,31 @@
+/** When the slot map has changed, from which redirects.ts infers what the map of a client may lack. */
+import type { Clock } from '../../base/lib/clock.ts'
+
+export class MapHistory {
+  private readonly clock: Clock
+  /** When this node lost each shard that it has had. It is infinite while the node has the shard. */
+  private readonly lostMs = new Map<number, number>()
+  /** Since when each node has had slots without interruption. */
+  private masterSinceMs = new Map<string, number>()
+
+  constructor(clock: Clock) {
+    this.clock = clock
+  }
+
+  note(ownShards: readonly number[], masters: readonly string[]): void {
+    const nowMs = this.clock.now()
+    for (const [shard, atMs] of this.lostMs) this.lostMs.set(shard, Math.min(atMs, nowMs))
+    for (const shard of ownShards) this.lostMs.set(shard, Number.POSITIVE_INFINITY)
+    this.masterSinceMs = new Map(masters.map(nodeId => [nodeId, this.masterSinceMs.get(nodeId) ?? nowMs]))
+  }
+
+  /** The shards that this node has had at some time since then. */
+  shardsSince(sinceMs: number): number[] {
+    return [...this.lostMs].flatMap(([shard, atMs]) => (atMs >= sinceMs ? [shard] : []))
+  }
+
+  /** Whether every map since then has given the node slots. */
+  isMasterSince(nodeId: string, sinceMs: number): boolean {
+    return (this.masterSinceMs.get(nodeId) ?? Number.POSITIVE_INFINITY) < sinceMs
+  }
+}
