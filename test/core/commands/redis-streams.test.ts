@@ -140,6 +140,13 @@ describe('a stream key', () => {
     assert.deepEqual(read('XREAD COUNT 3 STREAMS s 0'), ['1-0', '2-0', '3-0'])
     assert.throws(() => run('XREAD COUNT 22 STREAMS s 0'), rejection('REPLY_TOO_LARGE'))
     assert.throws(() => run('XREADGROUP GROUP g c COUNT 3 STREAMS s >'), rejection('REPLY_TOO_LARGE'))
+    run('XGROUP CREATE small g 0 MKSTREAM')
+    run('XADD small 1 f v')
+    assert.throws(
+      () => run('XREADGROUP GROUP g c COUNT 3 NOACK STREAMS small s > >'),
+      rejection('REPLY_TOO_LARGE'),
+    )
+    assert.deepEqual(read('XREADGROUP GROUP g c COUNT 3 STREAMS small >'), ['1-0'])
     assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s >'), ['1-0', '2-0'])
     assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s >'), ['3-0', '4-0'])
     assert.deepEqual(read('XREADGROUP GROUP g c COUNT 2 STREAMS s 0'), ['1-0', '2-0'])
