@@ -190,6 +190,6 @@ export const featureLevels = {
   stepRevisions: 15,
   /** The coordinator of a parallel commit can abort it without the primary shard. */
   withdrawals: 15,
-  /** The calls of a script may repeat an option where Redis allows that. */
+  /** The calls of a script may have a redundant option where Redis allows that. */
   repeatedOptions: 15,
 } as const

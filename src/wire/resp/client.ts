@@ -11,7 +11,7 @@ import { subjectOf } from '../../cluster/node/slow-log/subject.ts'
 import { Trace } from '../../cluster/node/slow-log/trace.ts'
 import { valueBytes } from '../../cluster/node/top/reply-bytes.ts'
 import { TotalOrder } from '../../cluster/node/total-order/total-order.ts'
-import { withoutRepeatedOptions } from '../../core/commands/redis/repeated-options.ts'
+import { withoutRedundantOptions } from '../../core/commands/redis/redundant-options.ts'
 import type { Aggregate, RedisValue } from '../../core/commands/redis/value.ts'
 import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
 import { isLongValue } from '../../core/commands/shared/pages.ts'
@@ -452,7 +452,7 @@ export class RespClient implements PipelineProtocol<Request> {
     const name = known?.name ?? written.toUpperCase()
     if (this.redirects !== null && known !== null && (known.command?.keys ?? 'none') !== 'none')
       this.keyedInChunk++
-    const args = withoutRepeatedOptions(name, given)
+    const args = withoutRedundantOptions(name, given)
     this.inFlight.noteReceived()
     this.pipeline.enqueue({ kind: 'command', written, name, known, args, bytes }, bytes)
   }

@@ -29,7 +29,7 @@ const expiries =
 const conditions = 'NX, XX, GT, LT'
 const counts = 'COUNT 1, COUNT 2, COUNT 0, COUNT x'
 const scans = 'MATCH a, MATCH 1, COUNT 100, COUNT 0'
-const limits = 'LIMIT 0 1, LIMIT 1 2, LIMIT x 1'
+const limits = 'LIMIT 0 1, LIMIT 1 2, LIMIT 1 -1, LIMIT x 1'
 const sorts = `${limits}, ASC, DESC, ALPHA, BY nosort, BY {k}w*, GET #, GET {k}v*`
 const weights = 'WEIGHTS 1 2, WEIGHTS 3 4, WEIGHTS x 1, AGGREGATE MIN, AGGREGATE MAX, AGGREGATE x'
 const trims = 'MAXLEN 1, MAXLEN = 2, MINID 2, MINID 3, LIMIT 5'

@@ -12,7 +12,7 @@ import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { addsData } from '../eviction/rules.ts'
 import { hasSurplusOption, redisError } from '../redis/error.ts'
-import { withoutRepeatedOptions } from '../redis/repeated-options.ts'
+import { withoutRedundantOptions } from '../redis/redundant-options.ts'
 import { redisValue } from '../redis/reply.ts'
 import { lacksSubcommand } from '../redis/subcommands.ts'
 import type { RedisValue } from '../redis/value.ts'
@@ -145,7 +145,7 @@ export class ScriptCalls implements ScriptHost {
     const name = nameOf(words)
     const given = words.slice(1)
     const args =
-      this.backend.level >= featureLevels.repeatedOptions ? withoutRepeatedOptions(name, given) : given
+      this.backend.level >= featureLevels.repeatedOptions ? withoutRedundantOptions(name, given) : given
     const command = this.find(name)
     if (command === undefined) return this.callOther(name, args, meter)
     const { min, max } = command.redis!.arity ?? command.arity

@@ -1,7 +1,7 @@
 /**
  * Redis accepts most options more than once and uses the last, and some clients rely on that. The commands listed here accept
  * each option only once, so the earlier copies are removed from the call of a Redis client or a script. The log thus holds only
- * forms that every release can apply.
+ * forms that every release can apply. The same goes for a LIMIT that limits nothing, which Redis tolerates on a range of ranks.
  */
 import { type Bytes, toUpperName } from '../../../base/lib/bytes.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
@@ -39,10 +39,12 @@ const byCommand: ReadonlyMap<string, Options> = new Map([
 ])
 
 /** `name` is in uppercase. A call with an unknown or incomplete option is returned as it is, for the command to check. */
-export function withoutRepeatedOptions<Args extends readonly Bytes[]>(
+export function withoutRedundantOptions<Args extends readonly Bytes[]>(
   name: string,
   args: Args,
 ): Args | Args[number][] {
+  if (name === 'ZRANGE' || name === 'ZREVRANGE') return withoutVoidLimit(args, 3)
+  if (name === 'ZRANGESTORE') return withoutVoidLimit(args, 4)
   const options = args.length > 2 ? byCommand.get(name) : undefined
   if (options === undefined) return args
   const start = options.start === 'counted' ? 1 + (parseSafeInteger(args[0]!) ?? 0) : options.start
@@ -59,4 +61,19 @@ export function withoutRepeatedOptions<Args extends readonly Bytes[]>(
     at = end
   }
   return isRepeated ? args.slice(0, start).concat(...last.values()) : args
+}
+
+/** Redis takes a count of -1 for the absence of LIMIT, and then ignores the offset, unless the range has BYSCORE or BYLEX. */
+function withoutVoidLimit<Args extends readonly Bytes[]>(args: Args, start: number): Args | Args[number][] {
+  if (args.length < start + 3) return args
+  const kept = args.slice(0, start)
+  let count: number | undefined
+  for (let at = start; at < args.length; at++) {
+    const option = toUpperName(args[at]!)
+    if (option === 'REV' || option === 'WITHSCORES') kept.push(args[at]!)
+    else if (option !== 'LIMIT' || at + 2 >= args.length || parseSafeInteger(args[++at]!) === undefined)
+      return args
+    else count = parseSafeInteger(args[++at]!)
+  }
+  return count === -1 ? kept : args
 }

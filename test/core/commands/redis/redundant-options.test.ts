@@ -4,15 +4,15 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { featureLevels } from '../../../../src/base/feature-levels.ts'
 import { fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
-import { withoutRepeatedOptions } from '../../../../src/core/commands/redis/repeated-options.ts'
+import { withoutRedundantOptions } from '../../../../src/core/commands/redis/redundant-options.ts'
 import { ScriptedNode } from '../scripts/harness.ts'
 
 function reduced(line: string): string {
   const [name, ...words] = line.split(' ')
-  return [name, ...withoutRepeatedOptions(name!, words.map(fromLatin1)).map(arg => toLatin1(arg))].join(' ')
+  return [name, ...withoutRedundantOptions(name!, words.map(fromLatin1)).map(arg => toLatin1(arg))].join(' ')
 }
 
-describe('repeated options', () => {
+describe('redundant options', () => {
   it('leave their last copy, and a key or value is never taken for one', () => {
     assert.equal(reduced('SET NX NX ex 1 NX EX 2 nx'), 'SET NX NX EX 2 nx')
     assert.equal(reduced('SINTERCARD 2 LIMIT LIMIT LIMIT 1 LIMIT 2'), 'SINTERCARD 2 LIMIT LIMIT LIMIT 2')
@@ -27,6 +27,19 @@ describe('repeated options', () => {
       'ZINTERCARD -3 LIMIT 1 LIMIT 1',
     ])
       assert.equal(reduced(line), line)
+  })
+
+  it('include a LIMIT without a count on a range of ranks', () => {
+    assert.equal(reduced('ZRANGE k 0 -1 rev limit 2 -1 WITHSCORES'), 'ZRANGE k 0 -1 rev WITHSCORES')
+    assert.equal(reduced('ZRANGESTORE d k 0 5 LIMIT 0 1 LIMIT 0 -1'), 'ZRANGESTORE d k 0 5')
+    for (const options of [
+      'LIMIT 1 -1 BYSCORE',
+      'LIMIT 0 -2',
+      'LIMIT x -1',
+      'LIMIT 0 -1 LIMIT 0 1',
+      'REV LIMIT -1',
+    ])
+      assert.equal(reduced(`ZRANGE k 0 5 ${options}`), `ZRANGE k 0 5 ${options}`)
   })
 
   it('are removed from any call without a change to its order or its end', () => {
