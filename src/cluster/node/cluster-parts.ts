@@ -32,7 +32,7 @@ import { Observer } from './event-log/observer.ts'
 import { replicaEvent } from './event-log/replica-events.ts'
 import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
-import { callPeer } from './peer-methods.ts'
+import { callNode } from './peer-methods.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
@@ -67,6 +67,7 @@ export interface NodeHooks {
 
 /** The components that are used by some that are created before them. */
 type Later = () => {
+  readonly context: NodeContext
   readonly host: Host
   readonly controller: Controller
   readonly view: ClusterView
@@ -221,9 +222,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
   const { clock, random, peers, log, nodeId, memory } = options
   const { commands } = options.release ?? thisRelease
   const reportFailure = (node: string, group: number, receiver: number) => {
-    const address = nodes.addressOf(node)
-    if (address === null) return
-    callPeer(peers, address, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(() => {
+    callNode(later().context, node, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(() => {
       // The sender also notices when its snapshot is no longer being read.
     })
   }

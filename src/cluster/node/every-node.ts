@@ -1,5 +1,5 @@
-import { callPeer, type PeerMethod, type PeerRequest, type PeerResponse } from './peer-methods.ts'
-import { requireAddress, requireJoined } from './require.ts'
+import { callNode, type PeerMethod, type PeerRequest, type PeerResponse } from './peer-methods.ts'
+import { requireJoined } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 
 export function memberIds({ metadata }: NodeContext): string[] {
@@ -11,21 +11,14 @@ export function memberIds({ metadata }: NodeContext): string[] {
  * if it is down, late, or of a release without the method.
  */
 export async function queryNodes<Name extends PeerMethod>(
-  { nodeId, peers, addressOf, isDown }: NodeContext,
+  context: NodeContext,
   nodes: readonly string[],
   query: { readonly method: Name; readonly request: PeerRequest<Name>; readonly timeoutMs: number },
   own: PeerResponse<Name> | Promise<PeerResponse<Name>>,
 ): Promise<{ responses: PeerResponse<Name>[]; missing: string[] }> {
   const read = async (from: string): Promise<PeerResponse<Name> | null> => {
-    if (from === nodeId) return own
-    if (isDown(from)) return null
-    return callPeer(
-      peers,
-      requireAddress(from, addressOf(from)),
-      query.method,
-      query.request,
-      query.timeoutMs,
-    )
+    if (from === context.nodeId) return own
+    return context.isDown(from) ? null : callNode(context, from, query.method, query.request, query.timeoutMs)
   }
   const all: (PeerResponse<Name> | null)[] = await Promise.all(
     nodes.map(each => read(each).catch(() => null)),

@@ -137,7 +137,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     },
     stats: () => statsOf(parts),
     checkStop: nodeId => parts.stopCheck.check(nodeId),
-    passwordUse: () => passwordUse(parts.options, parts.nodes),
+    passwordUse: () => passwordUse(parts),
     announceTermination: () => parts.termination.announce(),
     isHealthy,
     isServing: () => isHealthy() && view.hasAnyQuorum(),

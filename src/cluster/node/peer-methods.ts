@@ -22,6 +22,7 @@ import type { LoadReport, NodeMetrics, Once, PasswordUse, VerifyResult } from '.
 import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
+import { unknownAddress } from './require.ts'
 import type { SlowCall } from './slow-log/ports.ts'
 import type { Sample, TopQuery } from './top/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
@@ -168,8 +169,13 @@ const nameLengthMax = 300
 const isInteger: Check = Number.isSafeInteger
 const isString: Check = value => typeof value === 'string'
 const isName: Check = value => typeof value === 'string' && value.length <= nameLengthMax
+const isBoolean: Check = value => typeof value === 'boolean'
 const isChannelKind: Check = value => value === 'channel' || value === 'pattern' || value === 'sharded'
 const checkedByHandler: Check = () => true
+
+function listOf(isItem: Check): Check {
+  return value => Array.isArray(value) && value.every(isItem)
+}
 
 const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
 
@@ -191,7 +197,7 @@ const readChanges = method<ChangesRequest, ChangesJson>({
   },
   bytesMax: isCount,
   waitMs: isCount,
-  isMirror: optional(value => typeof value === 'boolean'),
+  isMirror: optional(isBoolean),
 })
 
 const peerMethods = {
@@ -240,9 +246,7 @@ const peerMethods = {
   digest: method<DigestRequest, DigestResponse>(replicaAtIndex),
   /** Quarantines a replica whose digest differs from the majority's. */
   odd: method<DigestRequest>(replicaAtIndex),
-  replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({
-    shards: value => Array.isArray(value) && value.every(isCount),
-  }),
+  replication: method<ShardList, readonly ShardProgress[]>({ shards: listOf(isCount) }),
   sync: method<Empty, SyncReport>({}),
   /** Whether the callee leads the shard and is working on its calls. */
   busy: method<{ shard: number }, { readonly isBusy: boolean; readonly oldestMs?: number }>({
@@ -251,9 +255,7 @@ const peerMethods = {
 
   // Transactions
   /** The caller is still coordinating these transactions. */
-  'renew-leases': method<{ ids: readonly string[] }>({
-    ids: value => Array.isArray(value) && value.every(isName),
-  }),
+  'renew-leases': method<{ ids: readonly string[] }>({ ids: listOf(isName) }),
 
   // Scripts
   'kill-scripts': method<Empty, { readonly killed: number }>({}),
@@ -261,9 +263,7 @@ const peerMethods = {
   // Eviction
   'database-report': method<DatabaseReport>({
     database: isCount,
-    shards: value =>
-      Array.isArray(value) &&
-      value.every(item => Array.isArray(item) && item.length >= 6 && item.every(isInteger)),
+    shards: listOf(item => Array.isArray(item) && item.length >= 8 && item.every(isInteger)),
     uses: isString,
     node: optional(isName),
     ceilingBytes: optional(isCount),
@@ -284,7 +284,7 @@ const peerMethods = {
   'hold-clients': method<{ number: number }>({ number: isCount }),
   'rewind-report': method<KeySelection, RewindReport>({
     database: optional(isCount),
-    prefixes: value => Array.isArray(value) && value.every(isString),
+    prefixes: listOf(isString),
   }),
   'drop-copy': method<{ id: string }>({ id: isString }),
   'install-image': method<ImageRequest, { readonly outcome: InstallOutcome }>(imageRequest),
@@ -302,29 +302,25 @@ const peerMethods = {
   'WATCH.READ': readChanges,
   'WATCH.THINGS': readChanges,
   /** Returns those of the shards whose replica on the callee keeps up with a leader (routing/leader-contact.ts). */
-  'current-shards': method<ShardList, ShardList>({
-    shards: value => Array.isArray(value) && value.every(isCount),
-  }),
+  'current-shards': method<ShardList, ShardList>({ shards: listOf(isCount) }),
 
   // Pub/sub
   /** The caller has watches on these shards. Unless they all ignore expiries, expired keys must be swept promptly. */
   'KEYS.HEARD': method<{ shards?: readonly number[]; ignoresExpiry?: boolean }>({
-    shards: optional(value => Array.isArray(value) && value.every(isCount)),
-    ignoresExpiry: optional(value => typeof value === 'boolean'),
+    shards: optional(listOf(isCount)),
+    ignoresExpiry: optional(isBoolean),
   }),
   'CHANNEL.COUNT': method<ChannelQuery, ChannelCounts>({
     kind: isChannelKind,
-    names: optional(value => Array.isArray(value) && value.every(isString)),
+    names: optional(listOf(isString)),
     pattern: optional(isString),
   }),
   'CHANNEL.ANNOUNCE': method<Announcement, { readonly isKnown: boolean }>({
     id: isCount,
-    isFirst: value => typeof value === 'boolean',
-    counts: value =>
-      Array.isArray(value) &&
-      value.every(
-        item => Array.isArray(item) && isChannelKind(item[0]) && isString(item[1]) && isCount(item[2]),
-      ),
+    isFirst: isBoolean,
+    counts: listOf(
+      item => Array.isArray(item) && isChannelKind(item[0]) && isString(item[1]) && isCount(item[2]),
+    ),
   }),
 }
 
@@ -355,7 +351,18 @@ export async function callPeer<Name extends PeerMethod>(
   request: PeerRequest<Name>,
   timeoutMs: number,
 ): Promise<PeerResponse<Name>> {
-  return JSON.parse(
-    await peers.request(address, name, JSON.stringify(request), timeoutMs),
-  ) as PeerResponse<Name>
+  return JSON.parse(await peers.request(address, name, JSON.stringify(request), timeoutMs))
+}
+
+/** Like `callPeer`, by node ID. Rejects with UNREACHABLE if the node's address is not known. */
+export function callNode<Name extends PeerMethod>(
+  { peers, addressOf }: { peers: Pick<Peers, 'request'>; addressOf: (node: string) => string | null },
+  node: string,
+  name: Name,
+  request: PeerRequest<Name>,
+  timeoutMs: number,
+): Promise<PeerResponse<Name>> {
+  const address = addressOf(node)
+  if (address === null) return Promise.reject(unknownAddress(node))
+  return callPeer(peers, address, name, request, timeoutMs)
 }

@@ -7,10 +7,12 @@ export function requireJoined<Known>(known: Known | null | undefined): Known {
   return known
 }
 
+export const unknownAddress = (node: string) =>
+  new RoundhouseError('UNREACHABLE', { address: node, why: 'its address is not known' })
+
 /** Throws UNREACHABLE. */
 export function requireAddress(node: string, address: string | null): string {
-  if (address === null)
-    throw new RoundhouseError('UNREACHABLE', { address: node, why: 'its address is not known' })
+  if (address === null) throw unknownAddress(node)
   return address
 }
 

@@ -4,8 +4,8 @@ import { isTransferId } from '../../../base/transfer/parts.ts'
 import { type Image, imageKinds, isImageKind } from '../../../core/keyspace/rows/image.ts'
 import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-uploads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
-import { requireAddress, requireJoined, requireShard } from '../require.ts'
+import { callNode, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
+import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ImageService, InstallOutcome, InstallRequest } from './ports.ts'
 
@@ -75,12 +75,12 @@ export class ImageInstalls implements ImageService {
   }
 
   private callLeader(request: ImageRequest): Promise<PeerResponse<'install-image'>> {
-    const { nodeId, host, leaderOf, peers, addressOf } = this.options
+    const { nodeId, host, leaderOf } = this.options
     const { shard } = request
     if (host.group(shard)?.isLeader) return this.lead(request)
     const leader = leaderOf(shard)
     if (leader === null || leader === nodeId) throw new RoundhouseError('NO_LEADER', { shard })
-    return callPeer(peers, requireAddress(leader, addressOf(leader)), 'install-image', request, 2 * callMsMax)
+    return callNode(this.options, leader, 'install-image', request, 2 * callMsMax)
   }
 
   /** Takes the next step at the shard's leader. */
@@ -121,10 +121,10 @@ export class ImageInstalls implements ImageService {
   }
 
   private async fetchAt(node: string, request: ImageRequest): Promise<PeerResponse<'fetch-image'>> {
-    const { nodeId, peers, addressOf, isDown } = this.options
+    const { nodeId, isDown } = this.options
     if (node === nodeId) return this.fetch(request)
     if (isDown(node)) throw new RoundhouseError('UNREACHABLE', { address: node, why: 'it is down' })
-    return await callPeer(peers, requireAddress(node, addressOf(node)), 'fetch-image', request, callMsMax)
+    return await callNode(this.options, node, 'fetch-image', request, callMsMax)
   }
 
   fetch({ shard, image, source }: ImageRequest): PeerResponse<'fetch-image'> {

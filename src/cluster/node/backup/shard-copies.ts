@@ -7,14 +7,7 @@ import type { BackupRecord, BackupTarget, RestoreRecord } from '../../../core/me
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import {
-  type BarrierStep,
-  callPeer,
-  type LeaderBarrier,
-  type PeerMethod,
-  type PeerRequest,
-  type PeerResponse,
-} from '../peer-methods.ts'
+import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.ts'
 import type { Session, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -97,7 +90,13 @@ export class ShardCopies implements CopyService {
         members.map(({ nodeId }) =>
           nodeId === this.options.nodeId
             ? this.runBarrierStep(step)
-            : this.callOther(nodeId, 'cut', { step }, step === 'prepare' ? 2 * prepareMsMax : holdMsMax),
+            : callNode(
+                this.options,
+                nodeId,
+                'cut',
+                { step },
+                step === 'prepare' ? 2 * prepareMsMax : holdMsMax,
+              ),
         ),
       )
     await all('prepare')
@@ -171,10 +170,13 @@ export class ShardCopies implements CopyService {
     if (shard !== metaGroup) requireShard(shard, requireJoined(this.options.shardCount()))
     if (barrier !== null) {
       if (barrier.node === this.options.nodeId) return this.createLocally(shard, barrier.index)
-      return this.callOther(barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
+      return callNode(this.options, barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
     }
     if (this.options.host.group(shard)?.isLeader) return this.createLocally(shard)
-    return this.callOther(this.options.leaderOf(shard), 'copy-shard', { shard }, copyMsMax, shard)
+    const leader = this.options.leaderOf(shard)
+    if (leader === null || leader === this.options.nodeId)
+      return Promise.reject(new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null }))
+    return callNode(this.options, leader, 'copy-shard', { shard }, copyMsMax)
   }
 
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
@@ -189,7 +191,7 @@ export class ShardCopies implements CopyService {
 
   async drop(node: string, id: string): Promise<void> {
     if (node !== this.options.nodeId)
-      await this.callOther(node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
+      await callNode(this.options, node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
     else this.held.release(id)
   }
 
@@ -286,18 +288,5 @@ export class ShardCopies implements CopyService {
     } finally {
       if (replica.copiedAt === index) replica.copiedAt = null
     }
-  }
-
-  private async callOther<Name extends PeerMethod>(
-    node: string | null,
-    method: Name,
-    request: PeerRequest<Name>,
-    ms: number,
-    shard = 0,
-  ): Promise<PeerResponse<Name>> {
-    const { nodeId, peers } = this.options
-    if (node === null || node === nodeId)
-      throw new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null })
-    return callPeer(peers, requireAddress(node, this.options.addressOf(node)), method, request, ms)
   }
 }

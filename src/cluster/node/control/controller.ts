@@ -26,7 +26,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
 import { causeOfMove, causeOfRelief } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callNode, callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
 import type { Once, QuarantineStore } from './ports.ts'
@@ -525,7 +525,7 @@ export class Controller {
 
   /** Starts a few of those transfers. */
   private spreadLeaders(metadata: ClusterMetadata): void {
-    const { clock, peers, addressOf, nodeId } = this.options
+    const { clock, log, nodeId } = this.options
     if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
     this.lastTransferMs = clock.now()
     const { shardCount } = metadata.settings
@@ -539,17 +539,10 @@ export class Controller {
       if (this.slowStart.isActive && !metadata.pins?.some(pin => pin.shard === shard)) continue
       requested++
       if (from === nodeId) this.balanceLeader(shard, to)
-      else {
-        const address = addressOf(from)
-        if (address === null) continue
-        callPeer(peers, address, 'transfer', { group: shard, to }, metaTimeoutMs).catch((error: Error) => {
-          this.options.log.debug('leadership transfer not requested', {
-            group: shard,
-            to,
-            error: error.message,
-          })
-        })
-      }
+      else
+        callNode(this.options, from, 'transfer', { group: shard, to }, metaTimeoutMs).catch((error: Error) =>
+          log.debug('leadership transfer not requested', { group: shard, to, error: error.message }),
+        )
     }
   }
 
@@ -609,13 +602,8 @@ export class Controller {
     if (hops === 0) {
       for (const address of this.metaAddresses(replica)) {
         try {
-          return (await callPeer(
-            peers,
-            address,
-            'meta',
-            { command, request, once },
-            metaTimeoutMs,
-          )) as Response
+          const response = await callPeer(peers, address, 'meta', { command, request, once }, metaTimeoutMs)
+          return response as Response
         } catch (error) {
           if (!mayTryAnother(error)) throw error
         }

@@ -16,8 +16,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { Ring } from '../../../core/ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
-import { callPeer } from '../peer-methods.ts'
-import { requireAddress } from '../require.ts'
+import { callNode } from '../peer-methods.ts'
 import type { Router } from '../router.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { NodeMetrics, RingLayout } from './ports.ts'
@@ -99,10 +98,8 @@ export class MetricsSampler {
 
   /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
   async of(node: string, after: number): Promise<NodeMetrics> {
-    const { nodeId, peers, addressOf } = this.options
-    if (node === nodeId) return this.own(after)
-    const address = requireAddress(node, addressOf(node))
-    return callPeer(peers, address, 'figures', { after }, requestTimeoutMs)
+    if (node === this.options.nodeId) return this.own(after)
+    return callNode(this.options, node, 'figures', { after }, requestTimeoutMs)
   }
 
   /** Returns null until the cluster metadata is known. */

@@ -1,8 +1,5 @@
-/** Which passwords are in use in the cluster, so that an operator knows when an old one can be removed. */
-import type { NodeOptions } from '../node-options.ts'
-import { callPeer } from '../peer-methods.ts'
-import { requireAddress } from '../require.ts'
-import type { NodeTable } from './node-table.ts'
+import type { ClusterParts } from '../cluster-parts.ts'
+import { callNode } from '../peer-methods.ts'
 import type { PasswordUse } from './ports.ts'
 
 export interface ClusterPasswordUse {
@@ -14,18 +11,12 @@ export interface ClusterPasswordUse {
 
 const requestTimeoutMs = 2_000
 
-export async function passwordUse(options: NodeOptions, nodes: NodeTable): Promise<ClusterPasswordUse> {
+export async function passwordUse({ options, nodes, context }: ClusterParts): Promise<ClusterPasswordUse> {
   const members = [options.nodeId, ...nodes.others].sort()
   const read = async (node: string) =>
     node === options.nodeId
       ? (options.passwordUse?.() ?? [])
-      : callPeer(
-          options.peers,
-          requireAddress(node, nodes.addressOf(node)),
-          'passwords',
-          {},
-          requestTimeoutMs,
-        )
+      : callNode(context, node, 'passwords', {}, requestTimeoutMs)
   const reports = await Promise.all(members.map(node => read(node).catch(() => null)))
   const merged = new Map<string, ClusterPasswordUse['passwords'][number]>()
   for (const [i, node] of members.entries())

@@ -1,5 +1,5 @@
 import { sleep } from '../../../base/lib/clock.ts'
-import { callPeer, type ShardProgress } from '../peer-methods.ts'
+import { callNode, type ShardProgress } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -49,7 +49,7 @@ export class Replication implements ReplicationService {
 
   /** Queries the leaders of the shards that have fewer than `wanted` followers so far. */
   private async poll(counts: readonly ShardCount[], wanted: number, timeoutMs: number): Promise<void> {
-    const { leaderOf } = this.options
+    const { nodeId, leaderOf } = this.options
     const byLeader = new Map<string, number[]>()
     for (const [shard, { followers }] of counts.entries()) {
       const leader = followers < wanted ? leaderOf(shard) : null
@@ -57,7 +57,11 @@ export class Replication implements ReplicationService {
     }
     const query = async ([leader, shards]: [string, number[]]) => {
       try {
-        for (const { shard, index, matches } of await this.reportOf(leader, shards, timeoutMs)) {
+        const reporting =
+          leader === nodeId
+            ? this.report(shards, timeoutMs)
+            : callNode(this.options, leader, 'replication', { shards }, timeoutMs)
+        for (const { shard, index, matches } of await reporting) {
           const count = counts[shard]!
           const target = count.index ?? index
           count.index = target
@@ -68,17 +72,6 @@ export class Replication implements ReplicationService {
       }
     }
     await Promise.all([...byLeader].map(query))
-  }
-
-  private async reportOf(
-    node: string,
-    shards: readonly number[],
-    timeoutMs: number,
-  ): Promise<readonly ShardProgress[]> {
-    const { nodeId, peers, addressOf } = this.options
-    if (node === nodeId) return this.report(shards, timeoutMs)
-    const address = addressOf(node)
-    return address === null ? [] : callPeer(peers, address, 'replication', { shards }, timeoutMs)
   }
 
   /** Reports on those of the shards that this node leads. */

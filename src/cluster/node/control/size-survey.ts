@@ -8,7 +8,7 @@ import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts
 import { loadPercent } from '../../../core/ring/loads.ts'
 import type { ReplicaState } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callPeer, type SizeReport } from '../peer-methods.ts'
+import { callNode, type SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LoadMeter } from './load-meter.ts'
 import { LoadHistory, loadsForChange } from './next-loads.ts'
@@ -134,15 +134,13 @@ export class SizeSurvey {
   }
 
   async collect(): Promise<Survey> {
-    const { nodeId: self, metadata, peers, isDown, addressOf, bytesMin, leaderOf } = this.options
+    const { nodeId: self, metadata, isDown, bytesMin, leaderOf } = this.options
     const nodes = (metadata()?.nodes ?? []).filter(node => node.state !== 'left' && !isDown(node.nodeId))
     const reports = new Map<string, SizeReport>()
     await Promise.allSettled(
       nodes.map(async ({ nodeId }) => {
-        const address = addressOf(nodeId)
         if (nodeId === self) reports.set(nodeId, this.report())
-        else if (address !== null)
-          reports.set(nodeId, await callPeer(peers, address, 'sizes', {}, requestTimeoutMs))
+        else reports.set(nodeId, await callNode(this.options, nodeId, 'sizes', {}, requestTimeoutMs))
       }),
     )
     return {

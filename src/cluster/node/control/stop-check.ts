@@ -7,7 +7,7 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
+import { callNode, type ShardSync, type SyncReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { requireMajority } from './majority.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
@@ -93,12 +93,11 @@ export class StopCheck {
   }
 
   private async collect(): Promise<SyncReports> {
-    const { nodeId: self, status, peers, addressOf } = this.options
+    const { nodeId: self, status } = this.options
     const reports = new Map<string, SyncReport>()
     const query = async ({ nodeId, state }: NodeStatus) => {
-      const address = nodeId === self || state === 'dead' ? null : addressOf(nodeId)
-      const report =
-        address === null ? null : await callPeer(peers, address, 'sync', {}, reportMsMax).catch(() => null)
+      if (nodeId === self || state === 'dead') return
+      const report = await callNode(this.options, nodeId, 'sync', {}, reportMsMax).catch(() => null)
       if (report !== null) reports.set(nodeId, report)
     }
     await Promise.all(status().nodes.map(query))

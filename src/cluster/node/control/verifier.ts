@@ -2,7 +2,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
+import { callNode, callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ReplicaDigest, VerifyResult } from './ports.ts'
 
@@ -111,16 +111,16 @@ export class Verifier {
   }
 
   private async digestOf(node: string, request: DigestRequest, untilMs: number): Promise<DigestResponse> {
-    const { nodeId, peers, clock, addressOf, isDown } = this.options
+    const { nodeId, clock, addressOf, isDown } = this.options
     let respondedAtMs = clock.now()
     for (;;) {
       let response: DigestResponse = { state: 'silent' }
       if (node === nodeId) response = this.digestAt(request)
-      else {
-        const address = addressOf(node)
-        if (address === null || isDown(node)) return response
-        response = await callPeer(peers, address, 'digest', request, requestTimeoutMs).catch(() => response)
-      }
+      else if (addressOf(node) === null || isDown(node)) return response
+      else
+        response = await callNode(this.options, node, 'digest', request, requestTimeoutMs).catch(
+          () => response,
+        )
       const now = clock.now()
       if (response.state !== 'silent') respondedAtMs = now
       const isOver =
@@ -134,14 +134,8 @@ export class Verifier {
     { node, replica }: ReplicaDigest,
     { shard: group, index }: VerifyResult,
   ): Promise<void> {
-    const { nodeId, peers, addressOf } = this.options
-    if (node === nodeId) {
-      this.halt({ group, replica, index })
-      return
-    }
-    const address = addressOf(node)
-    if (address === null) return
-    await callPeer(peers, address, 'odd', { group, replica, index }, requestTimeoutMs).catch(() => {
+    if (node === this.options.nodeId) return this.halt({ group, replica, index })
+    await callNode(this.options, node, 'odd', { group, replica, index }, requestTimeoutMs).catch(() => {
       // The next verification will find the same difference.
     })
   }

@@ -233,21 +233,19 @@ export class LimitedDatabase {
     })
   }
 
-  receive([shard, bytes, keys, evictedKeys, exhausted, ageMs, reportedTerm, counted]: ShardReport): void {
+  receive([shard, bytes, keys, evictedKeys, exhausted, ageMs, term, counted]: ShardReport): void {
     if (this.shards.get(shard)?.isLeading) return
     const atMs = this.options.clock.now()
     const old = this.known.get(shard)
     // A former leader may not know yet that it was replaced. The known term expires, because a forced recovery can lower it.
     const knownTerm = old !== undefined && atMs - old.atMs <= reportLifeMs ? old.term : 0
-    const termMin = Math.max(knownTerm, this.options.leaderTerm(shard))
-    const term = reportedTerm ?? termMin
-    if (term < termMin) return
+    if (term < Math.max(knownTerm, this.options.leaderTerm(shard))) return
     this.evictedShares.set(shard, 0)
     // The sender has just learned of the limit, so it has dropped any earlier report.
     if (old === undefined) this.news = 'urgent'
     const horizonMs = ageMs < 0 ? null : atMs - ageMs
     const isExhausted = exhausted === 1
-    const isCounted = counted === undefined ? isExhausted || horizonMs !== null : counted === 1
+    const isCounted = counted === 1
     this.learn(shard, { bytes, keys, evictedKeys, isExhausted, horizonMs, atMs, term, isCounted })
   }
 

@@ -24,8 +24,8 @@ export type ShardReport = readonly [
   evictedKeys: number,
   isExhausted: number,
   ageMs: number,
-  term?: number,
-  isCounted?: number,
+  term: number,
+  isCounted: number,
 ]
 
 export interface DatabaseReport {

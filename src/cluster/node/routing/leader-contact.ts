@@ -10,7 +10,7 @@
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callNode } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
 
@@ -150,11 +150,8 @@ export class LeaderContact {
   }
 
   private async query(node: string, shards: readonly number[]): Promise<void> {
-    const { peers, addressOf } = this.options
-    const address = addressOf(node)
-    if (address === null) return
     const timeoutMs = ticks.confirmed * this.tickMs
-    const current = await callPeer(peers, address, 'current-shards', { shards }, timeoutMs).then(
+    const current = await callNode(this.options, node, 'current-shards', { shards }, timeoutMs).then(
       response => response.shards,
       () => [],
     )

@@ -12,7 +12,7 @@ import { type SizeCheckOptions, withSizeCheck } from '../eviction/size-check.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { runStatements, startStep } from '../transactions/transactions.ts'
 import type { Procedure, Trial } from '../transactions/trial/ports.ts'
-import { reportsReads, type ScriptCall } from './script-call.ts'
+import type { ScriptCall } from './script-call.ts'
 import { runInTrial, TrialBudget, type TrialContext } from './trial-run.ts'
 
 /**
@@ -59,7 +59,7 @@ export function procedureOf(
       seed,
       isDatabaseFull,
       access: call.access,
-      declaredKeys: reportsReads(call, trial.level) ? script.keys : null,
+      declaredKeys: call.onRead === undefined ? null : script.keys,
       subscribers,
       recallPosition,
       onSteps,

@@ -1,7 +1,6 @@
 /** A client's call that contains scripts: EVAL or EVALSHA alone, or any number of them among the commands of a transaction. */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
@@ -16,10 +15,6 @@ export interface Statement extends Operation {
   /** Null for a command that is not a script. */
   readonly script: Evaluation | null
 }
-
-/** A session stores the outcome of a script, and a node of an earlier release would misread one that has these keys. */
-export const reportsReads = (call: Call, level: number): boolean =>
-  call.onRead !== undefined && level >= featureLevels.scriptReads
 
 export class ScriptCall {
   readonly call: Call

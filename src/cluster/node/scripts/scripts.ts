@@ -33,7 +33,7 @@ import { atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../../core/commands/server/exec.ts'
 import type { RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
 import { count, nested, nil, valueOrNil } from '../../../core/commands/shared/replies.ts'
-import { levelIn, rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { Channels } from '../pubsub/channels.ts'
@@ -49,7 +49,7 @@ import { procedureOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
 import { findEarlierResult, missingSha } from './earlier-result.ts'
 import type { ScriptMode } from './ports.ts'
-import { reportsReads, ScriptCall } from './script-call.ts'
+import { ScriptCall } from './script-call.ts'
 import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
@@ -375,7 +375,7 @@ export class Scripts {
           isOnlyCopy,
           hasShortCursors: true,
           positions: state.positions,
-          reportsReads: reportsReads(call, levelIn(this.options.metadata())),
+          reportsReads: call.onRead !== undefined,
           shardCount,
           caller,
           grants,

@@ -12,7 +12,7 @@ import {
 } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callNode } from '../peer-methods.ts'
 import { requireJoined } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import {
@@ -394,7 +394,7 @@ export class Watches implements WatchService, WatchOwner {
 
   /** Reads older changes from another replica's ring. The result is `compacted` if no replica has them. */
   private async fetchHistory(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
-    const { historyFetchesMax, historyFetchRounds, retryMs } = watchLimits
+    const { historyFetchesMax, historyFetchMs, historyFetchRounds, retryMs } = watchLimits
     if (this.historyFetches >= historyFetchesMax)
       await new Promise<void>(resolve => void this.historyFetchQueue.push(resolve))
     this.historyFetches++
@@ -405,11 +405,9 @@ export class Watches implements WatchService, WatchOwner {
         isCertain = true
         for (const node of this.options.candidates(subscription.shard)) {
           if (this.isStopped) break
-          const response = await this.poll(
-            node,
-            historyRequestOf(subscription, bytesMax),
-            watchLimits.historyFetchMs,
-          )
+          const request = historyRequestOf(subscription, bytesMax)
+          const fetching = callNode(this.options, node, this.watched.method, request, historyFetchMs)
+          const response = readOrNull(await fetching.catch(() => null))
           if (
             response === null ||
             (response.start <= subscription.position && response.upTo <= subscription.position)
@@ -500,17 +498,6 @@ export class Watches implements WatchService, WatchOwner {
     mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
     this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
-  }
-
-  private async poll(
-    node: string,
-    request: ChangesRequest,
-    timeoutMs: number,
-  ): Promise<ChangesResponse | null> {
-    const address = this.options.addressOf(node)
-    if (address === null) return null
-    const response = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
-    return readOrNull(await response.catch(() => null))
   }
 
   private async serveChanges(request: ChangesRequest, node: string): Promise<ChangesResponse> {
