@@ -159,8 +159,6 @@ export const featureLevels = {
   highBitOffsets: 14,
   /** The pages of scans and stream keys fit the default limit of gRPC clients. */
   smallPages: 14,
-  /** A script request can ask for the undeclared keys that the script reads, which its outcome then has. */
-  scriptReads: 14,
   /** A flush takes constant time even if its script or transaction has already written. */
   flushAfterWrites: 14,
   /** Watches see each command of a batch as a change of its own (KEY.STEPWISE, `Piece.isStepwise`). */

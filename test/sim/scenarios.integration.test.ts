@@ -6,7 +6,7 @@ import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import { fromUtf8 } from '../../src/base/lib/bytes.ts'
-import type { CopyService } from '../../src/cluster/node/backup/ports.ts'
+import type { ClusterBarrier } from '../../src/cluster/node/backup/ports.ts'
 import { execute, plainCall } from '../../src/cluster/node/ports.ts'
 import { thisRelease } from '../../src/core/commands/machine/release.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
@@ -210,7 +210,7 @@ describe('a barrier across all shards', () => {
         written.push({ shard: shardOfSlot(slotOf(key), 4), revision })
       }
     })()
-    const results: Awaited<ReturnType<CopyService['takeBarrier']>>[] = []
+    const results: ClusterBarrier[] = []
     await world.run(world.nowMs + 500)
     const { copies } = machines[1]!.node!
     void copies.takeBarrier().then(found => results.push(found))

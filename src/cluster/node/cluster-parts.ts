@@ -187,12 +187,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     timeMs: () => clusterClock.timeMs,
     send: (command, request, once) => later().controller.execute(command, request, 0, once),
   })
-  const subscribers = new SubscriberDirectory({
-    clock,
-    random,
-    peers,
-    others: () => nodes.liveAddresses,
-  })
+  const subscribers = new SubscriberDirectory({ clock, random, peers, others: () => nodes.liveAddresses })
   return {
     nodeId,
     options,
@@ -310,7 +305,10 @@ function contextOf(parts: BaseParts, host: Host, later: Later): NodeContext {
     decide: (session, plan) => metaRequests.decide(session, plan),
     candidates: shard => later().view.candidates(shard),
     leaderOf: shard => later().view.leaderOf(shard)?.nodeId ?? null,
+    others: () => nodes.liveAddresses,
     isDown: node => nodes.isDown(node),
+    isLost: node => nodes.isLost(node),
+    isFull: node => nodes.isDiskFull(node),
     isSilent: node => !detector.isResponsive(node) || reachability.isUnreachable(node),
     addressOf: node => nodes.addressOf(node),
     clientAddressOf: node => nodes.clientAddressOf(node),
@@ -336,7 +334,6 @@ function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeH
     ...context,
     bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
     isSlowStart: () => controller.slowStart.isActive,
-    isLost: node => nodes.isLost(node),
     spareBytes: () => options.spareBytes?.() ?? null,
     fullestBytes: () => Math.max(...detector.view.records().map(({ load }) => load.storedBytes)),
     loadMin: options.busyLoadMin ?? Number.POSITIVE_INFINITY,
@@ -347,8 +344,6 @@ function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeH
   })
   const controller: Controller = new Controller({
     ...context,
-    isLost: node => nodes.isLost(node),
-    isFull: node => nodes.isDiskFull(node),
     isStopping: node => detector.view.member(node)?.isStopping === true,
     isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
     movesMax: options.rebalanceMovesMax,
@@ -392,17 +387,13 @@ function createControlParts(parts: BaseParts, context: NodeContext, hooks: NodeH
   })
   const view = new ClusterView(host, controller, detector, clock, clusterClock, pace, reachability)
   const heartbeats = new Heartbeats({
+    ...parts,
     processGuard,
     node: options,
     host,
     controller,
-    detector,
-    nodes,
     membership,
-    clusterClock,
     view,
-    pace,
-    reachability,
     onLeader: shard => leaderWaits.changed(shard),
     operations: () => hooks.activity().operations(),
     loadMeter,

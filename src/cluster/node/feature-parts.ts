@@ -55,16 +55,14 @@ export function addFeatureParts(cluster: ClusterParts, hooks: FeatureHooks): Nod
 
 /** The components that read and write data. */
 function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
-  const { options, context, host, nodes, view, detector, reachability, heartbeats } = cluster
+  const { options, context, host, view, detector, reachability, heartbeats } = cluster
   const { ticker, pauses, leaderWaits, eventLog, metaRequests, subscribers } = cluster
-  const { clock, peers, log, nodeId, memory } = options
-  const others = () => nodes.liveAddresses
+  const { clock, memory } = options
   const sampler = new Sampler({ ...context, streamName: id => streams.known(id)?.name })
   const top = (query: TopQuery) => sampleCluster(context, sampler, query)
   const slowLog = new SlowLog({
+    ...context,
     sampler,
-    nodeId,
-    clock,
     delays: host.delays,
     thresholdMs: options.slowlogThresholdMs,
     hasQuorum: shard => view.hasQuorum(shard),
@@ -114,7 +112,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     slowLog,
     onEvent: event => eventLog.note(event),
   })
-  const producers = new ProducerCoordinator({ ...context, router, streams: streams })
+  const producers = new ProducerCoordinator({ ...context, router, streams })
   const producerTimeouts = new ProducerTimeouts(context, producers.calls)
   const fences: Fences = new Fences({
     ...context,
@@ -131,18 +129,15 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
   }
   const watches = new Watches(watching)
   const movements = new Watches(watching, geoChanges)
-  const geoWatches = new GeoWatches({ ...context, watches: movements, router: router })
+  const geoWatches = new GeoWatches({ ...context, watches: movements, router })
   const channels = new Channels({
-    clock,
-    peers,
-    others,
-    log,
+    ...context,
     directory: subscribers,
     sampler,
     backlogBytesMax: memory?.publishedBytes,
     overloadBytes: memory?.allConnectionsBytes,
   })
-  const scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
+  const scriptKill = new ScriptKill({ ...context, threads: options.scriptThreads })
   const scripts = new Scripts({
     ...context,
     evictor,
@@ -162,27 +157,16 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     clock,
     timeoutMs: options.messageTimeoutMs,
   })
-  const keyNotifications = new KeyNotifications({
-    watches,
-    channels,
-    clock,
-  })
-  const tracking = new Tracking({
-    watches,
-    clock,
-    bytesMax: memory?.trackingBytes,
-  })
+  const keyNotifications = new KeyNotifications({ watches, channels, clock })
+  const tracking = new Tracking({ watches, clock, bytesMax: memory?.trackingBytes })
   const listeners: Listeners = new Listeners({
-    clock,
-    peers,
-    others,
+    ...context,
     reportsExpiries: () => watches.reportsExpiries || movements.reportsExpiries,
     watchedShards: () => [...watches.watchedShards, ...movements.watchedShards],
     sweep: () => host.sweep(),
   })
   const scanCursors = new ScanCursors({
     ...context,
-    others,
     cache: threadCursors,
     execute: call => execute(router, call),
   })
@@ -219,10 +203,8 @@ function createAdminParts(
   { router, evictor, streams, clientHold, pops }: DataParts,
   hooks: FeatureHooks,
 ) {
-  const { options, context, nodes, view, detector, clusterClock, sizes } = cluster
-  const { clock, peers, nodeId } = options
-  const others = () => nodes.liveAddresses
-  const termination = new Termination({ clock, peers, others })
+  const { options, context, view, detector, clusterClock, sizes } = cluster
+  const termination = new Termination(context)
   const stopCheck = new StopCheck({
     ...context,
     status: () => view.status(),
@@ -232,7 +214,6 @@ function createAdminParts(
   const images = new ImageInstalls(context)
   const rewinds = new Rewinds({
     ...context,
-    others,
     clientHold,
     pops,
     storage: options,
@@ -242,13 +223,11 @@ function createAdminParts(
   const metrics = new MetricsSampler({
     ...context,
     router,
-    clockAheadMs: () => clusterClock.offMs(nodeId),
+    clockAheadMs: () => clusterClock.offMs(options.nodeId),
     stats: () => hooks.stats(),
   })
   const placement = new PlacementChanges({
     ...context,
-    isLost: node => nodes.isLost(node),
-    isFull: node => nodes.isDiskFull(node),
     movesMax: options.rebalanceMovesMax,
     bytesPerSecondMax: options.rebalanceBytesPerSecond,
     survey: () => sizes.collect(),

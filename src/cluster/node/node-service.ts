@@ -1,6 +1,7 @@
 import type { Archives } from './archive/archives.ts'
-import type { CopyService, ImageService } from './backup/ports.ts'
+import type { ImageService } from './backup/ports.ts'
 import type { Rewinds } from './backup/rewinds.ts'
+import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Administration } from './control/administration.ts'
 import type { MetricsSampler } from './control/metrics.ts'
 import type { ClusterPasswordUse } from './control/password-use.ts'
@@ -17,11 +18,11 @@ import type { ClusterSample, TopQuery } from './top/ports.ts'
 /** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
 export interface NodeService extends Service {
   readonly administration: Pick<Administration, keyof Administration>
-  readonly placement: Pick<PlacementChanges, keyof PlacementChanges>
+  readonly placement: Omit<PlacementChanges, 'current'>
   readonly databases: Pick<Databases, keyof Databases>
   readonly eventLog: Pick<EventLog, 'list' | 'record' | 'backupMs'>
   readonly metrics: Pick<MetricsSampler, 'of' | 'ring' | 'report'>
-  readonly copies: CopyService
+  readonly copies: Pick<ShardCopies, 'create' | 'takeBarrier' | 'read' | 'drop' | 'restore'>
   readonly archives: Pick<Archives, 'requireCluster' | 'open' | 'read' | 'noteGap' | 'remove' | 'status'>
   readonly images: ImageService
   readonly rewinds: Omit<Rewinds, 'report'>

@@ -6,7 +6,6 @@ import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
 import type { ScriptFlush, ScriptReads } from '../../core/commands/scripts/calls.ts'
 import type { KeyFilter } from '../../core/commands/server/filtered-scan.ts'
-import type { Scan } from '../../core/commands/shared/numeric-cursors.ts'
 import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
@@ -61,20 +60,14 @@ export interface BatchReport extends BatchForm {
 }
 
 export function newBatchReport({ isStepwise, steps, mayBeMerged }: BatchForm): BatchReport {
-  const [unavailable, late, locked, oversized] = [
-    new Set<number>(),
-    new Set<number>(),
-    new Set<number>(),
-    new Set<number>(),
-  ]
   return {
     isStepwise,
     steps,
     mayBeMerged,
-    unavailable,
-    late,
-    locked,
-    oversized,
+    unavailable: new Set(),
+    late: new Set(),
+    locked: new Set(),
+    oversized: new Set(),
     placing: [],
     mayBeApplied: null,
   }
@@ -231,15 +224,6 @@ export function passOutcome(running: Promise<CallResult>, receiver: CallReceiver
   running.then(receive, receive)
 }
 
-/** Translates between scan positions and the integers that Redis clients use (routing/scan-cursors.ts). */
-export interface ScanCursorService {
-  encode(scan: Scan, position: Bytes): number
-  /** Returns the cursor's position if that takes no request, and otherwise null. */
-  known(scan: Scan, cursor: number): Bytes | null
-  /** Returns the cursor's position, or an earlier one. */
-  decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes>
-}
-
 export interface Transfer {
   readonly shard: number
   readonly snapshot: string
@@ -264,13 +248,6 @@ export interface PeerService {
   receiveRound(from: string, frame: RoundFrame): void
   /** Handles a request from another node. `body` and the response are JSON. Throws a RoundhouseError to reject it. */
   handleRequest(from: Identity, method: string, body: string): Promise<string>
-}
-
-/** The dependencies of a component that calls all other nodes. */
-export interface OtherNodes {
-  readonly peers: Pick<Peers, 'request'>
-  /** The addresses of the other nodes that are not down. */
-  readonly others: () => readonly string[]
 }
 
 /** A connection to a member's address has reached another node. */

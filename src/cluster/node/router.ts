@@ -1,5 +1,5 @@
 import { shardOfSlot, slotCount, slotOf } from '../../base/api/slot.ts'
-import { type ErrorKind, hasCode, RoundhouseError } from '../../base/errors.ts'
+import { type ErrorKind, hasCode, invalid, RoundhouseError } from '../../base/errors.ts'
 import { assert } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { Durations } from '../../base/lib/durations.ts'
@@ -400,8 +400,5 @@ function checkSession({ session }: Call): void {
   const { id, sequence, ackedBelow } = session
   const isSequence = Number.isSafeInteger(sequence) && sequence >= 1
   if (id.length !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'session',
-      accepted: 'a 16-byte ID and a sequence of at least 1',
-    })
+    throw invalid('session', 'a 16-byte ID and a sequence of at least 1')
 }

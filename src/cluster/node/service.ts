@@ -1,8 +1,11 @@
 import type { Bytes } from '../../base/lib/bytes.ts'
-import type { ClusterStatus, ReplicationService } from './control/ports.ts'
-import type { CallTarget, Heartbeat, ScanCursorService, Transfer } from './ports.ts'
+import type { ClusterStatus } from './control/ports.ts'
+import type { Replication } from './control/replication.ts'
+import type { CallTarget, Heartbeat, Transfer } from './ports.ts'
 import type { ProducerService } from './producers/ports.ts'
-import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
+import type { KeyNotifications } from './pubsub/key-notifications.ts'
+import type { ChannelService, PopService } from './pubsub/ports.ts'
+import type { ScanCursors } from './routing/scan-cursors.ts'
 import type { StreamService } from './streams/ports.ts'
 import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
@@ -25,9 +28,9 @@ export interface Service extends CallTarget {
   readonly watches: WatchService
   readonly geoWatches: GeoWatchService
   readonly channels: ChannelService
-  readonly keyNotifications: KeyNotificationService
+  readonly keyNotifications: Pick<KeyNotifications, 'join'>
   readonly tracking: TrackingService
   readonly pops: PopService
-  readonly scanCursors: ScanCursorService
-  readonly replication: ReplicationService
+  readonly scanCursors: Pick<ScanCursors, 'encode' | 'known' | 'decode'>
+  readonly replication: Pick<Replication, 'wait'>
 }

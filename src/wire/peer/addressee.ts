@@ -10,6 +10,7 @@ import type { Identity } from '../../cluster/node/ports.ts'
 
 export const addresseeHeader = 'roundhouse-addressee'
 export const reachedHeader = 'roundhouse-reached'
+export const framesPath = '/roundhouse.v1.Peer/Frames'
 export const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 /** These requests find out who is at an address, so they have no addressee. */
 export const unaddressedMethods: readonly string[] = ['cluster', 'join', 'process']

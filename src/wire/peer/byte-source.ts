@@ -100,6 +100,10 @@ export class ByteSource {
       const tag = this.number()
       if (!field(tag)) this.skip(tag, end)
     }
+    this.expectEnd(end)
+  }
+
+  expectEnd(end: number): void {
     if (this.at !== end) throw malformedFrame('fields that fit within their enclosing message')
   }
 }

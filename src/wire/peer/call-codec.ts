@@ -6,7 +6,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
-import { RoundhouseError } from '../../base/errors.ts'
+import { invalid } from '../../base/errors.ts'
 import {
   CommandRequest,
   CommandResponse,
@@ -38,10 +38,6 @@ export const callLimits = {
 
 const noBuffer = Buffer.alloc(0)
 const lagMsMax = 0xffff_ffff
-
-function throwInvalid(what: string, accepted: string): never {
-  throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
-}
 
 // --- Requests -------------------------------------------------------------------------------------------------------
 
@@ -89,17 +85,18 @@ export type RequestedCall = Omit<Call, 'timeoutMs' | 'signal'>
  * can reject it with a specific error. Other commands receive the key only if it is not empty. Throws INVALID_ARGUMENT.
  */
 export function readRequest(request: CommandRequest, isKeyed: (command: string) => boolean): RequestedCall {
-  if (request.command === '') throwInvalid('command', 'a name')
+  if (request.command === '') throw invalid('command', 'a name')
   const key = request.keyBytes.length > 0 ? request.keyBytes : fromUtf8(request.key)
   const takesKey = key.length > 0 || isKeyed(request.command)
   if (request.args.length > callLimits.argumentsMax) {
-    throwInvalid(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
+    throw invalid(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
   }
   if (request.read !== 0 && request.read !== 1)
-    throwInvalid(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
-  if (request.hops > callLimits.hopsMax) throwInvalid(`hops ${request.hops}`, `at most ${callLimits.hopsMax}`)
+    throw invalid(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
+  if (request.hops > callLimits.hopsMax)
+    throw invalid(`hops ${request.hops}`, `at most ${callLimits.hopsMax}`)
   if (request.shard !== undefined && request.hops === 0)
-    throwInvalid('shard', 'a shard only in calls forwarded by another node')
+    throw invalid('shard', 'a shard only in calls forwarded by another node')
   return {
     command: request.command,
     args: takesKey ? [key, ...request.args] : request.args,
@@ -119,19 +116,19 @@ export function readSession(
   const id = request.session
   if (id.length === 0) return null
   if (id.length !== callLimits.sessionBytes)
-    throwInvalid(`session of ${id.length} bytes`, `${callLimits.sessionBytes} bytes`)
+    throw invalid(`session of ${id.length} bytes`, `${callLimits.sessionBytes} bytes`)
   const sequence = toSafeInteger(request.sequence, 'sequence')
-  if (sequence === 0) throwInvalid('sequence 0', 'a positive integer')
+  if (sequence === 0) throw invalid('sequence 0', 'a positive integer')
   return { id, sequence, ackedBelow: toSafeInteger(request.ackedBelow, 'acked_below') }
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function readTransfer(transfer: ProtoTransfer): Transfer {
   const { snapshot, part, length } = transfer
-  if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) throwInvalid('snapshot', 'a snapshot ID')
-  if (part === '' || part.length > callLimits.nameCharsMax) throwInvalid('part', 'the name of a part')
+  if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) throw invalid('snapshot', 'a snapshot ID')
+  if (part === '' || part.length > callLimits.nameCharsMax) throw invalid('part', 'the name of a part')
   if (length < 1 || length > callLimits.chunkBytesMax)
-    throwInvalid(`length ${length}`, `1 to ${callLimits.chunkBytesMax}`)
+    throw invalid(`length ${length}`, `1 to ${callLimits.chunkBytesMax}`)
   return {
     shard: toSafeInteger(transfer.shard, 'shard'),
     snapshot,

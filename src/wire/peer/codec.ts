@@ -274,7 +274,7 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
         source.skip(tag, end)
     }
   }
-  if (source.at !== end) throw malformedFrame('fields that fit within their enclosing message')
+  source.expectEnd(end)
   if (kind === undefined) throw malformedFrame('a message kind that is sent between nodes')
   if (group > groupMax) throw malformedFrame(`groups up to ${groupMax}`)
   if (to === 0 || from === 0) throw malformedFrame('nonzero sender and recipient replica IDs')
@@ -340,7 +340,7 @@ function readEntry(source: ByteSource, end: number): Entry {
         source.skip(tag, end)
     }
   }
-  if (source.at !== end) throw malformedFrame('fields that fit within their enclosing message')
+  source.expectEnd(end)
   if (kind > 1) throw malformedFrame('entry kind 0 or 1')
   return { term, index, kind: kind === 1 ? 'confChange' : 'normal', data }
 }
@@ -373,7 +373,7 @@ function readConfState(source: ByteSource, end: number): ConfState {
     else if ((tag & 7) === lengthDelimited) {
       const to = source.lengthWithin(end)
       while (source.at < to) putReplica(list, source.number())
-      if (source.at !== to) throw malformedFrame('fields that fit within their enclosing message')
+      source.expectEnd(to)
     } else return false
     return true
   })

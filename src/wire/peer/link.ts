@@ -17,7 +17,7 @@ import type { Stream } from '../../base/net/http2/stream.ts'
 import { nodeOfWrongHost } from '../../base/net/tls/node-uri.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../cluster/shard/ports.ts'
-import type { Addressee } from './addressee.ts'
+import { type Addressee, framesPath } from './addressee.ts'
 import { type Destination, PeerConnection } from './connection.ts'
 import { type EncodedFrame, encodeHandshake, type TrafficClass, trafficClasses } from './frames.ts'
 import { FrameEncoder } from './repeated-frames.ts'
@@ -66,8 +66,6 @@ export interface LinkOptions extends Destination {
    */
   readonly onLost: (reason: string) => void
 }
-
-const framesPath = '/roundhouse.v1.Peer/Frames'
 
 /** A frame queued while dialing. The frames of a traffic class stay in order. */
 interface Early {

@@ -9,12 +9,10 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
-import { heartbeatPath } from './addressee.ts'
+import { framesPath, heartbeatPath } from './addressee.ts'
 
 /** The release of `levelMin`. */
 const peerVersionMin = '0.14.0'
-
-const framesPath = '/roundhouse.v1.Peer/Frames'
 
 /** Only frames and heartbeats count. Other calls may lack an addressee in any release if the caller is unsure who has the address. */
 export function oldCallerError(path: string, addressee: string | undefined): RoundhouseError | null {

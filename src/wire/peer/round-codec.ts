@@ -90,7 +90,7 @@ export function decodeRound(bytes: Bytes): RoundFrame {
       source.at = cellsTo
     } else source.skip(tag, end)
   }
-  expectEnd(source, end)
+  source.expectEnd(end)
   // Only a later field tells what the cells are.
   source.at = cellsFrom
   return agreed === null
@@ -101,7 +101,7 @@ export function decodeRound(bytes: Bytes): RoundFrame {
 function readQueries(source: ByteSource, end: number): number[] {
   const cells: number[] = []
   while (source.at < end) cells.push(source.number())
-  expectEnd(source, end)
+  source.expectEnd(end)
   return cells
 }
 
@@ -114,10 +114,6 @@ function readConfirmations(source: ByteSource, end: number): Confirmation[] {
       configurationIndex: source.number(),
       stampMs: source.number(),
     })
-  expectEnd(source, end)
+  source.expectEnd(end)
   return confirmations
-}
-
-function expectEnd(source: ByteSource, end: number): void {
-  if (source.at !== end) throw malformedFrame('fields that fit within their enclosing message')
 }

@@ -4,7 +4,6 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { silentLogger } from '../../../src/base/lib/logger.ts'
-import type { CopyService } from '../../../src/cluster/node/backup/ports.ts'
 import type { ClusterStatus, RebalanceStatus } from '../../../src/cluster/node/control/ports.ts'
 import type { NodeService } from '../../../src/cluster/node/node-service.ts'
 import {
@@ -18,7 +17,7 @@ import {
   type Transfer,
 } from '../../../src/cluster/node/ports.ts'
 import { Channels } from '../../../src/cluster/node/pubsub/channels.ts'
-import type { KeyNotificationService, PopService } from '../../../src/cluster/node/pubsub/ports.ts'
+import type { PopService } from '../../../src/cluster/node/pubsub/ports.ts'
 import type { GeoWatchService } from '../../../src/cluster/node/watch/ports.ts'
 import type { PeerMessage, RoundFrame } from '../../../src/cluster/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
@@ -150,7 +149,7 @@ export class FakeService implements NodeService {
   })
   readonly slowCalls: NodeService['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }
-  readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
+  readonly keyNotifications: NodeService['keyNotifications'] = { join: async subscribe => subscribe() }
   readonly tracking: NodeService['tracking'] = {
     open: () => ({
       ready: Promise.resolve(),
@@ -178,7 +177,7 @@ export class FakeService implements NodeService {
       return 'installed'
     },
   }
-  readonly copies: CopyService = {
+  readonly copies: NodeService['copies'] = {
     create: async () => noCopy(''),
     takeBarrier: async () => ({ shards: [], heldMs: 0 }),
     read: async (_, { snapshot }) => noCopy(snapshot),

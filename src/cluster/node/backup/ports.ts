@@ -1,12 +1,8 @@
 /** The shard copies that a backup reads, and the images that a restore installs. */
 
-import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Image } from '../../../core/keyspace/rows/image.ts'
-import type { RestoreRequest } from '../../../core/metadata/backups.ts'
-import type { RestoreRecord } from '../../../core/metadata/metadata.ts'
 import type { ImageChunk } from '../../shard/catch-up/image-uploads.ts'
 import type { SnapshotManifest } from '../../shard/ports.ts'
-import type { Session, Transfer } from '../ports.ts'
 
 /** A snapshot of a shard at one committed entry, held at `node` for a reader. */
 export interface ShardCopy extends Omit<SnapshotManifest, 'configuration'> {
@@ -23,20 +19,6 @@ export interface ClusterBarrier {
   /** Indexed by shard. */
   readonly shards: readonly ShardBarrier[]
   readonly heldMs: number
-}
-
-export interface CopyService {
-  /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */
-  create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy>
-  /** Pauses writes to establish one consistent point across all shards (backup/shard-copies.ts). */
-  takeBarrier(): Promise<ClusterBarrier>
-  /** Throws NO_SUCH_TRANSFER if the copy was dropped. */
-  read(node: string, transfer: Omit<Transfer, 'shard'>): Promise<Bytes>
-  drop(node: string, id: string): Promise<void>
-  /**
-   * Records the progress of a restore, or only reads it if `request` is null. Returns null if no restore is in progress.
-   */
-  restore(request: RestoreRequest | null, session?: Session | null): Promise<RestoreRecord | null>
 }
 
 export interface InstallRequest {

@@ -19,11 +19,9 @@ import { type ClientHold, drainMsMax } from './client-hold.ts'
 import type { KeySelection, RewindReport } from './ports.ts'
 import { type ReportSources, rewindReport } from './rewind-report.ts'
 
-type Options = Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'clock' | 'timeoutMsMax' | 'peers'> &
+type Options = NodeContext &
   ReportSources & {
     readonly clientHold: Pick<ClientHold, 'drain'>
-    /** The addresses of the other nodes that are up. */
-    readonly others: () => readonly string[]
     readonly router: CallTarget
     /** Returns true when this node's metadata has every change that was committed before the call. */
     readonly catchUp: () => Promise<boolean>

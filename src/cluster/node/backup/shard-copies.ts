@@ -14,7 +14,7 @@ import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'
 import { BarrierCopies } from './barrier-copies.ts'
 import { confirmedIndex } from './confirmed-index.ts'
-import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy } from './ports.ts'
+import type { ClusterBarrier, ShardBarrier, ShardCopy } from './ports.ts'
 
 /** The most copies held or in progress at one node. Each can take as much disk space as its shard. */
 const copiesMax = 16
@@ -50,7 +50,7 @@ const lostBarrier = (shard: number, index: number) =>
  * Before that, the nodes pause transactions across shards and let those in flight finish, so that no shard has a prepared
  * piece at the barrier. The backup checks this in each copy (backup/dump/transactions.ts).
  */
-export class ShardCopies implements CopyService {
+export class ShardCopies {
   static readonly idleCheckMs = 5_000
   readonly held: Leases<Snapshot>
   private readonly options: NodeContext
@@ -71,6 +71,7 @@ export class ShardCopies implements CopyService {
     )
   }
 
+  /** Pauses writes to establish one consistent point across all shards. */
   async takeBarrier(): Promise<ClusterBarrier> {
     for (let attempt = 1; ; attempt++)
       try {
@@ -85,18 +86,13 @@ export class ShardCopies implements CopyService {
   private async tryBarrier(): Promise<ClusterBarrier> {
     const { metadata, isDown, shardCount, clock } = this.options
     const members = metadata()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
+    const timeoutMsOf = (step: BarrierStep) => (step === 'prepare' ? 2 * prepareMsMax : holdMsMax)
     const all = (step: BarrierStep) =>
       Promise.all(
         members.map(({ nodeId }) =>
           nodeId === this.options.nodeId
             ? this.runBarrierStep(step)
-            : callNode(
-                this.options,
-                nodeId,
-                'cut',
-                { step },
-                step === 'prepare' ? 2 * prepareMsMax : holdMsMax,
-              ),
+            : callNode(this.options, nodeId, 'cut', { step }, timeoutMsOf(step)),
         ),
       )
     await all('prepare')
@@ -166,6 +162,7 @@ export class ShardCopies implements CopyService {
     return isMet()
   }
 
+  /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */
   create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy> {
     if (shard !== metaGroup) requireShard(shard, requireJoined(this.options.shardCount()))
     if (barrier !== null) {
@@ -179,6 +176,7 @@ export class ShardCopies implements CopyService {
     return callNode(this.options, leader, 'copy-shard', { shard }, copyMsMax)
   }
 
+  /** Throws NO_SUCH_TRANSFER if the copy was dropped. */
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
     const { nodeId, host, peers, timeoutMsMax } = this.options
     if (!(length > 0 && length <= copyReadBytesMax && Number.isSafeInteger(position)))
@@ -204,6 +202,7 @@ export class ShardCopies implements CopyService {
     await this.options.meta('META.BACKUP.TARGET', target)
   }
 
+  /** Records the progress of a restore, or only reads it if `request` is null. Returns null if no restore is in progress. */
   async restore(
     request: RestoreRequest | null,
     session: Session | null = null,

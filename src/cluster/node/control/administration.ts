@@ -27,8 +27,8 @@ interface Parts {
   readonly metaRequests: MetaRequests
   readonly nodes: NodeTable
   readonly verifier: Verifier
-  /** What a decision is based on. These two fail on a node that reaches no majority. */
-  readonly placement: Pick<PlacementChanges, 'catchUp' | 'preview'>
+  /** What a decision is based on. These fail on a node that reaches no majority. */
+  readonly placement: Pick<PlacementChanges, 'catchUp' | 'current' | 'preview'>
   readonly stopCheck: Pick<StopCheck, 'witnessOf'>
 }
 
@@ -65,7 +65,7 @@ export class Administration {
     waivers: Waivers,
     reject: (why: string) => Error,
   ): Promise<MetaPlan<NodeRecord>> {
-    const { nodes } = await this.current()
+    const { nodes } = await this.parts.placement.current()
     const members = memberIdsOf(nodes)
     const known = recordOf(nodes, node)
     if (known.state === 'leaving') return { response: known }
@@ -84,7 +84,7 @@ export class Administration {
 
   /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
   async cancelLeave(node: string, session: Session | null = null): Promise<void> {
-    await this.current()
+    await this.parts.placement.current()
     const plan = () => ({ command: 'META.STAY', request: { nodeId: node } })
     const { response } = await this.parts.metaRequests.decide<NodeRecord>(session, plan)
     if (response.state === 'left')
@@ -105,7 +105,7 @@ export class Administration {
 
   private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<NodeRecord>> {
     const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
-    const { nodes } = await this.current()
+    const { nodes } = await this.parts.placement.current()
     const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
     if (!this.parts.nodes.isDown(dead))
       throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
@@ -119,12 +119,6 @@ export class Administration {
     if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
       throw reject(`${replacement} is not a live member`)
     return this.planRemoval(dead, {}, why => reject(`${why}, or use leave, which can waive the rule`))
-  }
-
-  /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
-  private async current(): Promise<ClusterMetadata> {
-    await this.parts.placement.catchUp()
-    return requireJoined(this.parts.controller.metadata)
   }
 
   async verify(shard: number): Promise<VerifyResult> {

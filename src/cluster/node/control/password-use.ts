@@ -1,3 +1,4 @@
+/** Which passwords are in use in the cluster, so that an operator knows when an old one can be removed. */
 import type { ClusterParts } from '../cluster-parts.ts'
 import { callNode } from '../peer-methods.ts'
 import type { PasswordUse } from './ports.ts'

@@ -23,9 +23,7 @@ import type { ClusterChange, MetaPlan, MoveRequest } from './ports.ts'
 import { type PreviewInput, previewChange, rulesBrokenByMove } from './preview.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 
-export interface PlacementChangesOptions
-  extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'metadata' | 'meta' | 'decide' | 'isSilent'>,
-    Omit<RebalanceInput, 'metadata'> {
+export interface PlacementChangesOptions extends NodeContext, Pick<RebalanceInput, 'movesMax'> {
   readonly survey: () => Promise<Survey>
   readonly bytesPerSecondMax: number
 }
@@ -129,7 +127,8 @@ export class PlacementChanges {
       throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
   }
 
-  private async current(): Promise<ClusterMetadata> {
+  /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
+  async current(): Promise<ClusterMetadata> {
     await this.catchUp()
     return requireJoined(this.options.metadata())
   }

@@ -6,14 +6,6 @@ import type { DiskState, MemberRecord, ReplicaLag } from '../../../core/gossip/m
 import type { BackupRecord, PinRecord, RestoreRecord } from '../../../core/metadata/metadata.ts'
 import type { ReplicaState, RowsDigest } from '../../shard/ports.ts'
 
-export interface ReplicationService {
-  /**
-   * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
-   * timeout or the signal. Returns the lowest number of such followers in any shard.
-   */
-  wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number>
-}
-
 export interface NodeMetrics {
   /** The last second in `rows`, in cluster time since 1970, or 0 if there is none yet. */
   readonly second: number

@@ -13,6 +13,7 @@ import { machinesOf } from '../../../core/ring/machines.ts'
 import { computePlacement, type PlacementMember, type ShardPlacement } from '../../../core/ring/placement.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
 import { dependsOnMachines, layoutOf, votersAcrossZones } from '../../../core/ring/zones.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
 
 /**
@@ -20,15 +21,8 @@ import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
  * the meta shard. `computePlacement` computes where replicas belong, and the plan turns the difference into a few operations at a
  * time.
  */
-export interface RebalanceInput {
+export interface RebalanceInput extends Pick<NodeContext, 'isDown' | 'isLost' | 'isFull' | 'hash64'> {
   readonly metadata: ClusterMetadata
-  /** Whether the node is unable to send or receive data now. */
-  readonly isDown: (node: string) => boolean
-  /** Whether the node has been down for too long to wait for it. */
-  readonly isLost: (node: string) => boolean
-  /** Whether the node reports a full or nearly full disk. Such a node can send replicas but not receive them. */
-  readonly isFull: (node: string) => boolean
-  readonly hash64: Hash64
   /** The maximum number of open operations. Each one costs its nodes the I/O of a snapshot. */
   readonly movesMax: number
 }

@@ -3,7 +3,6 @@ import { callNode, type ShardProgress } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { ReplicationService } from './ports.ts'
 
 export interface ReplicationOptions extends NodeContext {
   readonly execute: (call: Call) => Promise<CallResult>
@@ -18,13 +17,17 @@ interface ShardCount {
   followers: number
 }
 
-export class Replication implements ReplicationService {
+export class Replication {
   private readonly options: ReplicationOptions
 
   constructor(options: ReplicationOptions) {
     this.options = options
   }
 
+  /**
+   * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
+   * timeout or the signal. Returns the lowest number of such followers in any shard.
+   */
   async wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number> {
     const { clock, shardCount } = this.options
     const deadline = clock.now() + timeoutMs

@@ -14,25 +14,11 @@ import type { LoadMeter } from './load-meter.ts'
 import { LoadHistory, loadsForChange } from './next-loads.ts'
 import { nextSizes, type Survey, surveyIntervalMs } from './next-sizes.ts'
 
-export interface SizeSurveyOptions
-  extends Pick<
-    NodeContext,
-    | 'nodeId'
-    | 'host'
-    | 'peers'
-    | 'clock'
-    | 'log'
-    | 'metadata'
-    | 'isDown'
-    | 'addressOf'
-    | 'leaderOf'
-    | 'hash64'
-  > {
+export interface SizeSurveyOptions extends NodeContext {
   readonly bytesMin: number
   readonly loadMin: number
   readonly bytesPerSecondMax: number
   readonly loadMeter: LoadMeter
-  readonly isLost: (node: string) => boolean
   /** Whether moves are in their slow start, during which no operation may be open for a moment. */
   readonly isSlowStart: () => boolean
   /** The space into which replicas can grow, or null if it is unknown. */

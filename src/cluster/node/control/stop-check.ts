@@ -12,8 +12,7 @@ import type { NodeContext } from '../routing/context.ts'
 import { requireMajority } from './majority.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
 
-export interface StopCheckOptions
-  extends Pick<NodeContext, 'nodeId' | 'host' | 'peers' | 'addressOf' | 'isSilent' | 'metadata'> {
+export interface StopCheckOptions extends NodeContext {
   readonly status: () => Pick<ClusterStatus, 'nodes' | 'shards' | 'meta'>
   /** Whether this node is shutting down. */
   readonly isStopping: () => boolean

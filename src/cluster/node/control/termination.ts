@@ -2,13 +2,10 @@
  * Tracks whether an orchestrator is waiting to stop this node, as the Helm chart's preStop hook does while the node is
  * needed for a quorum. If it waits for every running node, the whole cluster is being stopped, and waiting protects no client.
  */
-import type { Clock } from '../../../base/lib/clock.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { OtherNodes } from '../ports.ts'
+import type { NodeContext, OtherNodes } from '../routing/context.ts'
 
-export interface TerminationOptions extends OtherNodes {
-  readonly clock: Clock
-}
+export type TerminationOptions = OtherNodes & Pick<NodeContext, 'clock'>
 
 /** The hook calls every second, and stops the node five seconds after its last call. */
 const leaseMs = 10_000

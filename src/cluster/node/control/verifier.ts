@@ -160,18 +160,11 @@ function compareDigests(group: number, index: number, replicas: readonly Replica
     return { shard: group, index, verdict, replicas }
   }
   const majority = [...votes].find(([, count]) => count * 2 > given.length)?.[0] ?? null
-  return {
-    shard: group,
-    index,
-    verdict: 'differs',
-    replicas: replicas.map(each =>
-      each.digest !== null && majority !== null && textOf(each.digest) !== majority
-        ? { ...each, state: 'odd' }
-        : each.digest !== null && majority === null
-          ? { ...each, state: 'disputed' }
-          : each,
-    ),
-  }
+  const compared = replicas.map((each): ReplicaDigest => {
+    if (each.digest === null || textOf(each.digest) === majority) return each
+    return { ...each, state: majority === null ? 'disputed' : 'odd' }
+  })
+  return { shard: group, index, verdict: 'differs', replicas: compared }
 }
 
 function textOf(digest: RowsDigest | null): string {

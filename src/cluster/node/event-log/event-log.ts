@@ -96,7 +96,7 @@ export class EventLog {
   /** Never fails. Resolves when the event is in the log, or after a short time if it has to wait for a quorum. */
   async record(event: NewEvent): Promise<void> {
     this.note(event)
-    if (this.state !== 'sending' || !this.canSend) return
+    if (this.state !== 'sending' || !this.options.hasLeader()) return
     this.emptied ??= deferred()
     await Promise.race([this.emptied.promise, sleep(this.options.clock, confirmationMsMax)])
   }
@@ -153,10 +153,6 @@ export class EventLog {
     store?.save(() => ({ version, reports: this.backlog, ending: this.ending }))
   }
 
-  private get canSend(): boolean {
-    return this.options.hasLeader()
-  }
-
   private get isSending(): boolean {
     return this.state === 'sending'
   }
@@ -165,7 +161,7 @@ export class EventLog {
     if (this.state !== 'idle') return
     this.state = 'sending'
     while (this.isSending && this.backlog.length > 0) {
-      const isSent = this.canSend && (await this.sendBatch())
+      const isSent = this.options.hasLeader() && (await this.sendBatch())
       await sleep(this.options.clock, isSent ? pauseMs : retryMs)
     }
     if (this.isSending) this.state = 'idle'

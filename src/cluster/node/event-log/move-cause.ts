@@ -6,11 +6,7 @@ import {
   storeExpected,
   type TargetMove,
 } from '../../../core/metadata/metadata.ts'
-
-interface Liveness {
-  readonly isDown: (node: string) => boolean
-  readonly isLost: (node: string) => boolean
-}
+import type { NodeContext } from '../routing/context.ts'
 
 export function causeOfRelief({ nodeId, percent, isLoad }: NonNullable<TargetMove['relieves']>): string {
   return isLoad
@@ -22,7 +18,7 @@ export function causeOfRelief({ nodeId, percent, isLoad }: NonNullable<TargetMov
 export function causeOfMove(
   metadata: ClusterMetadata,
   request: OpenRequest,
-  { isDown, isLost }: Liveness,
+  { isDown, isLost }: Pick<NodeContext, 'isDown' | 'isLost'>,
 ): string {
   const record = metadata.shards.get(request.group)!
   const wanted = [...request.voters, ...request.learners]

@@ -25,8 +25,7 @@ import { diskBytesPerByte } from './disk-ceilings.ts'
 import type { Evictor } from './evictor.ts'
 import type { DatabaseStatus, DatabaseUsage } from './ports.ts'
 
-export interface DatabasesOptions
-  extends Pick<NodeContext, 'clock' | 'metadata' | 'shardCount' | 'decide' | 'timeoutMsMax'> {
+export interface DatabasesOptions extends NodeContext {
   readonly shards: Pick<ShardCalls, 'run'>
   readonly evictor: Pick<Evictor, 'status'>
   readonly sizes: Pick<SizeSurvey, 'collect'>

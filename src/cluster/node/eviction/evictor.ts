@@ -13,12 +13,9 @@ import { LimitedDatabase, type LimitedDatabaseOptions } from './limited-database
 import { evictionLimits } from './limits.ts'
 import type { DatabaseReport, DatabaseStatus } from './ports.ts'
 import { hashOfKey, slotBytes } from './recency.ts'
-import { Reports, type ReportsOptions, visitUses } from './reports.ts'
+import { Reports, visitUses } from './reports.ts'
 
-export interface EvictorOptions
-  extends ReportsOptions,
-    Pick<NodeContext, 'host'>,
-    Pick<LimitedDatabaseOptions, 'leaderTerm'> {
+export interface EvictorOptions extends NodeContext, Pick<LimitedDatabaseOptions, 'leaderTerm'> {
   readonly space: () => CacheSpace | undefined
   readonly recencyBytesMax: number | undefined
   readonly onFatal: (error: Error) => void

@@ -356,12 +356,8 @@ export class LimitedDatabase {
     const { evictionsInFlightMax, victimsPerEntryMax, scannedRowsMax, scannedBytesMax } = evictionLimits
     const sum = (of: (shard: LimitedShard) => number) => shards.reduce((all, shard) => all + of(shard), 0)
     const ownBytes = sum(shard => shard.bytes)
-    const keyBytes =
-      ownBytes /
-      Math.max(
-        1,
-        sum(shard => shard.keys),
-      )
+    const ownKeys = sum(shard => shard.keys)
+    const keyBytes = ownBytes / Math.max(1, ownKeys)
     const inFlightBytes = sum(shard => shard.inFlightBytes)
     // All nodes see the same excess, so each takes only its part, and reports before it has taken much.
     const dueBytes = (excessBytes * ownBytes) / this.bytes

@@ -7,11 +7,6 @@ import type { NodeContext } from '../routing/context.ts'
 import type { LimitedDatabase } from './limited-database.ts'
 import { evictionLimits } from './limits.ts'
 
-export type ReportsOptions = Pick<
-  NodeContext,
-  'nodeId' | 'clock' | 'peers' | 'metadata' | 'candidates' | 'addressOf' | 'isDown'
->
-
 const useBytes = 6
 const pauseMs = 10
 /** A node that has restarted knows all sizes after this long. */
@@ -26,7 +21,7 @@ interface Peer {
 }
 
 export class Reports {
-  private readonly options: ReportsOptions
+  private readonly options: NodeContext
   private readonly database: LimitedDatabase
   private peers = new Map<string, Peer>()
   /** The peers that have each shard, until the next tick. */
@@ -34,7 +29,7 @@ export class Reports {
   private sentMs = Number.NEGATIVE_INFINITY
   private isScheduled = false
 
-  constructor(options: ReportsOptions, database: LimitedDatabase) {
+  constructor(options: NodeContext, database: LimitedDatabase) {
     this.options = options
     this.database = database
   }

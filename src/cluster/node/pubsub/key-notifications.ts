@@ -8,7 +8,6 @@ import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import { AllKeysWatch } from '../watch/all-keys-watch.ts'
 import type { WatchService } from '../watch/ports.ts'
 import type { Channels } from './channels.ts'
-import type { KeyNotificationService } from './ports.ts'
 import { isKeyspaceChannel } from './subscribers.ts'
 
 /**
@@ -40,7 +39,7 @@ export function notifiedKey(channel: string, message: Bytes): { database: number
   }
 }
 
-export class KeyNotifications implements KeyNotificationService {
+export class KeyNotifications {
   private readonly options: KeyNotificationsOptions
   /** The number of clients that are waiting to subscribe. */
   private joining = 0
@@ -56,6 +55,10 @@ export class KeyNotifications implements KeyNotificationService {
     return this.joining > 0 || this.options.channels.hasKeyspaceSubscribers
   }
 
+  /**
+   * Calls `subscribe` once the existing subscribers have been notified of all earlier changes. The new subscriber receives
+   * every change made after the promise resolves, and none that was acknowledged before the call.
+   */
   async join<Result>(subscribe: () => Result | Promise<Result>): Promise<Result> {
     this.joining++
     try {

@@ -6,12 +6,12 @@
  */
 
 import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { reportIn } from '../../../core/commands/machine/call-codec.ts'
-import { type CallResult, executeAt, type OtherNodes, type Peers, plainCall } from '../ports.ts'
+import { type CallResult, executeAt, plainCall } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { costInReport } from '../slow-log/timeline.ts'
 import { Backlog } from './backlog.ts'
 import type { Message } from './ports.ts'
@@ -34,10 +34,7 @@ export const outboxLimits = {
   deliveryMs: 3_600_000,
 } as const
 
-export interface PeerOutboxOptions extends OtherNodes {
-  readonly peers: Peers
-  readonly clock: Clock
-}
+export type PeerOutboxOptions = Pick<NodeContext, 'peers' | 'clock' | 'others'>
 
 const namespaces = { channel: fromLatin1('channel'), sharded: fromLatin1('sharded') }
 

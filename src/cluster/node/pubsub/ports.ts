@@ -67,14 +67,6 @@ export interface ChannelService {
   publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number>
 }
 
-export interface KeyNotificationService {
-  /**
-   * Calls `subscribe` once the existing subscribers have been notified of all earlier changes. The new subscriber receives
-   * every change made after the promise resolves, and none that was acknowledged before the call.
-   */
-  join<Result>(subscribe: () => Result | Promise<Result>): Promise<Result>
-}
-
 /** A pop that waits. Both functions run with the caller's rights. */
 export interface WaitingPop<Result> {
   readonly type: CollectionType | 'stream'

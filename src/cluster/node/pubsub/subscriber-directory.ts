@@ -7,19 +7,14 @@
  * forgets a series that has gone silent, so both a lost sender and a restarted receiver are repaired.
  */
 
-import type { Clock } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
-import type { Random } from '../../../base/lib/prng.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { OtherNodes } from '../ports.ts'
+import type { NodeContext, OtherNodes } from '../routing/context.ts'
 import type { Announcement, ChannelKind } from './ports.ts'
 
-export interface SubscriberDirectoryOptions extends OtherNodes {
-  readonly clock: Clock
-  readonly random: Random
-}
+export type SubscriberDirectoryOptions = OtherNodes & Pick<NodeContext, 'clock' | 'random'>
 
 const requestTimeoutMs = 1_000
 const silenceMsMax = 5_000

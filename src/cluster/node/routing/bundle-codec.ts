@@ -7,7 +7,7 @@
  * ```
  */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
@@ -54,8 +54,7 @@ export function decodeBundle({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs
     return calls
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    const accepted = `1 to ${bundleLimits.callsMax} packed calls`
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'bundle', accepted })
+    throw invalid('bundle', `1 to ${bundleLimits.callsMax} packed calls`)
   }
 }
 

@@ -42,10 +42,19 @@ export interface NodeContext extends ShardContext {
   /** Runs a command of the meta shard that may be repeated, waiting out an election. */
   readonly meta: <Response>(command: string, request: unknown) => Promise<Response>
   readonly leaderOf: (shard: number) => string | null
+  /** The addresses of the other nodes that are not down. */
+  readonly others: () => readonly string[]
   /** True if the node is considered dead, so calling it is pointless. */
   readonly isDown: (node: string) => boolean
+  /** True if the node has been down for too long to wait for it. */
+  readonly isLost: (node: string) => boolean
+  /** True if the node reports a full or nearly full disk. Such a node can send replicas but not receive them. */
+  readonly isFull: (node: string) => boolean
   /** True if the node cannot be reached from here (control/reachability.ts), or if gossip suspects it. */
   readonly isSilent: (node: string) => boolean
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs: () => number
 }
+
+/** The dependencies of a component that calls all other nodes. */
+export type OtherNodes = Pick<NodeContext, 'others'> & { readonly peers: Pick<Peers, 'request'> }

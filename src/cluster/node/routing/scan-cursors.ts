@@ -3,9 +3,9 @@ import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { scanEnd } from '../../../core/commands/shared/cursor.ts'
 import type { CursorCache, CursorSearch, Scan } from '../../../core/commands/shared/numeric-cursors.ts'
 import { callPeer } from '../peer-methods.ts'
-import { type Call, type CallResult, type OtherNodes, plainCall, type ScanCursorService } from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
-import type { NodeContext } from './context.ts'
+import type { NodeContext, OtherNodes } from './context.ts'
 
 export interface ScanCursorsOptions extends Pick<NodeContext, 'shardCount' | 'timeoutMsMax'>, OtherNodes {
   readonly execute: (call: Call) => Promise<CallResult>
@@ -14,7 +14,8 @@ export interface ScanCursorsOptions extends Pick<NodeContext, 'shardCount' | 'ti
 
 const peerTimeoutMs = 500
 
-export class ScanCursors implements ScanCursorService {
+/** Translates between scan positions and the integers that Redis clients use. */
+export class ScanCursors {
   private readonly options: ScanCursorsOptions
 
   constructor(options: ScanCursorsOptions) {
@@ -25,12 +26,14 @@ export class ScanCursors implements ScanCursorService {
     return this.options.cache.issue(scan, requireJoined(this.options.shardCount()), position)
   }
 
+  /** Returns the cursor's position if that takes no request, and otherwise null. */
   known(scan: Scan, cursor: number): Bytes | null {
     const shardCount = this.options.shardCount()
     const found = shardCount === null ? null : this.options.cache.resolve(scan, shardCount, cursor)
     return found === null || 'pages' in found ? null : found
   }
 
+  /** Returns the cursor's position, or an earlier one. */
   async decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
     const found = this.options.cache.resolve(scan, requireJoined(this.options.shardCount()), cursor)
     return 'pages' in found ? ((await this.recall(found.id)) ?? this.search(found, signal)) : found

@@ -3,7 +3,8 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { CallResult, OtherNodes } from '../ports.ts'
+import type { CallResult } from '../ports.ts'
+import type { OtherNodes } from '../routing/context.ts'
 import type { ScriptThreads } from './ports.ts'
 
 const requestTimeoutMs = 2_000

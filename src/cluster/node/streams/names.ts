@@ -48,10 +48,7 @@ export class StreamNames {
   /** Built on demand, and dropped when `early` changes. */
   private listing: Listing | null = null
 
-  constructor(
-    context: Pick<NodeContext, 'metadata' | 'meta'>,
-    createDefault: (name: string) => Promise<StreamRecord>,
-  ) {
+  constructor(context: StreamNames['context'], createDefault: StreamNames['createDefault']) {
     this.context = context
     this.createDefault = createDefault
   }

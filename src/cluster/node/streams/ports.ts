@@ -211,13 +211,13 @@ export interface LogServer {
   readonly isLeader: boolean
 }
 
+/** Receives the log time of a deletion, as in `CallResult.stampMs`. */
+export type OnApplied = (stampMs: number | undefined) => void
+
 /**
  * Methods validate the stream name and throw NO_SUCH_STREAM for an unknown one, except `default`, which is created on
  * first use.
  */
-/** Receives the log time of a deletion, as in `CallResult.stampMs`. */
-export type OnApplied = (stampMs: number | undefined) => void
-
 export interface StreamService {
   /** With the client's session, each of the four changes of a stream acts once. */
   create(options: StreamOptions, session?: Session | null): Promise<StreamRecord>

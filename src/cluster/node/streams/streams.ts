@@ -468,25 +468,17 @@ export class Streams implements StreamService {
     const encoded = encodeBatch(records, copyLimits)
     const location = await this.find(name, partition)
     const timesMs = records.map(({ timestampMs }) => timestampMs)
-    const copyCall = (command: string, parts: readonly Bytes[]) =>
-      plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
     const codec = this.codecOf(location)
-    let call: Call
-    if (offsets !== null)
-      call = copyCall(
-        'STREAM.PLACE',
-        encoded.flatMap((record, i) => [text(offsets[i]!), text(timesMs[i]!), record]),
-      )
-    else if (codec === null)
-      call = copyCall(
-        'STREAM.COPY',
-        encoded.flatMap((record, i) => [text(timesMs[i]!), record]),
-      )
-    else
-      call = copyCall(
-        'STREAM.COPY.COMPRESSED',
-        compressCopied(codec, encoded, timesMs).flatMap(([timeMs, run]) => [text(timeMs), run]),
-      )
+    let command = 'STREAM.COPY'
+    let parts: Bytes[]
+    if (offsets !== null) {
+      command = 'STREAM.PLACE'
+      parts = encoded.flatMap((record, i) => [text(offsets[i]!), text(timesMs[i]!), record])
+    } else if (codec !== null) {
+      command = 'STREAM.COPY.COMPRESSED'
+      parts = compressCopied(codec, encoded, timesMs).flatMap(([timeMs, run]) => [text(timeMs), run])
+    } else parts = encoded.flatMap((record, i) => [text(timesMs[i]!), record])
+    const call = plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
     for (;;) {
       try {
         return countOf(await execute(this.options.router, call))
@@ -684,13 +676,11 @@ export class Streams implements StreamService {
     more: readonly string[],
     session: Session | null = null,
   ): Promise<CallResult> {
-    const call = plainCall(
-      command,
-      [...argsOf(location), ...more.map(text)],
-      this.options.timeoutMsMax,
-      session,
+    const { router, timeoutMsMax } = this.options
+    return execute(
+      router,
+      plainCall(command, [...argsOf(location), ...more.map(text)], timeoutMsMax, session),
     )
-    return execute(this.options.router, call)
   }
 
   /**

@@ -6,7 +6,7 @@
  * keep the locks of a crashed coordinator for too long.
  */
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callNode } from '../peer-methods.ts'
 import type { ShardContext } from '../routing/context.ts'
 
 export interface Lease {
@@ -36,7 +36,7 @@ export class Leases {
 
   /** Must be called every few ticks. Sends the renewals that are due, and returns their IDs for this node's own resolver. */
   renew(): string[] {
-    const { clock, peers, candidates, addressOf } = this.options
+    const { clock, candidates } = this.options
     const nowMs = clock.now()
     if (nowMs - this.renewedMs < renewalMs()) return []
     this.renewedMs = nowMs
@@ -50,11 +50,8 @@ export class Leases {
         if (!idsByNode.has(node)) idsByNode.set(node, [])
         idsByNode.get(node)!.push(id)
       }
-    for (const [node, ids] of idsByNode) {
-      const address = addressOf(node)
-      if (address !== null)
-        callPeer(peers, address, 'renew-leases', { ids }, transactionLimits.abandonedMs).catch(() => {})
-    }
+    for (const [node, ids] of idsByNode)
+      callNode(this.options, node, 'renew-leases', { ids }, transactionLimits.abandonedMs).catch(() => {})
     return due.map(({ id }) => id)
   }
 }

@@ -1,6 +1,6 @@
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { callPeer, type PeerRequest } from '../peer-methods.ts'
-import type { OtherNodes } from '../ports.ts'
+import type { OtherNodes } from '../routing/context.ts'
 
 /**
  * Some changes are put off unless somebody waits for them: the sweep that reports an expiry, and the pieces of a committed
