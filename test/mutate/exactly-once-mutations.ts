@@ -77,8 +77,8 @@ export const exactlyOnceMutations: readonly Mutation[] = [
     name: 'backup-ends-at-open-transaction',
     reason: 'A backup omits the committed records behind an open transaction, but has their offsets.',
     file: 'src/backup/dump/dump.ts',
-    find: 'decided(rows, partition, choice.endsAtStable)',
-    replace: 'decided(rows, partition, true)',
+    find: 'decided(rows, partition)',
+    replace: 'decided(rows, { ...partition, end: partition.transactions?.firstOpen || partition.end })',
   },
   {
     name: 'restore-shows-aborted',

@@ -81,8 +81,6 @@ export interface BackupRun {
    * meets a transaction across shards does this in any case.
    */
   readonly hasBarrier: boolean
-  /** Accepts a part of a transaction across shards, for a caller that copies all later changes too. */
-  readonly allowsSplit?: true
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: Storage | null
   /** The run of an archive that will roll this physical backup forward. */
@@ -403,7 +401,7 @@ async function backUpShard(
     startRevision,
   }: { readonly barrier: ShardBarrier | null; readonly startRevision: number | null },
 ): Promise<ShardEntry> {
-  const { storage, signal, pace, puller, earlier, mayReuse, tally, allowsSplit } = run
+  const { storage, signal, pace, puller, earlier, mayReuse, tally } = run
   await pace(0)
   const copy = await source.copy(shard, barrier)
   // Nothing is read while an upload waits for the bucket, and the node would discard the copy.
@@ -421,7 +419,7 @@ async function backUpShard(
   const checkFacts = (rows: RowStore) => {
     // The shard may have a mix of two states.
     if (readHold(rows).isHeld) throw new RoundhouseError('RESTORING', {})
-    if (!allowsSplit && maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
+    if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
   const entryOf = (rows: RowStore) => ({ shard, index: copy.index, ...positionOf(rows) })
   const read: ReadCopy = async (...range) => {

@@ -73,8 +73,6 @@ export interface DumpChoice {
   /** Every chosen key starts with this, in Latin-1, so the others need not be read. */
   readonly keyStart?: string
   readonly hasOthers: boolean
-  /** See `decided`. */
-  readonly endsAtStable?: boolean | undefined
   /** Receives the error of each damaged key, which is then skipped. Without it, the dump throws DAMAGED_KEY. */
   readonly onDamaged?: (error: Error) => void
 }
@@ -130,12 +128,7 @@ export function* dump(
   for (const partition of keyspace.partitions.all()) {
     const stream = streams.get(partition.stream)
     if (stream === undefined) continue
-    counts.records += yield* partitionLines(
-      keyspace,
-      stream,
-      decided(rows, partition, choice.endsAtStable),
-      ranges,
-    )
+    counts.records += yield* partitionLines(keyspace, stream, decided(rows, partition), ranges)
   }
   for (const { name, namespace, events, shape, detect } of choice.hasOthers ? keyspace.fences.all() : []) {
     const stream = streams.get(events.stream)

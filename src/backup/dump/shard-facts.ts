@@ -4,6 +4,7 @@
  */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
+import { sum } from '../../base/lib/lists.ts'
 import { Keyspace } from '../../core/keyspace/keyspace.ts'
 import { databaseOfRow, rowInDatabase } from '../../core/keyspace/rows/database-rows.ts'
 import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
@@ -86,7 +87,6 @@ export type ShardCounts = Pick<
 export function countsOf(rows: RowStore, streams: ReadonlyMap<number, string>): ShardCounts {
   const keyspace = new Keyspace(rows)
   keyspace.startRead(0, clockOf(rows), null)
-  const sum = (counts: readonly number[]) => counts.reduce((all, count) => all + count, 0)
   const used = keyspace.everyDatabase().filter(({ keys }) => keys.count > 0)
   const databases = used.map(({ database }) => database).filter(database => database !== 0)
   const partitions = [...keyspace.partitions.all()]

@@ -2,7 +2,7 @@
 import { sum } from '../../base/lib/lists.ts'
 import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import type { OffsetRange } from '../../core/keyspace/streams/offset-ranges.ts'
-import { hiddenRanges, PartitionTransactions } from '../../core/keyspace/streams/partition-transactions.ts'
+import { hiddenRanges } from '../../core/keyspace/streams/partition-transactions.ts'
 import { logStart, type Partition, type PartitionId } from '../../core/keyspace/streams/partitions.ts'
 import { lastTransactedIn, preparedIn } from '../../core/keyspace/transactions/rows.ts'
 
@@ -30,21 +30,16 @@ export interface Decided extends PartitionId, Partition {
 /**
  * Aborts the Kafka transactions that are open in a shard's copy. They are open in the other copies too, and no restore reads their
  * pending offsets or their producers, so nothing is left of them.
- *
- * At the source they may still commit. `endsAtStable` therefore ends the partition in front of them, where a mirror can continue.
  */
-export function decided(rows: RowStore, partition: PartitionId & Partition, endsAtStable = false): Decided {
+export function decided(rows: RowStore, partition: PartitionId & Partition): Decided {
   if (partition.transactions === null) return { ...partition, aborted: [] }
-  const [oldest] = endsAtStable ? new PartitionTransactions({ rows }).list(partition, 0, 1) : []
-  const end = oldest === undefined ? partition.end : Math.max(partition.start, oldest.first)
   const aborted = [...hiddenRanges(rows, partition)]
-    .map(({ from, to }) => ({ from: Math.max(from, partition.start), to: Math.min(to, end) }))
+    .map(({ from, to }) => ({ from: Math.max(from, partition.start), to: Math.min(to, partition.end) }))
     .filter(({ from, to }) => from < to)
     .sort((a, b) => a.from - b.from)
   const abortedRecords = sum(aborted.map(({ from, to }) => to - from))
   const state = { open: 0, aborting: 0, firstOpen: 0, abortedTo: aborted.at(-1)?.to ?? 0, abortedRecords }
-  const timestampMs = Math.min(partition.timestampMs, oldest?.startedMs ?? partition.timestampMs)
-  return { ...partition, end, timestampMs, aborted, transactions: abortedRecords === 0 ? null : state }
+  return { ...partition, aborted, transactions: abortedRecords === 0 ? null : state }
 }
 
 export const abortedInLog = (partition: Decided): number =>

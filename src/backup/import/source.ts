@@ -56,6 +56,8 @@ export interface Subscription extends KeyReader {
   sync(isDraining: boolean): Promise<string | null>
   /** For each server, its own ID and those of the servers from which its data descends. */
   lineage?(): readonly (readonly string[])[]
+  /** Words without spaces, as of the latest `sync` or `confirm`. A flush of any database adds one that was never there before. */
+  flushes?(): readonly string[]
   /** Runs at the end of a drain, when everything is copied. After a temporary error, the drain is repeated. */
   finish?(): Promise<void>
 }

@@ -16,8 +16,6 @@ export interface Choice {
   readonly excluded?: readonly string[]
   /** Leaves out the keys of these databases. Everything else is restored as if they were selected too. */
   readonly skippedDatabases?: readonly number[]
-  /** Leaves out single keys of the databases other than 0. */
-  readonly omits?: (database: number, name: Buffer) => boolean
   /** Sees the keys of the source that the filter decides on. */
   readonly onKey?: (name: Buffer, database: number) => void
   /** The cluster's audit stream. Only its nodes may write to it, so "everything" does not include it. */
@@ -74,7 +72,7 @@ export class Filter {
   }
 
   private renamed(name: Buffer, database: number): Buffer | null {
-    if (!this.hasKeysIn(database) || this.choice.omits?.(database, name)) return null
+    if (!this.hasKeysIn(database)) return null
     for (const prefix of this.excluded) if (startsWith(name, prefix)) return null
     for (const prefix of this.prefixes)
       if (startsWith(name, prefix))

@@ -1,11 +1,10 @@
-import { hasCode, invalid } from '../../base/errors.ts'
+import { invalid } from '../../base/errors.ts'
+import { partsOf } from '../../base/lib/lists.ts'
 import type { Outcome } from '../../core/keyspace/groups/kafka/messages.ts'
 import type { GroupLine } from '../format/lines.ts'
 import type { Skipped } from './report.ts'
-import { batchesOf, loweredOffset, offsetsPerCallMax } from './streams/restore-streams.ts'
+import { loweredOffset, offsetsPerCallMax } from './streams/restore-streams.ts'
 import type { WriteTarget } from './write-back.ts'
-
-const rangeErrors = ['OFFSET_OUT_OF_RANGE', 'NO_SUCH_PARTITION', 'NO_SUCH_STREAM'] as const
 
 /** Writes the offsets of a group's line with commands. Returns those that were lowered to `ends`. `isForced` evicts members. */
 export async function restoreGroup(
@@ -28,15 +27,10 @@ export async function restoreGroup(
         : [{ stream: id, partition, offset: Math.min(offset, end), metadata, leaderEpoch }]
     },
   )
-  for (const batch of batchesOf(restored, offsetsPerCallMax)) {
+  for (const batch of partsOf(restored, offsetsPerCallMax)) {
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
-    const reset = (...words: string[]) =>
-      target.run('GROUP.RESET', [name, ...(isForced ? ['FORCE'] : []), ...words, ...args])
-    // A copy keeps an offset that retention has overtaken, so that the consumers learn of the gap, or that a mirror has yet to
-    // reach. A node of the previous release checks no range, and does not know the word.
-    await reset().catch(error =>
-      rangeErrors.some(code => hasCode(error, code)) ? reset('UNCHECKED') : Promise.reject(error),
-    )
+    // A copy keeps an offset that retention has overtaken, so that the consumers learn of the gap, or that a mirror has yet to reach.
+    await target.run('GROUP.RESET', [name, ...(isForced ? ['FORCE'] : []), 'UNCHECKED', ...args])
     // Only a Kafka commit carries metadata or an epoch. A client that is not a member can commit only while the group is empty.
     const commit = {
       member: '',

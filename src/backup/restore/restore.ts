@@ -27,7 +27,7 @@ import { addToReport, emptyReport, type Report } from './report.ts'
 import type { Run } from './run.ts'
 import type { ChosenStream, StreamsSource, StreamsTarget } from './streams/ports.ts'
 import { isOwnStream, restoreStreams, shardsOf } from './streams/restore-streams.ts'
-import { noRetention, restoredRetention } from './streams/retention.ts'
+import { restoredRetention } from './streams/retention.ts'
 import type { WriteTarget } from './write-back.ts'
 
 export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
@@ -63,9 +63,7 @@ export interface RestoreTarget extends Pick<WriteTarget, 'run'> {
   }): Promise<void>
 }
 
-export interface RestoreOptions
-  extends Pick<Run, 'endsAtStable' | 'onKeys' | 'onRows' | 'onPartition'>,
-    Choice {
+export interface RestoreOptions extends Pick<Run, 'onKeys' | 'onRows' | 'onPartition'>, Choice {
   /** Set by a rewind (rewind/), which starts and ends the restore itself, and by the dry run that previews one. */
   readonly rewind?: (KeyHold & { readonly note: Note }) | 'preview'
   readonly rule: Rule
@@ -73,8 +71,6 @@ export interface RestoreOptions
   readonly skipsDamaged?: boolean
   /** Gives each item the time to live that it had left at the moment of its shard. */
   readonly extendsTtl?: boolean
-  /** Otherwise the streams keep all records, for a caller that sets their retention later. A rewind always restores it. */
-  readonly hasRetention?: boolean
   readonly signal: AbortSignal
   /** Called with each further share of the shards' `sizeOf` that is done. */
   readonly onProgress: (bytes: number) => void
@@ -213,14 +209,12 @@ export async function restore(
     restoreId: note.nonce,
     // A stream under another name is there for its old records.
     retentionOf: (stream: StreamEntry) =>
-      options.hasRetention === true || rewind !== undefined
-        ? restoredRetention(
-            stream,
-            manifest,
-            extendsTtl === true || filter.stream(stream.name) !== stream.name,
-            startedMs,
-          )
-        : noRetention,
+      restoredRetention(
+        stream,
+        manifest,
+        extendsTtl === true || filter.stream(stream.name) !== stream.name,
+        startedMs,
+      ),
   }
   const run: Run = { ...given, streams: await chooseStreams({ ...given, rule: streamRule }, target) }
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax

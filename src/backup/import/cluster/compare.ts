@@ -20,8 +20,17 @@ export async function* differences(sides: Sides, filter: Filter, retry: Retry): 
   })
   for (const name of filter.hasAllKeys ? await namespacesOf(source, target) : []) {
     const namespace = Buffer.from(name, 'latin1')
-    for await (const page of differingObjects(sides, namespace))
-      for (const { id, how } of page) yield { kind: 'geo object', name: id, how, detail: `in ${namespace}` }
+    for (const side of [source, target])
+      for await (const ids of idsOf(side, namespace)) {
+        const [theirs, ours] = await Promise.all(
+          [source, target].map(each => objectsOf(each, namespace, ids)),
+        )
+        for (const [i, id] of ids.entries()) {
+          const how = howOf(theirs![i], ours![i])
+          if (theirs![i] !== ours![i] && (how === 'extra') === (side === target))
+            yield { kind: 'geo object', name: id, how, detail: `in ${namespace}` }
+        }
+      }
   }
   if (!filter.isAll) return
   const byFence = (lines: readonly FenceLine[]) =>
@@ -29,13 +38,4 @@ export async function* differences(sides: Sides, filter: Filter, retry: Retry): 
   for (const [, one, other] of paired(byFence(await fencesOf(source)), byFence(fences)))
     if (!isDeepStrictEqual(one, other))
       yield { kind: 'fence', name: Buffer.from((one ?? other)!.fence), how: howOf(one, other) }
-}
-
-export async function* differingObjects({ source, target }: Sides, namespace: Buffer) {
-  for (const side of [source, target])
-    for await (const ids of idsOf(side, namespace)) {
-      const [theirs, ours] = await Promise.all([source, target].map(each => objectsOf(each, namespace, ids)))
-      const page = ids.map((id, i) => ({ id, how: howOf(theirs![i], ours![i]) }) as const)
-      yield page.filter(({ how }, i) => theirs![i] !== ours![i] && (how === 'extra') === (side === target))
-    }
 }

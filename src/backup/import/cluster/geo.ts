@@ -1,24 +1,27 @@
 /**
  * Copies geo objects and fences. The streams of the fences are copied with the source's events, so the destination must have
  * no fence while objects are written: it would append each event a second time. Fences are therefore created last.
+ *
+ * The ledger has each copied object with its position and expiry. An object that differs from those was written by a client, and stays.
  */
+
 import { bytesOfJson } from '../../../base/api/json/bytes.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
-import { quote } from '../../../base/lib/bytes.ts'
+import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { quote, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { nameOf } from '../../../core/keyspace/geo/object-rows.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import { restoreFences } from '../../restore/fences.ts'
-import { batchesOf } from '../../restore/streams/restore-streams.ts'
 import type { Changes } from '../source.ts'
-import { namesIn } from '../streams/context.ts'
-import type { Cluster } from '../streams/ports.ts'
+import { namesIn, type StreamsContext } from '../streams/context.ts'
+import type { Cluster, Sides } from '../streams/ports.ts'
 import { callsMax, run } from '../streams/reads.ts'
-import { differingObjects } from './compare.ts'
-import type { Context } from './context.ts'
 import { Feed } from './feed.ts'
-import { namespacesOf, objectsOf } from './reads.ts'
+import { idsOf, namespacesOf, objectsOf } from './reads.ts'
+
+/** What the parts of one subscription share. */
+export type Context = Sides & StreamsContext
 
 const geoLimits = {
   /** Each has a watch, and a connection allows 1,000 concurrent calls. */
@@ -36,11 +39,14 @@ interface Followed {
 
 export const fenceEntry = ({ namespace, fence }: FenceLine) => Buffer.from(JSON.stringify([namespace, fence]))
 
+const objectEntry = (namespace: Buffer, id: Buffer, object: string) =>
+  Buffer.from(JSON.stringify([toLatin1(namespace), toLatin1(id), object]))
+
 /** Returns the entries of the ledger whose objects do not exist. */
 export async function missingObjects(cluster: Cluster, entries: readonly Buffer[]): Promise<Buffer[]> {
   const found = await inParallel(entries, callsMax.narrow, entry => {
-    const idAt = 2 + entry.readUInt16BE(0)
-    return objectsOf(cluster, entry.subarray(2, idAt), [entry.subarray(idAt)])
+    const [namespace, id] = JSON.parse(String(entry)).map((each: string) => Buffer.from(each, 'latin1'))
+    return objectsOf(cluster, namespace, [id])
   })
   return entries.filter((_, i) => found[i]![0] === undefined)
 }
@@ -101,14 +107,14 @@ export class GeoCopy {
   }
 
   /** Copies the objects whose changes have been reported. Returns false if a namespace has failed. */
-  async copy(): Promise<boolean> {
+  async copy(overwrites: boolean): Promise<boolean> {
     this.changedCount = 0
     let isComplete = true
     for (const [name, followed] of this.followed) {
       const { changed } = followed
       followed.changed = new Set()
       const namespace = Buffer.from(name, 'latin1')
-      const copy = () => this.copyChanged(namespace, changed).then(() => true)
+      const copy = () => this.copyChanged(namespace, changed, overwrites).then(() => true)
       if (await this.context.failures.attempt(`geo namespace ${quote(namespace)}`, copy)) continue
       followed.changed = null
       isComplete = false
@@ -116,47 +122,43 @@ export class GeoCopy {
     return isComplete
   }
 
-  private async copyChanged(namespace: Buffer, changed: Followed['changed']): Promise<void> {
-    if (changed === null)
-      for await (const page of differingObjects(this.context, namespace))
-        await this.copyObjects(
-          namespace,
-          page.map(({ id }) => id),
-        )
-    for (const some of batchesOf([...(changed ?? [])], geoLimits.idsAtOnce))
-      await this.copyObjects(
-        namespace,
-        some.map(id => Buffer.from(id, 'latin1')),
-      )
+  private async copyChanged(namespace: Buffer, changed: Followed['changed'], overwrites: boolean) {
+    let kept: Buffer | undefined
+    const copy = async (ids: readonly Buffer[]) => {
+      kept = (await this.copyObjects(namespace, ids, overwrites)) ?? kept
+    }
+    for (const side of changed === null ? [this.context.source, this.context.target] : [])
+      for await (const ids of idsOf(side, namespace)) await copy(ids)
+    for (const some of partsOf(changed ?? [], geoLimits.idsAtOnce))
+      await copy(some.map(id => Buffer.from(id, 'latin1')))
+    if (kept === undefined) return
+    const why = `a client has written ${quote(kept)} in the destination with other contents (--overwrite replaces it)`
+    throw new RemoteError('MIRROR', why)
   }
 
-  private async copyObjects(namespace: Buffer, ids: readonly Buffer[]): Promise<void> {
+  /** Returns the ID of an object that it has not copied, because a client has written it. */
+  private async copyObjects(namespace: Buffer, ids: readonly Buffer[], overwrites: boolean) {
     const { source, target, ledger, signal } = this.context
-    const objects = await objectsOf(source, namespace, ids)
+    const [theirs, ours] = await Promise.all([source, target].map(side => objectsOf(side, namespace, ids)))
     signal.throwIfAborted()
-    // The ledger has the name that an object has in a backup's rows.
-    const prefix = Buffer.from(nameOf(namespace.toString('latin1')), 'latin1')
-    const entries = ids.map(id => Buffer.concat([prefix, id]))
-    await ledger.add(
-      'geo',
-      entries.filter((_, i) => objects[i] !== undefined),
-    )
-    await inParallel([...ids.entries()], callsMax.narrow, async ([i, id]) => {
-      const words = objects[i]?.split(' ')
-      if (words?.length === 3) words.splice(2, 0, 'PXAT')
-      if (words !== undefined) await run(target, 'GEO.SAVE', [namespace, id, ...words])
+    const objects = ids.map((id, i) => ({ id, wanted: theirs![i], here: ours![i] }))
+    const entriesOf = (some: typeof objects, side: 'wanted' | 'here') =>
+      some.flatMap(each => (each[side] === undefined ? [] : objectEntry(namespace, each.id, each[side])))
+    const differing = objects.filter(({ wanted, here }) => wanted !== here)
+    const copies = new Set((await ledger.among('objects', entriesOf(differing, 'here'))).map(String))
+    const mayChange = ({ id, wanted, here }: (typeof objects)[number]) =>
+      here === undefined || copies.has(String(objectEntry(namespace, id, here))) || (overwrites && !!wanted)
+    const changing = differing.filter(mayChange)
+    await ledger.add('objects', entriesOf(overwrites ? objects : changing, 'wanted'))
+    // These calls have no condition, so a client's write can still fall between them and the read.
+    await inParallel(changing, callsMax.narrow, ({ id, wanted }) => {
+      const words = wanted?.split(' ') ?? []
+      if (words.length === 3) words.splice(2, 0, 'PXAT')
+      return run(target, wanted ? 'GEO.SAVE' : 'GEO.DELETE', [namespace, id, ...words])
     })
-    const deleted = await ledger.among(
-      'geo',
-      entries.filter((_, i) => objects[i] === undefined),
-    )
-    const removals = await inParallel(deleted, callsMax.narrow, entry =>
-      run<number>(target, 'GEO.DELETE', [namespace, entry.subarray(prefix.length)]),
-    )
-    await ledger.remove('geo', deleted)
-    // An object that has expired is gone on both sides.
-    if (objects.some(Boolean) || removals.some(count => count > 0))
-      this.changes.copied(`geo namespace ${quote(namespace)}`)
+    await ledger.remove('objects', entriesOf(changing, 'here'))
+    if (changing.length > 0) this.changes.copied(`geo namespace ${quote(namespace)}`)
+    return differing.find(each => each.wanted && !mayChange(each))?.id
   }
 
   async createFences(fences: readonly FenceLine[]): Promise<void> {

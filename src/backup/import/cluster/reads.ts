@@ -1,10 +1,33 @@
-/** Reads the geo objects and fences of a cluster, in forms that are equal for a cluster and its copy. */
+/** Reads what a cluster has besides keys and streams. Geo objects and fences have forms that are equal for a cluster and its copy. */
 import { jsonOf } from '../../../base/api/json/bytes.ts'
+import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { AdminClient } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { areaWords } from '../../../client/geo/geo.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import type { Cluster } from '../streams/ports.ts'
-import { callsMax, type Pairs, run } from '../streams/reads.ts'
+import { callsMax, describe, type Pairs, run } from '../streams/reads.ts'
+
+/** A cluster omits from its lists and watches what the user may not read. A request for `*` needs the right for all names. */
+export async function requireVisible(cluster: Cluster, databases: readonly number[]): Promise<void> {
+  try {
+    await describe(cluster, '*').catch(error => hasCode(error, 'NO_SUCH_STREAM') || Promise.reject(error))
+    await cluster.run('GEO.GET', ['*', '*'])
+    // Each database has its own connection, and many handshakes at once can time out.
+    for (const database of databases) await (await cluster.inDatabase(database)).run('DBSIZE', [])
+  } catch (error) {
+    if (!hasCode(error, 'DENIED')) throw error
+    const why = `its user must be able to read all keys, geo objects and streams; grant that, or select what to copy (${error.message})`
+    throw new RoundhouseError('IMPORT', { source: `${cluster.address}`, why })
+  }
+}
+
+/** See `Subscription.flushes`. */
+export async function lastFlushOf(cluster: Cluster): Promise<string[]> {
+  const request = { kinds: ['flush'], nodeId: '', limit: 1 }
+  const { events } = await cluster.call('read', AdminClient, admin => admin.listEvents, request)
+  return events.map(({ timeMs }) => `${timeMs}`)
+}
 
 /** The latin1 names of the namespaces that have geo objects in any of the clusters. */
 export async function namespacesOf(...clusters: readonly Cluster[]): Promise<Set<string>> {

@@ -20,14 +20,12 @@ import { callsMax, catalogOf, readerOf, writtenStreams } from '../streams/reads.
 import { checkRights } from '../streams/rights.ts'
 import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import { differences } from './compare.ts'
-import type { Context } from './context.ts'
 import { Feed, milestoneOf } from './feed.ts'
-import { copyFirst, type FirstCopyPorts, firstCopyOf } from './first-copy.ts'
-import { fenceEntry, GeoCopy, missingObjects } from './geo.ts'
+import { type Context, fenceEntry, GeoCopy, missingObjects } from './geo.ts'
 import { divergedIn, isBehind, isContinued, type Position, parsePosition, positionText } from './position.ts'
-import { fencesOf, namespacesOf } from './reads.ts'
+import { fencesOf, lastFlushOf, namespacesOf, requireVisible } from './reads.ts'
 
-export interface ClusterSourceOptions extends Sides, FirstCopyPorts {
+export interface ClusterSourceOptions extends Sides {
   readonly clusterId: string
   readonly overwrites: boolean
   readonly vanished: VanishedRule
@@ -36,9 +34,12 @@ export interface ClusterSourceOptions extends Sides, FirstCopyPorts {
   ledgerOf(name: string): Ledger
   readonly filter: Filter
   keysOf(signal: AbortSignal): KeyReader
+  log(line: string): void
 }
 
 const reachedPollMs = 10
+/** A node records a flush only after it has ended, and sends its events five times per second. */
+const flushEventMs = 500
 const mayBeRolledBack =
   'the source has restarted or lost writes, so it may have gone back to an earlier state'
 
@@ -49,12 +50,12 @@ export class ClusterSource implements Source {
   private readonly options: ClusterSourceOptions
   private readonly notes = new Set(['cached scripts, which clients load again after NOSCRIPT'])
   private readonly failures: Failures
-  /** What the first copy has left out. It is null until this process has completed one. */
-  private lost: readonly string[] | null = null
   private readonly conflicts = new Set<string>()
   /** The position of the last wave, which is ahead of the one that a subscription resumes at. */
   private latest: Position | null = null
   private hasStarted = false
+  /** `--overwrite` covers only what the destination has until the first wave ends. */
+  private hasCopied = false
   /** The work in progress. A new subscription waits for it, so that no older state overwrites a newer one. */
   private working: Promise<unknown> = Promise.resolve()
 
@@ -104,14 +105,14 @@ export class ClusterSource implements Source {
         'fences',
         page.filter(name => !fences.has(name.toString('latin1'))),
       )
-    for await (const page of ledger.pages('geo'))
-      await ledger.remove('geo', await missingObjects(source, page))
+    for await (const page of ledger.pages('objects'))
+      await ledger.remove('objects', await missingObjects(source, page))
   }
 
   remarks() {
     return {
       notes: [...this.notes],
-      failures: [...(this.lost ?? []), ...this.conflicts, ...this.failures.texts],
+      failures: [...this.conflicts, ...this.failures.texts],
     }
   }
 
@@ -133,7 +134,8 @@ export class ClusterSource implements Source {
     signal: AbortSignal,
   ): Promise<Subscription> {
     const { source, target, ledgerOf, overwrites, filter } = this.options
-    await this.checkBoth()
+    // Both clusters have responded before, so an interruption does not mean a wrong address.
+    await changes.retry(() => this.checkBoth())
     const { auditStream } = await catalogOf(target)
     const isCopied = (name: string) => name !== auditStream && filter.stream(name) !== null
     const { failures } = this
@@ -149,20 +151,21 @@ export class ClusterSource implements Source {
       onKept: text => this.notes.add(text),
     }
     const now = await this.positionNow(signal)
-    // A selection is read from the source directly, since a backup would have everything.
-    const first = position === null && filter.isAll ? await firstCopyOf(context, now) : null
-    const restores = first?.isDone === false && this.lost === null
-    const known = position ?? (restores ? first.from : null)
-    this.requireNoRollback(now, this.latest ?? known)
-    if (!this.hasStarted) await checkRights(context, restores, this.options.log)
+    this.requireNoRollback(now, this.latest ?? position)
+    if (!this.hasStarted) await checkRights(context, filter.isAll, this.options.log)
     this.hasStarted = true
     this.latest = now
     // Nothing says how far the destination has followed.
-    const isUnknown = known === null || !(await isContinued(now, known, this.options.uptimesMs))
-    let from = isUnknown ? now : known
+    const isUnknown = position === null || !(await isContinued(now, position, this.options.uptimesMs))
+    let from = isUnknown ? now : position
 
-    // Everything that another cluster at this address lacks would be deleted.
-    const confirm = async () => void (await this.checkSource())
+    let flushes = await lastFlushOf(source)
+    const confirm = async () => {
+      // Everything that another cluster at this address lacks would be deleted.
+      await this.checkSource()
+      await pause(flushEventMs, signal)
+      flushes = await lastFlushOf(source)
+    }
     const onFailure = (error: unknown) => changes.fail(error)
     const feeds = await inParallel(this.databases, callsMax.wide, async database => {
       const onChange = (name: Buffer) => changes.key(database, name)
@@ -173,14 +176,7 @@ export class ClusterSource implements Source {
     const geo = filter.hasAllKeys ? new GeoCopy(context, changes) : null
     await geo?.deleteFences()
     await geo?.discover(from.cursor, isUnknown)
-    if (restores) {
-      this.lost = await copyFirst(context, first, this.options, changes)
-      for (const text of this.lost) this.options.log(`cannot copy ${text}`)
-      // The copy may be of another history than the source now has.
-      if (isUnknown) await geo?.discover(from.cursor, true)
-    }
-    const reason = known === null ? first && 'the position in the source is unknown' : mayBeRolledBack
-    if (isUnknown) changes.everything(this.databases, reason)
+    if (isUnknown) changes.everything(this.databases, position && mayBeRolledBack)
     const streams = await StreamsCopy.open(context, overwrites)
 
     const sync = async (isDraining: boolean) => {
@@ -188,14 +184,16 @@ export class ClusterSource implements Source {
       if (!(await isContinued(milestone, from, this.options.uptimesMs)))
         throw new RoundhouseError('NOT_READY', { why: mayBeRolledBack })
       this.latest = milestone
+      flushes = await lastFlushOf(source)
       failures.expire(isDraining ? 0 : undefined)
       await geo?.discover(from.cursor)
       await streams.sync(isDraining)
       await reached([...feeds, ...(geo?.feeds ?? [])], milestone.cursor, context)
-      const hasGeoObjects = (await geo?.copy()) ?? true
+      const hasGeoObjects = (await geo?.copy(overwrites && !this.hasCopied)) ?? true
+      this.hasCopied = true
       from = milestone
       // A process that resumed after what was left out would neither copy nor report it.
-      return hasGeoObjects && !this.lost?.length ? positionText(milestone) : null
+      return hasGeoObjects ? positionText(milestone) : null
     }
     const finish = async () => {
       // The fences are read first, so that their streams are among those that are copied.
@@ -212,7 +210,7 @@ export class ClusterSource implements Source {
           changes.fail(error)
           throw error
         })
-    return Object.assign(keys, { confirm, sync: once(sync), finish: once(finish) })
+    return Object.assign(keys, { confirm, flushes: () => flushes, sync: once(sync), finish: once(finish) })
   }
 
   private async positionNow(signal: AbortSignal): Promise<Position> {
@@ -234,6 +232,7 @@ export class ClusterSource implements Source {
   private async checkBoth(): Promise<void> {
     await statusOf(this.options.target)
     await this.checkSource()
+    if (this.options.filter.isAll) await requireVisible(this.options.source, this.databases)
   }
 
   private async checkSource(): Promise<StatusResponse> {

@@ -4,6 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { LRUCache } from 'lru-cache'
 import { hasCode } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { pause } from '../../../base/lib/clock.ts'
@@ -25,8 +26,10 @@ export interface FollowOptions {
   readonly retryMs: number
   /** Until `stop`, it retries without a time limit. */
   readonly follows: boolean
-  /** For how long a drain watches the source for further changes. */
+  /** For how long a drain at least watches the source for further changes. */
   readonly quietMs: number
+  /** A drain also waits for the next write of a writer that has paused for up to this long before. */
+  readonly writerPauseMsMax?: number
   /** The first wave also replaces the keys that clients have written. */
   readonly overwrites?: boolean
   readonly vanished?: VanishedRule
@@ -66,6 +69,8 @@ const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax:
 const yieldMs = 30_000
 const positionEveryMs = 1_000
 const leftOutMax = 10_000
+const timedItemsMax = 10_000
+const burstMs = 1_000
 
 export class Follower {
   readonly backlog: Backlog
@@ -87,6 +92,12 @@ export class Follower {
   private position: string | null = null
   private hasReachedSource = false
   private lastBatchMs = 0
+  /** When the source has last changed each item, and after what pause. The empty name stands for any item. */
+  private readonly changeTimes = new LRUCache<string, { atMs: number; pauseMs: number }>({
+    max: timedItemsMax,
+  })
+  /** A writer that keeps its pace will have written again by this time. */
+  private nextWriteMs = 0
   /** The number of the wave that follows the first sync of the drain. */
   private drainWave = Number.POSITIVE_INFINITY
 
@@ -193,16 +204,33 @@ export class Follower {
       everything,
       copied: item => {
         this.patience.onProgress()
+        this.timeChange(item)
         if (this.backlog.wave.number >= this.drainWave) this.lateChange ??= item
       },
       key: (database, name) => {
-        if (isReserved(database, name) || this.backlog.addChanged(idOf(database, name))) return
+        if (isReserved(database, name)) return
+        const id = idOf(database, name)
+        this.timeChange(id)
+        if (this.backlog.addChanged(id)) return
         everything([database], `database ${database} changes faster than it can be copied`)
       },
       keys: async (database, names, position) => {
         await this.addScanned(database, names, null, signal)
         if (position !== undefined) this.backlog.endWave({ startedMs: performance.now(), position })
       },
+    }
+  }
+
+  /** A slow writer shows in the pauses of its own item, or in those of the whole source if each of its writes has a new key. */
+  private timeChange(item: string): void {
+    const nowMs = performance.now()
+    for (const each of this.options.stop.aborted ? [] : ['', item]) {
+      const { atMs = nowMs, pauseMs: before = 0 } = this.changeTimes.get(each) ?? {}
+      const pauseMs = nowMs - atMs
+      // The changes of one burst count as one, and it takes two pauses in a row to show a pace.
+      this.changeTimes.set(each, { atMs: nowMs, pauseMs: pauseMs < burstMs ? before : pauseMs })
+      if (Math.max(pauseMs, before) <= (this.options.writerPauseMsMax ?? 0))
+        this.nextWriteMs = Math.max(this.nextWriteMs, nowMs + 1.5 * Math.min(pauseMs, before))
     }
   }
 
@@ -230,7 +258,7 @@ export class Follower {
       this.backlog.endWave(sync)
       if (isDraining && ++drained === 1) {
         this.drainWave = this.backlog.wave.number
-        await pause(Math.max(0, startedMs + quietMs - performance.now()), signal)
+        await pause(Math.max(0, Math.max(startedMs + quietMs, this.nextWriteMs) - performance.now()), signal)
       }
       // A slow sync burdens the source, so it takes at most half of the time.
       const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)

@@ -3,7 +3,7 @@
  * the last database, where applications rarely see them:
  *
  * ```
- *  roundhouse:import:ID          hash: source, lineage, owner, position, drained, finish, result
+ *  roundhouse:import:ID          hash: source, lineage, flushes, owner, position, drained, finish, result
  *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
  * ```
  *
@@ -14,10 +14,9 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { databaseCount, isDatabase } from '../../../base/api/databases.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { sum } from '../../../base/lib/lists.ts'
+import { partsOf, sum } from '../../../base/lib/lists.ts'
 import type { Client } from '../../../client/client.ts'
 import type { Page } from '../../../client/commands/reply.ts'
-import { batchesOf } from '../../restore/streams/restore-streams.ts'
 import type { Retry } from '../source.ts'
 import { Fingerprints } from './fingerprints.ts'
 
@@ -34,7 +33,7 @@ export const isReserved = (database: number, name: Buffer) =>
 
 type Space = number | string
 /** `finish` is set while `import --finish` waits for a response, and `result` has the report that it prints. */
-type Field = 'position' | 'lineage' | 'finish' | 'result'
+type Field = 'position' | 'lineage' | 'flushes' | 'finish' | 'result'
 
 export class Ledger {
   readonly source: string
@@ -121,14 +120,14 @@ export class Ledger {
   }
 
   async add(space: Space, names: readonly Buffer[]): Promise<void> {
-    for (const some of batchesOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${space}`, ...some)
+    for (const some of partsOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${space}`, ...some)
     if (!this.fits(names.length)) this.known.delete(space)
     for (const name of names) this.known.get(space)?.add(name)
   }
 
   async remove(space: Space, names: readonly Buffer[]): Promise<void> {
     for (const name of names) this.known.get(space)?.delete(name)
-    for (const some of batchesOf(names, namesPerCall))
+    for (const some of partsOf(names, namesPerCall))
       await this.client.run('SREM', `${this.key}:${space}`, ...some)
   }
 
@@ -142,7 +141,7 @@ export class Ledger {
     const known = this.known.get(space)
     if (known !== undefined) return names.filter(name => known.has(name))
     const copied: Buffer[] = []
-    for (const some of batchesOf(names, namesPerCall)) {
+    for (const some of partsOf(names, namesPerCall)) {
       const isMember = await this.client.smismember(`${this.key}:${space}`, ...some)
       copied.push(...some.filter((_, i) => isMember[i]))
     }

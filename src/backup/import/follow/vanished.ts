@@ -1,7 +1,7 @@
 /**
- * Stops an import before it follows the loss of its source's data. A server that has restarted empty, or is another one behind
- * the same address, looks like a source that has deleted its keys, and the destination may have their only copy. So unless a
- * server descends from the one that was copied, it must have every copied key before anything is written or deleted.
+ * Stops an import before it follows the loss of its source's data. A server that was flushed, has restarted empty, or is another
+ * one behind the same address looks like a source that has deleted its keys. The application may already use their copies. So after
+ * a flush, and unless a server descends from the one that was copied, it must have every copied key before anything is deleted.
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
@@ -15,7 +15,7 @@ export class VanishedKeys {
   private readonly destination: Destination
   private readonly databases: readonly number[]
   private rule: VanishedRule
-  /** The lineage that has passed the check. */
+  /** The lineage and the flushes that have passed the check. */
   private checked: string | undefined
   private checking: Promise<void> = Promise.resolve()
 
@@ -34,13 +34,15 @@ export class VanishedKeys {
 
   private async checkNow(from: Subscription): Promise<void> {
     const { ledger, keys } = this.destination
-    const lineage = from.lineage?.()
-    const text = lineage?.join('\n')
-    if (ledger === null || (text === this.checked && this.rule !== 'keep')) return
+    const [lineage, flushes = []] = [from.lineage?.(), from.flushes?.()]
+    const text = JSON.stringify([lineage, flushes])
+    if (ledger === null || text === this.checked) return
     // Each earlier server must have a successor.
     const earlier = (await ledger.get('lineage'))?.split('\n') ?? ['']
-    const isRelated = earlier.every(ids => lineage?.flat().some(id => ids.includes(id)))
-    const isSearched = this.rule === 'keep' || (this.rule === 'stop' && !isRelated)
+    const isRelated = !lineage || earlier.every(ids => lineage.flat().some(id => ids.includes(id)))
+    const known = (await ledger.get('flushes'))?.split(' ') ?? []
+    const isFlushed = flushes.some(each => !known.includes(each))
+    const isSearched = this.rule === 'keep' || (this.rule === 'stop' && (!isRelated || isFlushed))
     for (const database of isSearched ? this.databases : [])
       for await (const names of ledger.pages(database)) {
         const gone = await from.missing(database, names)
@@ -49,12 +51,13 @@ export class VanishedKeys {
         if (this.rule === 'keep') await ledger.remove(database, gone)
         // A key that has expired on both sides is not lost.
         else if ((await keys.missing(database, gone)).length < gone.length) {
-          const why = `it has restarted or is another server, and lacks keys that this import has copied, such as ${quote(gone[0]!)}. To continue, run the import again with --vanished keep or --vanished delete`
+          const why = `it ${isRelated ? 'was flushed' : 'has restarted or is another server'}, and lacks keys that this import has copied, such as ${quote(gone[0]!)}. To continue, run the import again with --vanished keep or --vanished delete`
           throw new RoundhouseError('IMPORT', { source: 'the source', why })
         }
       }
     if (this.rule === 'keep') this.rule = 'stop'
-    if (text !== undefined) await ledger.set('lineage', text)
+    if (lineage) await ledger.set('lineage', lineage.join('\n'))
+    if (from.flushes) await ledger.set('flushes', flushes.join(' '))
     this.checked = text
   }
 }

@@ -7,7 +7,7 @@ import { crc32c } from '@node-rs/crc32'
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Record } from '../../../base/gen/log/v1/log.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, bufferOf } from '../../../base/lib/bytes.ts'
 import { codecOf, decompress } from '../../../base/lib/compression/codecs.ts'
 import { BatchWalk } from '../../../core/keyspace/streams/batch-records.ts'
 import { decodeRecord } from '../../../core/keyspace/streams/record.ts'
@@ -121,7 +121,6 @@ function isAbortMarker(batch: KafkaBatch, at: Position): boolean {
   return marker?.key !== undefined && marker.key.length >= 4 && marker.key.readInt16BE(2) === 0
 }
 
-const bufferOf = ({ buffer, byteOffset, length }: Bytes) => Buffer.from(buffer, byteOffset, length)
 const isText = (bytes: Bytes, from: number, to: number) => isUtf8(bytes.subarray(from, to))
 
 function* recordsIn(

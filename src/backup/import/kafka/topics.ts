@@ -1,10 +1,11 @@
 /** Describes the topics of a Kafka as the streams that their copies must be. */
+
 import { createHash } from 'node:crypto'
 import { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { configTable } from '../../../wire/kafka/topics/config-table.ts'
 import { configSources, settingsOf } from '../../../wire/kafka/topics/configs.ts'
 import { describeConfigsSchema } from '../../../wire/kafka/topics/describe-configs.ts'
-import { batchesOf } from '../../restore/streams/restore-streams.ts'
 import type { Brokers, Metadata } from './brokers.ts'
 import { errorOf } from './errors.ts'
 
@@ -37,7 +38,7 @@ export async function topicsOf(
     ({ name, isInternal }) => !isInternal && isSelected(name!),
   )
   const topics = new Map<string, Topic>()
-  for (const some of batchesOf(listed, topicsPerRequest)) {
+  for (const some of partsOf(listed, topicsPerRequest)) {
     const resources = some.map(({ name }) => ({ resourceType: topicResource, resourceName: name! }))
     const { results } = await brokers.callAny(describeConfigsSchema, { resources })
     const byName = new Map(results.map(each => [each.resourceName, each]))

@@ -2,7 +2,7 @@
  * Redis as a source to follow, without PSYNC or CONFIG SET. `CLIENT TRACKING … BCAST` names the changed keys, except:
  *
  * - It does not name their database, so a key is read again in every database that has had keys.
- * - A flush names no key, and SWAPDB sends nothing. Everything is copied again.
+ * - A flush names no key, and SWAPDB sends nothing. Everything is copied again, but see follow/vanished.ts.
  * - Consumer groups and XSETID change a stream without a message. The command counters of INFO reveal that they ran.
  * - A message is lost with its connection, which Redis also closes if the subscriber is slow. Everything is copied again.
  *
@@ -55,6 +55,8 @@ export class RedisSource implements Source {
   /** The latest INFO of each master. */
   private infos: readonly string[] = []
   private hasSubscribed = false
+  /** The time of the latest message about a flush, for a server without command counters. */
+  private lastFlush: readonly string[] = []
   /** Counts the times that slots have moved between the known masters. */
   private slotMoves = 0
 
@@ -172,8 +174,10 @@ export class RedisSource implements Source {
     keys.onReplaced = changes.fail
     const streams = new KnownStreams()
     const onNames = (names: readonly Buffer[] | null) => {
-      if (names === null) return changes.everything(this.databases, 'a database was flushed')
-      for (const database of used) for (const name of names) changes.key(database, name)
+      for (const database of used) for (const name of names ?? []) changes.key(database, name)
+      if (names !== null) return
+      this.lastFlush = [`${Date.now()}`]
+      changes.everything(this.databases, 'a database was flushed')
     }
     const milestones = await Promise.all(masters.map(master => track(master, onNames, changes.fail, signal)))
     const confirm = async (checksSlots = false) => {
@@ -199,6 +203,8 @@ export class RedisSource implements Source {
         keys.read(database, names, { ...sink, onStream: (name, has) => streams.set(database, name, has) }),
       confirm: async () => void (await confirm()),
       lineage: () => this.infos.map(idsIn),
+      flushes: () =>
+        this.infos.flatMap(info => (info.includes('cmdstat_') ? flushesIn(info) : this.lastFlush)),
       close: () => keys.close(),
       sync: async isDraining => {
         const hasCounters = before.every(info => info.includes('cmdstat_'))
@@ -268,12 +274,19 @@ const idsIn = (info: string) =>
     .map(field => fieldOf(info, field) ?? '')
     .filter(id => /[^0]/.test(id))
 
+const callsIn = (info: string, names: RegExp) =>
+  Array.from(info.matchAll(/^cmdstat_([^:]+):calls=(\d+)(?:.*failed_calls=(\d+))?/gm))
+    .filter(([, name]) => names.test(name!))
+    .reduce((sum, [, , calls, failed = 0]) => sum + Number(calls) - Number(failed), 0)
+
+/** The counters also show a flush that has run while no import did. */
+function flushesIn(info: string): string[] {
+  const calls = callsIn(info, /^flush(all|db)$/)
+  return calls === 0 ? [] : [`${fieldOf(info, 'run_id')}:${calls}`]
+}
+
 /** Also true if the counters were reset, which the count of the import's own INFO calls reveals. */
 function hasRunSince(before: string, after: string, commands: RegExp): boolean {
-  const callsIn = (info: string, names: RegExp) =>
-    Array.from(info.matchAll(/^cmdstat_([^:]+):calls=(\d+)(?:.*failed_calls=(\d+))?/gm))
-      .filter(([, name]) => names.test(name!))
-      .reduce((sum, [, , calls, failed = 0]) => sum + Number(calls) - Number(failed), 0)
   return (
     callsIn(after, commands) !== callsIn(before, commands) ||
     callsIn(after, /^info$/) <= callsIn(before, /^info$/)

@@ -3,12 +3,14 @@ import { isDeepStrictEqual } from 'node:util'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { type Stream, StreamPartition } from '../../../base/gen/roundhouse/v1/streams.ts'
 import type { Difference, Retry } from '../source.ts'
+import { inKeyPasses } from './key-passes.ts'
 import type { StreamSides } from './ports.ts'
 import {
   catalogOf,
   describe,
   firstRecord,
   groupsOf,
+  isTombstone,
   rangeOf,
   readerOf,
   recordsOf,
@@ -117,7 +119,7 @@ async function startsAlike(
 }
 
 /** Each cluster compacts at its own moments, so a compacted partition must only end with the same record for each key. */
-async function differingRecord(
+function differingRecord(
   sides: Comparison,
   { name, compactAfterMs }: Stream,
   range: StreamPartition,
@@ -126,27 +128,30 @@ async function differingRecord(
   const isCompacted = compactAfterMs !== undefined
   const offset = Math.max(Number(range.startOffset), Number(copy.startOffset))
   const at = { stream: name, partition: range.partition, offset }
-  const theirs = recordsOf(sides.from, at, Number(range.endOffset))
-  const ours = recordsOf(readerOf(sides.target), at, Number(copy.endOffset))
-  /** By key: the offset of its value in the source and in the copy, or undefined if it has none. */
-  const latest = new Map<string, (bigint | undefined)[]>()
-  let [one, other] = [(await theirs.next()).value, (await ours.next()).value]
-  while (one !== undefined || other !== undefined) {
-    const record = other === undefined || (one !== undefined && one.offset < other.offset) ? one! : other
-    const [inSource, inCopy] = [one?.offset === record.offset, other?.offset === record.offset]
-    const key = record.key?.toString('latin1')
-    // A source that is no longer compacted can still have gaps where the copy has records.
-    if (inSource && inCopy ? !isSameRecord(one!, other!) : key === undefined || (inSource && !isCompacted))
-      return record.offset
-    if (key !== undefined && (isCompacted || !inSource || latest.has(key))) {
-      const offset = (record.isNull ?? record.value.length === 0) ? undefined : record.offset
-      const [their, our] = latest.get(key) ?? []
-      latest.set(key, [inSource ? offset : their, inCopy ? offset : our])
+  let passes = 0
+  // A key's state is the offset of its value in the source and in the copy, or undefined for a side that has none.
+  return inKeyPasses<(bigint | undefined)[], bigint>(async (update, latest) => {
+    const isFirstPass = passes++ === 0
+    const theirs = recordsOf(sides.from, at, Number(range.endOffset))
+    const ours = recordsOf(readerOf(sides.target), at, Number(copy.endOffset))
+    let [one, other] = [(await theirs.next()).value, (await ours.next()).value]
+    while (one !== undefined || other !== undefined) {
+      const record = other === undefined || (one !== undefined && one.offset < other.offset) ? one! : other
+      const [inSource, inCopy] = [one?.offset === record.offset, other?.offset === record.offset]
+      const { key } = record
+      // A source that is no longer compacted can still have gaps where the copy has records.
+      if (inSource && inCopy ? !isSameRecord(one!, other!) : key === undefined || (inSource && !isCompacted))
+        return record.offset
+      const offset = isTombstone(record) ? undefined : record.offset
+      if (key !== undefined)
+        update(key, ([their, our] = []) =>
+          inSource && !isCompacted ? undefined : [inSource ? offset : their, inCopy ? offset : our],
+        )
+      if (isFirstPass) sides.onRecord?.()
+      if (inSource) one = (await theirs.next()).value
+      if (inCopy) other = (await ours.next()).value
     }
-    sides.onRecord?.()
-    if (inSource) one = (await theirs.next()).value
-    if (inCopy) other = (await ours.next()).value
-  }
-  for (const [their, our] of latest.values()) if (their !== our) return their ?? our
-  return undefined
+    const [their, our] = latest().find(([their, our]) => their !== our) ?? []
+    return their ?? our
+  })
 }

@@ -4,13 +4,15 @@
  * An offset that the import has not written belongs to consumers that have moved, and stays. If the source's has changed too, the
  * group reads on both sides, and only the operator knows which position is right.
  */
+
 import { isDeepStrictEqual } from 'node:util'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { hasCode, RemoteError } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { restoreGroup } from '../../restore/restore-group.ts'
-import { batchesOf, offsetsPerCallMax } from '../../restore/streams/restore-streams.ts'
+import { offsetsPerCallMax } from '../../restore/streams/restore-streams.ts'
 import type { StreamsContext } from './context.ts'
 import { keyOf, type OwnWrites, offsetText, type Values } from './own-writes.ts'
 import type { Offset, Offsets } from './ports.ts'
@@ -133,7 +135,7 @@ export class GroupsCopy {
     })
     if (removed.length === 0) return
     try {
-      for (const some of batchesOf(removed, offsetsPerCallMax)) {
+      for (const some of partsOf(removed, offsetsPerCallMax)) {
         const args = some.flatMap(({ stream, partition }) => [`${ids.get(stream)}`, `${partition}`, 'NONE'])
         await run(target, 'GROUP.RESET', [name, ...args])
       }

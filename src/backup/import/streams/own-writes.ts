@@ -9,11 +9,10 @@
  */
 import { quote } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
-import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import { namesIn } from './context.ts'
 import type { Cluster, Offset } from './ports.ts'
-import { activeGroupsOf, callsMax, describe, groupsOf, rangeOf } from './reads.ts'
+import { activeGroupsOf, describe, groupsOf, rangeOf } from './reads.ts'
 
 const space = 'own writes'
 
@@ -70,19 +69,6 @@ export class OwnWrites {
       return isForgotten(BigInt(id!), group)
     })
     await this.set(keys.map(key => [key, []]))
-  }
-
-  /** Records everything in these streams as copied, after a restore has replaced them. */
-  async adopt(target: Cluster, names: readonly string[]): Promise<void> {
-    const copies = await inParallel(names, callsMax.wide, name => describe(target, name))
-    const changes = copies.flatMap(({ stream, partitions }) =>
-      partitions.map((each): Values => [keyOf(stream!.id, each.partition), [`${rangeOf(each).logEnd}`]]),
-    )
-    const streams = new Map(copies.map(({ stream }) => [stream!.name, stream!]))
-    for (const [group, offsets] of await groupsOf(target, [...streams.values()]))
-      for (const each of offsets.values())
-        changes.push([keyOf(streams.get(each.stream)!.id, each.partition, group), [offsetText(each)]])
-    await this.set(changes)
   }
 
   /** Says how clients have used this stream of the destination, or returns null if it has only what was copied. */

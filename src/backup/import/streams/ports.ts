@@ -78,3 +78,10 @@ export interface StreamSides {
   readonly from: StreamReader
   readonly target: Cluster
 }
+
+/** One partition that is read on both sides. */
+export interface Search extends StreamSides {
+  readonly stream: string
+  readonly partition: number
+  readonly signal: AbortSignal
+}

@@ -1,14 +1,8 @@
 /** Finds out whether the source has removed a tombstone that the copy of a partition needs. */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { Fingerprints } from '../follow/fingerprints.ts'
-import type { StreamReader, StreamSides } from './ports.ts'
+import type { Search, StreamReader } from './ports.ts'
 import { isTombstone, type Range, readerOf, recordsOf } from './reads.ts'
-
-interface Search extends StreamSides {
-  readonly stream: string
-  readonly partition: number
-  readonly signal: AbortSignal
-}
 
 /**
  * A record that supersedes another can itself be superseded while the source is read. So its new records are read this often,

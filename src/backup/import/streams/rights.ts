@@ -1,12 +1,12 @@
 /** Finds out before the first copy what the destination denies. A node checks rights first, so no probe needs to be applied. */
 import { randomUUID } from 'node:crypto'
-import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, RemoteError } from '../../../base/errors.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import type { StreamsContext } from './context.ts'
 import type { Cluster } from './ports.ts'
-import { callsMax, writtenStreams } from './reads.ts'
+import { callsMax } from './reads.ts'
 
 /** No stream has this partition. */
 const noPartition = 2 ** 31 - 1
@@ -29,11 +29,8 @@ export async function requireWritable(target: Cluster, name: string): Promise<vo
   if (denial !== null) throw new RemoteError('DENIED', denial)
 }
 
-/**
- * Logs the rights that the import may need later. `restores` means that the first copy is a restore of everything, which
- * cannot leave a stream out, so this throws IMPORT if one must be replaced and cannot be.
- */
-export async function checkRights(context: StreamsContext, restores: boolean, log: (line: string) => void) {
+/** Logs the rights that the import may need later. `isAll` means that every stream is selected. */
+export async function checkRights(context: StreamsContext, isAll: boolean, log: (line: string) => void) {
   const { from, target, isCopied } = context
   const names = (await from.list()).map(({ name }) => name).filter(isCopied)
   if (names.length === 0) return
@@ -48,15 +45,9 @@ export async function checkRights(context: StreamsContext, restores: boolean, lo
         'deletes stay here until the drain, and any other denied change makes the import incomplete',
     )
   // With a selection, the user may have rights only on its streams, and this probe would be denied for its name.
-  if (!restores) return
+  if (!isAll) return
   const denial = await denialOf(
     target.call('write', StreamsClient, each => each.delete, { name: randomUUID() }),
   )
-  if (denial === null) return
-  for (const name of await writtenStreams(target, each => names.includes(each)))
-    throw new RoundhouseError('IMPORT', {
-      source: `${target.address}`,
-      why: `the first copy must replace the stream ${name}: ${denial}`,
-    })
-  log(`warning: ${denial}. If the source deletes one, the import is incomplete`)
+  if (denial !== null) log(`warning: ${denial}. If the source deletes one, the import is incomplete`)
 }

@@ -88,10 +88,6 @@ export class StreamMirror {
         part.run(ranges, 0),
       )
       await this.change({ partitions, force: true })
-      if (this.copy.partitions !== partitions)
-        throw this.rejection(
-          `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,
-        )
     }
     const { name: stream, id: streamId, parts } = this
     for (let partition = parts.length; partition < partitions; partition++) {
@@ -136,9 +132,5 @@ export class StreamMirror {
     const streams = await this.sides.from.list(this.name)
     if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
     await this.change({ compactAfterMs: 0n })
-    if (this.copy.compactAfterMs !== undefined)
-      throw this.rejection(
-        'it is compacted here but not at the source; set its cleanup.policy to delete, and restart the mirror',
-      )
   }
 }

@@ -2,7 +2,7 @@
  * The retention of a copy can delete records that the source still has. A copy is larger if it stores compressed batches as single
  * records, and Kafka keeps a record until its whole segment is due. A group that has yet to read those records would skip them.
  */
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { RoundhouseError } from '../../../base/errors.ts'
 import type { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { partitionKey } from '../../../core/metadata/partition-slots.ts'
@@ -30,11 +30,7 @@ export async function requireRead(
     }
     if (offset === end) continue
     const args = [copy!.id, partition, retentionBytes ?? '-', beforeMs].map(String)
-    const kept = await run(target, 'STREAM.RETAIN', [partitionKey(placement, partition), ...args]).then(
-      Number,
-      // The previous release requires admin on all streams.
-      error => (hasCode(error, 'DENIED') ? start : Promise.reject(error)),
-    )
+    const kept = Number(await run(target, 'STREAM.RETAIN', [partitionKey(placement, partition), ...args]))
     if ((await firstRecord(readerOf(target), { stream: name, partition, offset }, kept)) === undefined)
       continue
     const why =

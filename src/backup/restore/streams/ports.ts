@@ -21,8 +21,6 @@ export interface StreamsOptions {
   /** Above any ID that readers of the old streams can still hold. */
   readonly leastId: number
   readonly retentionOf: (entry: StreamEntry) => Retention
-  /** Each partition ends before its first open Kafka transaction, for a caller that copies the rest later. */
-  readonly endsAtStable?: boolean | undefined
   /** Reads the backup and counts, but makes no call that changes the cluster. */
   readonly isDryRun: boolean
   /** Called with the size of each partition, and its shard in the backup. */

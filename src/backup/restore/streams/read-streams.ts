@@ -27,7 +27,7 @@ import { type RowRange, rangeOf, readRowsIn } from '../../format/row-ranges.ts'
 import type { Storage } from '../../objects/storage.ts'
 import type { StreamsOptions } from './ports.ts'
 
-type Reading = { readonly storage: Storage } & Pick<StreamsOptions, 'signal' | 'endsAtStable'>
+type Reading = { readonly storage: Storage } & Pick<StreamsOptions, 'signal'>
 
 export interface SavedPartition extends Decided {
   readonly shard: ShardEntry
@@ -46,7 +46,7 @@ export interface SavedOffset extends PartitionId {
 
 /** Returns the shard's partitions that ever had a record, and its committed offsets, for the streams with these IDs. */
 export async function catalogOf(
-  { storage, signal, endsAtStable }: Reading,
+  { storage, signal }: Reading,
   shard: ShardEntry,
   streams: { has(id: number): boolean },
 ) {
@@ -67,7 +67,7 @@ export async function catalogOf(
         times.get(prefix)!.push(itemOf(row, value))
       } else {
         const stored = { ...partitionIdOf(row), ...decodePartition(Uint8Array.from(value)) }
-        const found = decided(transactionRows, stored, endsAtStable)
+        const found = decided(transactionRows, stored)
         if (!streams.has(found.stream) || found.end === 0) continue
         const all = (files.get(partitionLog(found, found.birth)) ?? []).sort(
           (a, b) => a.baseOffset - b.baseOffset,

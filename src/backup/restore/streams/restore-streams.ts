@@ -6,7 +6,7 @@ import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { groupBy, sum } from '../../../base/lib/lists.ts'
+import { groupBy, partsOf, sum } from '../../../base/lib/lists.ts'
 import { partitionKey, slotsByName } from '../../../core/metadata/partition-slots.ts'
 import {
   type StagedStream,
@@ -92,7 +92,7 @@ export async function restoreStreams(
     each => each.group,
   )
   await inParallel([...unwritten], callsAtOnce, async ([group, own]) => {
-    for (const some of batchesOf(own, offsetsPerCallMax)) {
+    for (const some of partsOf(own, offsetsPerCallMax)) {
       const args = some.flatMap(({ stream, partition, offset, metadata = '', leaderEpoch = -1 }) =>
         [streams.get(stream)!.id, partition, offset, metadata, leaderEpoch].map(String),
       )
@@ -100,7 +100,7 @@ export async function restoreStreams(
     }
   })
   const unpublished = options.streams.filter(({ entry }) => isPending(entry.id))
-  for (const some of batchesOf(unpublished, stagedPerCallMax)) {
+  for (const some of partsOf(unpublished, stagedPerCallMax)) {
     signal.throwIfAborted()
     await target.publish(
       restoreId,
@@ -145,7 +145,7 @@ async function stage(
 ): Promise<Streams> {
   const { shardCount } = await target.describe()
   const staged = new Map<number, ChosenStream & StagedStream>()
-  for (const some of batchesOf(streams, stagedPerCallMax)) {
+  for (const some of partsOf(streams, stagedPerCallMax)) {
     signal.throwIfAborted()
     const request = some.map(({ entry, name, isReplacing }): StreamToStage => {
       const { partitions, partitioner, compression, kafka_configs: configs = {} } = entry
@@ -244,7 +244,7 @@ async function evictReaders(
   replaced: ReadonlySet<number>,
 ): Promise<void> {
   try {
-    for (const some of batchesOf([...replaced], offsetsPerCallMax))
+    for (const some of partsOf(replaced, offsetsPerCallMax))
       await target.run('GROUP.RESET', [
         fromLatin1(group),
         'FORCE',
@@ -255,8 +255,4 @@ async function evictReaders(
     const why = `its running consumers keep their positions until they restart: ${error.message}`
     skipped.push({ what: `group ${quote(fromLatin1(group))}`, why })
   }
-}
-
-export function* batchesOf<Item>(items: readonly Item[], countMax: number): Generator<readonly Item[]> {
-  for (let at = 0; at < items.length; at += countMax) yield items.slice(at, at + countMax)
 }

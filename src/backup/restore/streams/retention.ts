@@ -5,8 +5,6 @@ export interface Retention {
   readonly retentionBytes: number | null
 }
 
-export const noRetention: Retention = { retentionMs: null, retentionBytes: null }
-
 const dayMs = 86_400_000
 
 /**

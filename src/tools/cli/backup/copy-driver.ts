@@ -46,6 +46,8 @@ export interface Omissions {
 export const statusEveryMs = { terminal: 250, pipe: 5_000 }
 /** A drain notices a writer that pauses for less than this. */
 const quietMs = 1_000
+/** It waits 1.5 times as long as a writer has paused, so this delays a switch by up to 30 s. */
+const writerPauseMsMax = 20_000
 /** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
 const rejectionsMax = 2_000
 /** The errors, besides denials, with which the destination rejects some keys and accepts others. */
@@ -85,6 +87,7 @@ export class Driver {
       follows: followsUntil !== undefined,
       retryMs: nodes.timeoutMs,
       quietMs: scan ? 0 : quietMs,
+      writerPauseMsMax: scan ? 0 : writerPauseMsMax,
       temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
       rejection: error => {
         const [reason, { written, kept }] = [rejectionOf(error), this.follower.progress]

@@ -6,9 +6,7 @@ import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { Nodes, parseNodes } from '../core/connection.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'
-import { sourceOf } from './backup-source.ts'
 import { followOrCompare, keysOf } from './import-follow.ts'
-import { restoreTargetOf } from './restore-target.ts'
 
 const uptimeWaitMs = 2_000
 const scheme = /^roundhouse:\/\//i
@@ -62,8 +60,6 @@ export async function importCluster(url: string, input: Input, shell: Shell): Pr
         log,
         filter,
         keysOf: until => keysOf(nodes, until),
-        backupSource: () => sourceOf(nodes),
-        restoreTarget: async () => restoreTargetOf(target, await target.connected()),
       })
     })
   } finally {

@@ -195,7 +195,6 @@ async function restoreFrom(
       isDryRun,
       skipsDamaged: input.options['skip-damaged'] === true,
       extendsTtl: input.options['extend-ttl'] === true,
-      hasRetention: true,
       signal: shell.signal,
       onProgress(bytes) {
         advance ??= progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0))

@@ -23,7 +23,7 @@ it('an import reports what the destination forbids, and copies the rest whatever
   }
   const running = run('--follow')
   await running.prints(
-    /^warning: .*--forbid truncate-stream.*^warning: .*--forbid delete-stream.*^first copy.*^following/ms,
+    /^warning: .*--forbid truncate-stream.*^warning: .*--forbid delete-stream.*^following/ms,
   )
   await target.produce('foreign', 'ours')
   await source.streams.delete('deleted')

@@ -176,7 +176,7 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   await source.run('GEO.FENCE.CREATE', 'fleet', 'depot', 'depot-events', 'BOX', 0, 0, 1, 1)
 
   const interrupted = spawn()
-  await interrupted.prints(/^first copy: writing/m)
+  await interrupted.prints(/^(copying|lagging|following)/m)
   await interrupted.kill()
   await source.del('old:1')
   for (let round = 0; round < scale(1, 3); round++) {
@@ -189,7 +189,6 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   }
   const importer = spawn()
   await importer.prints(hasCopiedAll)
-  assert.doesNotMatch(importer.output, /first copy/)
   assert.deepEqual(await consume(old, 4), ['order 0', 'order 1', 'order 2', 'order 3'])
   await from.nodes[0]!.stop()
   await from.nodes[0]!.start()

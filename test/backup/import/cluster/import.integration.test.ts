@@ -272,14 +272,57 @@ it('an import after a completed one deletes only what the source loses after its
   ])
 })
 
+it('an import keeps the geo objects that clients write, and stops at a flush of its source', async t => {
+  const clusters = await Promise.all([2, 1].map(shardCount => startCluster({ nodes: 1, shardCount })))
+  const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
+  const [source, target] = await Promise.all([connect(from), connect(to)])
+  t.after(() =>
+    Promise.all([source.close(), target.close()]).then(() => Promise.all(clusters.map(each => each.stop()))),
+  )
+  const run = (...args: string[]) =>
+    start(t, { ROUNDHOUSE_NODE: to }, 'import', `roundhouse://${from}`, ...args)
+  const ids = ['changed', 'deleted', 'untouched']
+  const objects = () => Promise.all(ids.map(id => target.run('GEO.GET', 'fleet', id)))
+  for (const id of ids) await source.run('GEO.SAVE', 'fleet', id, 1, 1)
+  await source.set('key', '1')
+  const running = run('--follow')
+  await running.prints(/^following/m)
+  for (const id of ['changed', 'deleted']) await target.run('GEO.SAVE', 'fleet', id, 5, 5)
+  await source.run('GEO.DELETE', 'fleet', 'deleted')
+  for (const id of ['changed', 'untouched']) await source.run('GEO.SAVE', 'fleet', id, 2, 2)
+  const expected = [...(await objects()).slice(0, 2), await source.run('GEO.GET', 'fleet', 'untouched')]
+  const { exit, err } = await running.stop()
+  assert.match(`${exit} ${err}`, /^1 .*not imported: geo namespace "fleet": a client has written "changed"/s)
+  assert.deepEqual(await objects(), expected)
+
+  const again = run('--follow', '--overwrite')
+  await again.prints(/^following/m)
+  assert.deepEqual(await objects(), [expected[2], expected[1], expected[2]])
+  await source.run('FLUSHALL')
+  const flushed = await again.ended
+  assert.match(`${flushed.exit} ${flushed.err}`, /^1 .*it was flushed, and lacks keys .* such as "key"/s)
+  assert.equal(await target.get('key'), '1')
+})
+
 it('an import uses the certificates and the password of each side, and leaves their audit streams alone', async t => {
   const secured = async (password: string) => {
     const directory = new CertificateDirectory('node1', 'admin:root')
     const file = (name: string) => directory.file(name)
-    writeFileSync(file('users'), lineFor('ops', password), { mode: 0o600 })
+    // Each of these users lacks one of the rights.
+    const rights = { keys: 'key@*:*, read', objects: 'geo:*, read', streams: 'stream:*, consume' }
+    const partial = Object.keys(rights).flatMap(user =>
+      Object.entries({ ...rights, [user]: 'key:*, read', status: 'cluster, read' }).map(
+        ([, right]) => `p, ${user}, ${right}\n`,
+      ),
+    )
+    const users = ['ops', ...Object.keys(rights)].map(user => lineFor(user, password))
+    writeFileSync(file('users'), users.join('\n'), { mode: 0o600 })
     writeFileSync(
       file('policy.csv'),
-      ['read', 'write', 'admin', 'produce', 'consume'].map(action => `p, ops, *, ${action}\n`).join(''),
+      [
+        ...['read', 'write', 'admin', 'produce', 'consume'].map(action => `p, ops, *, ${action}\n`),
+        ...partial,
+      ].join(''),
     )
     const settings = { users_file: file('users'), acl_policy_file: file('policy.csv'), audit_stream: 'audit' }
     const tls = { ca: file('ca.crt'), node: directory.of('node1'), admin: directory.of('root') }
@@ -293,13 +336,17 @@ it('an import uses the certificates and the password of each side, and leaves th
   const [from, to] = [await secured('old password'), await secured('new password')]
   await from.client.set('key', 'first')
   await from.client.produce('default', 'record')
-  const run = (password: string, flag: string) => {
+  const run = (password: string, flag: string, user = 'ops') => {
     const env = { ROUNDHOUSE_NODE: to.address, ROUNDHOUSE_USER: 'ops', ROUNDHOUSE_PASSWORD: 'new password' }
-    const login = { ROUNDHOUSE_FROM_USER: 'ops', ROUNDHOUSE_FROM_PASSWORD: password }
+    const login = { ROUNDHOUSE_FROM_USER: user, ROUNDHOUSE_FROM_PASSWORD: password }
     const flags = [flag, ...from.flags('from-'), ...to.flags('')]
     return start(t, { ...env, ...login }, 'import', `roundhouse://${from.address}`, ...flags)
   }
   assert.notEqual((await run('wrong', '--follow').ended).exit, 0)
+  for (const user of ['keys', 'objects', 'streams']) {
+    const { exit, err } = await run('old password', '--compare', user).ended
+    assert.match(`${user} ${exit} ${err}`, /^\w+ 1 .*must be able to read all keys, geo objects and streams/s)
+  }
   const running = run('old password', '--follow')
   await running.prints(/^following/m)
   await from.client.set('key', 'second')

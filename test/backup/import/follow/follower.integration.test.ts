@@ -33,7 +33,7 @@ class World {
   beforeSync: (isDraining: boolean) => unknown = () => {}
   changes: Changes | null = null
 
-  constructor(backlog?: Backlog, retryMs = 60_000) {
+  constructor(backlog?: Backlog, retryMs = 60_000, writerPauseMsMax = 0) {
     const temporary = (error: unknown) =>
       error instanceof Temporary || error instanceof CallError ? error.message : null
     const options = {
@@ -42,6 +42,7 @@ class World {
       retryMs,
       follows: true,
       quietMs: 0,
+      writerPauseMsMax,
       vanished: 'stop' as const,
       rejection: (error: unknown) => (error instanceof Rejected ? 'that is rejected' : null),
       temporary,
@@ -210,6 +211,18 @@ describe('an import that follows its source', () => {
       await drain()
       assert.deepEqual([world.follower.lateChange, world.isDrained], [expected, expected === null])
     })
+
+  it('waits for the next write of a slow writer, also if a busy one has hidden its pauses', async t => {
+    const world = new World(undefined, undefined, 60_000)
+    const drain = await world.start()
+    const busy = setInterval(() => world.set('busy', `${world.version}`), 20)
+    const slow = setInterval(() => world.set('slow', `${Number(world.source.get('slow') ?? 0) + 1}`), 1_200)
+    t.after(() => [busy, slow].forEach(clearInterval))
+    await eventually('three slow writes', 30_000, () => world.source.get('slow') === '3')
+    clearInterval(busy)
+    await drain()
+    assert.deepEqual([world.follower.lateChange, world.isDrained], ['key "slow"', false])
+  })
 
   it('keeps the keys that a client has written, and reports those for which the source has other contents', async () => {
     const world = new World()

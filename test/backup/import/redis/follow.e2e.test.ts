@@ -181,7 +181,7 @@ describe('an import that follows Redis', () => {
     for (const line of ['XADD s 1-1 a b', 'XADD s 2-1 a b', 'XADD plain 1-1 a b', 'SET k zero'])
       await source(line)
     await Promise.all(numbers(1_100).map(i => source(`XADD long ${i}-1 a b`)))
-    const running = await follow(t)
+    const running = await follow(t, '--vanished', 'delete')
     const isCopied = () =>
       eventually('the change', deadlineMs, async () => {
         for (const [database, server] of sources.entries())
@@ -521,8 +521,26 @@ describe('an import that follows Redis', () => {
     assert.deepEqual(await target('MGET changed deleted new'), ['2', 'own', '2'])
     await target('SET changed again')
     await source('FLUSHALL')
-    await again.drain()
+    assert.equal((await again.ended).exit, 1)
+    await start(t, urlOf(redis!), '--follow', '--vanished', 'delete').drain()
     assert.deepEqual(((await target('KEYS *')) as string[]).sort(), ['changed', 'deleted'])
+  })
+
+  test('stops instead of following a flush, also one that has run while no import did', async t => {
+    await source('MSET a 1 b 1')
+    const running = await follow(t)
+    // This flush removes no copied key.
+    await source('FLUSHDB', 2)
+    await source('SET c 1')
+    await arrives('GET c', '1')
+    await source('FLUSHDB')
+    await source('SET a 1')
+    for (const run of [() => running, () => start(t, urlOf(redis!), '--follow')]) {
+      const { exit, err } = await run().ended
+      assert.match(`${exit} ${err}`, /^1 .*it was flushed, and lacks keys.*--vanished keep/s)
+    }
+    await start(t, urlOf(redis!), '--follow', '--vanished', 'keep').drain()
+    assert.deepEqual(await target('MGET a b c'), ['1', '1', '1'])
   })
 
   test('fails while the source is being written, and resumes with the same command', async t => {
