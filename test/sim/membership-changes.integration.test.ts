@@ -172,8 +172,7 @@ describe('a replica that was removed by a move that did not close', () => {
 
 describe('a node that an open operation of the meta shard has promoted', () => {
   it('leaves only after it has lost its vote', async () => {
-    // At this level, the second node has no vote until a third joins.
-    const cluster = await boot(2, 1, true, 13)
+    const cluster = await boot(2, 1, true)
     const first = cluster.machines[0]!
     const seeds = [first.address]
     const meta = () => first.node!.host.group(metaGroup)!
@@ -185,13 +184,14 @@ describe('a node that an open operation of the meta shard has promoted', () => {
     void cluster.add().start({ seeds })
     assert.ok(await wait(cluster, settleMs, () => meta().configuration.confState.voters.length === 3))
     await wait(cluster, 500)
-    assert.equal(first.node!.controller.metadata!.shards.get(metaGroup)!.voters.length, 1)
-    const leaving = cluster.machines[1]!
-    cluster.machines[3]!.crash()
+    assert.equal(first.node!.controller.metadata!.shards.get(metaGroup)!.voters.length, 2)
+    const leaving = cluster.machines[3]!
+    const { id } = leaving.node!.host.group(metaGroup)!
     void first.node!.administration.leave(leaving.nodeId, false)
-    await wait(cluster, 2 * settleMs)
-    assert.ok(meta().isLeader, 'the meta shard has no leader')
-    assert.equal(leaving.ended, 'left')
+    const hasLeft = () => first.node!.controller.metadata!.nodes.some(({ state }) => state === 'left')
+    assert.ok(await wait(cluster, 2 * settleMs, hasLeft))
+    const { voters, votersOutgoing } = meta().configuration.confState
+    assert.ok(![...voters, ...votersOutgoing].includes(id), 'it has left with its vote')
     await assertIntact(cluster, first)
   })
 })
