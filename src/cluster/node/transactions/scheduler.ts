@@ -189,7 +189,9 @@ export class Scheduler {
     const failure = await runJobs(this.coordinator, run, shardCount()!).finally(() => {
       for (const job of jobs) this.sharing.delete(job)
     })
-    if (scope.patienceMs !== undefined && (failure === null || batch!.late.size > 0))
+    // Repeated waits for one lock or shard say nothing about the usual duration.
+    const isFirstWait = batch !== undefined && batch.late.size > 0 && owner.waits === undefined
+    if (scope.patienceMs !== undefined && (failure === null || isFirstWait))
       this.usualCommitMs += smoothing * (clock.now() - startedMs - this.usualCommitMs)
     if (failure === null) return true
     const rest = jobs.map(job => (job === owner && jobs.length > 1 ? withoutSession(job) : job))
