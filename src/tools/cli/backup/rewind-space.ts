@@ -13,8 +13,9 @@ interface ShardSpace {
   readonly loggedBytes: number
 }
 
-/** As in docs/operations/sizing.md. */
-const storedBytes = (rows: number, bytes: number) => 2 * bytes + 100 * rows
+/** As in docs/operations/sizing.md: a small value takes twice its size, and a large one whole pages. */
+const storedBytes = (rows: number, bytes: number, newRows = rows) =>
+  Math.min(2 * bytes, Math.ceil(1.07 * (bytes + 4_096 * rows))) + 100 * newRows
 
 export class RewindSpace {
   private readonly byShard = new Map<number, ShardSpace>()
@@ -27,8 +28,8 @@ export class RewindSpace {
     let partitions = 0
     return {
       onRows: (shard, batch, replacedRows, replacedBytes) => {
-        const newRows = decodeBatch(batch, null).length - replacedRows
-        this.add(shard, storedBytes(newRows, batch.length - replacedBytes), batch.length)
+        const rows = decodeBatch(batch, null).length
+        this.add(shard, storedBytes(rows, batch.length - replacedBytes, rows - replacedRows), batch.length)
       },
       onPartition: (savedShard, fileBytes, compacted) => {
         const { records = 0, bytes = 0 } = compacted ?? {}

@@ -262,7 +262,7 @@ describe('a rewind', () => {
       'stream=sized',
     ])
       multiples.push(Math.round(JSON.parse(await run(cluster, ...command, `--${flag}`)).added_bytes / bytes))
-    assert.deepEqual(multiples, [0, 2, 2, 2, 1])
+    assert.deepEqual(multiples, [0, 1, 1, 1, 1])
   })
 
   it('keeps everything else out while it is unfinished, and is abandoned only on confirmation', async () => {

@@ -5,7 +5,7 @@ import { RewindSpace } from '../../../../src/tools/cli/backup/rewind-space.ts'
 
 const space = new RewindSpace()
 const { onPartition } = space.measure(4, 4)
-// Shard 0 gains 100 bytes and logs 50. Shard 1 gains 1,000 and logs 400.
+// Shard 0 gains 54 bytes and logs 50. Shard 1 gains 1,000 and logs 400.
 onPartition(0, 0, { generation: '', to: 0, records: 0, bytes: 50 })
 onPartition(1, 100, { generation: '', to: 1, records: 1, bytes: 400 })
 
@@ -16,8 +16,8 @@ function check(disk: Partial<RewindDisk>): void {
 describe('the space for a rewind', () => {
   it("is what it adds to the node's own shards, and its entries up to the journal's budget", () => {
     for (const [shards, neededBytes] of [
-      [[0, 2], 150n],
-      [[0, 1], 1_300n],
+      [[0, 2], 104n],
+      [[0, 1], 1_254n],
     ] as const) {
       check({ shards: [...shards], spareBytes: neededBytes })
       assert.throws(() => check({ shards: [...shards], spareBytes: neededBytes - 1n }), {
@@ -25,6 +25,12 @@ describe('the space for a rewind', () => {
         message: /nothing was changed.*node n2 has .* to spare, and needs about/,
       })
     }
+  })
+
+  it('is little more than the size of large values', () => {
+    const large = new RewindSpace()
+    large.measure(1, 1).onPartition(0, 0, { generation: '', to: 10, records: 10, bytes: 10_000_000 })
+    assert.ok(large.addedBytes > 10_000_000 && large.addedBytes < 11_000_000, String(large.addedBytes))
   })
 
   it('is missing on a nearly full disk, unless the node has no replica', () => {
