@@ -16,13 +16,15 @@ export interface RequestService {
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null
 }
 
+const heldStreams = new WeakSet<Stream>()
+
 /**
  * Applies the request budget to a stream's flow control. Of its incomplete request of `expectedBytes`, `heldBytes` have
  * arrived.
  */
 export function creditOf(
   stream: Stream,
-  { source }: CallMemory,
+  { source, clientHold }: CallMemory,
   isNarrow: boolean,
   heldBytes: number,
   expectedBytes: number,
@@ -32,6 +34,13 @@ export function creditOf(
   if (isBetweenRequests && isNarrow) {
     source.endRequest()
     return 'narrow'
+  }
+  // While clients are held, an upload waits with its sender, because no budget bounds the requests that are complete.
+  if (clientHold !== null && !isBetweenRequests && !source.isSmall(expectedBytes)) {
+    source.endRequest()
+    if (!heldStreams.has(stream)) clientHold.wait(() => heldStreams.delete(stream) && stream.returnCredit())
+    heldStreams.add(stream)
+    return 'none'
   }
   source.onReady = () => {
     stream.returnCredit()

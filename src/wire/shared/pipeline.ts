@@ -8,7 +8,7 @@
  * these queues also counts toward the hard limit of the connection (connections.ts).
  *
  * A request that has arrived runs even if its client has gone by then (base/net/departure.ts). Only this node drops requests: when it
- * closes the connection, or has been paused (`abandoned`).
+ * closes the connection, or has kept the client waiting until it gave up (`abandoned`).
  */
 
 import type { Clock } from '../../base/lib/clock.ts'
@@ -48,6 +48,8 @@ const chunkOverheadBytes = 128
 const parsedBytesMax = 16 * 1024
 /** Starting a smaller request cannot stall the node. */
 const largeRequestBytes = 64 * 1024
+/** A held client that ends its input sooner than this after its last request has only finished sending. A later one has timed out. */
+const givenUpMs = 1_000
 const noBytes = Buffer.alloc(0)
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
@@ -177,8 +179,11 @@ export class Pipeline<Request> implements Session {
   private isAdvancing = false
   /** Set while the rest of the input waits for a later turn. */
   private isDeferred = false
-  /** Set while the node wakes from a pause. The socket is read to see whether the client is still there. */
+  /** Set while the node wakes from a pause or holds its clients. The socket is read to see whether the client is still there. */
   private isHeld = false
+  /** While `isHeld`: when that began or input last arrived, and how long after that the input ended. */
+  private quietSinceMs = 0
+  private quietMs = 0
   private isFlushDue = false
   /** Set while the rest of a shared message waits for the socket. */
   private isSharedDue = false
@@ -215,6 +220,7 @@ export class Pipeline<Request> implements Session {
       // The end can be the first event after a pause, while requests from before the pause wait for their turn.
       this.holdIfWaking()
       this.inputState = 'ended'
+      if (this.isHeld) this.quietMs = clock.now() - this.quietSinceMs
       this.interrupt()
       this.advance()
     })
@@ -426,6 +432,7 @@ export class Pipeline<Request> implements Session {
     // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
     if (this.state !== 'open' || this.isDraining) return
     this.reads++
+    if (this.isHeld) this.quietSinceMs = this.clock.now()
     this.flow.noteInput()
     this.input.push(chunk)
     this.memory.add(chunk.length + chunkOverheadBytes)
@@ -499,14 +506,19 @@ export class Pipeline<Request> implements Session {
 
   private holdIfWaking(): void {
     const { pauses } = this.connection
-    if (this.hasInput && !this.isHeld && pauses?.isWaking === true) pauses.hold(this.suspend())
+    if (this.hasInput && !this.isHeld && pauses?.isWaking === true) pauses.hold(this.suspend(0))
   }
 
-  private waitsForHold(request: Request): boolean {
+  /** `request` is null for an upload, which must wait in the socket, because no budget bounds the requests that are complete. */
+  private waitsForHold(request: Request | null): boolean {
     const { clientHold } = this.connection
-    if (clientHold === null || this.protocol.passesHold?.(request) === true) return false
+    if (clientHold === null || (request !== null && this.protocol.passesHold?.(request) === true))
+      return false
     const { socket } = this.connection
-    const resume = this.suspend()
+    // The holder's own uploads need the reservation, and this client must not be closed as a slow or silent one.
+    this.source.endRequest()
+    this.connection.spoke()
+    const resume = this.suspend(givenUpMs)
     const cancel = clientHold.wait(() => {
       socket.off('close', cancel)
       resume()
@@ -515,13 +527,15 @@ export class Pipeline<Request> implements Session {
     return true
   }
 
-  /** No request starts until the returned function is called. */
-  private suspend(): () => void {
+  /** No request starts until the returned function is called. A client that ends its input after `patienceMs` has given up. */
+  private suspend(patienceMs: number): () => void {
     const wasOpen = this.inputState === 'open'
     this.isHeld = true
+    this.quietSinceMs = this.clock.now()
     return () => {
       this.isHeld = false
-      if (wasOpen && this.inputState === 'ended' && this.state === 'open') this.protocol.abandoned?.()
+      const hasGivenUp = wasOpen && this.inputState === 'ended' && this.quietMs >= patienceMs
+      if (hasGivenUp && this.state === 'open') this.protocol.abandoned?.()
       this.advance()
     }
   }
@@ -559,6 +573,7 @@ export class Pipeline<Request> implements Session {
     const { source, incompleteBytes } = this
     // Few enough small requests are running. This is the common case, and it touches nothing that connections share.
     if (source.isSmall(incompleteBytes + length)) return true
+    if (this.waitsForHold(null)) return false
     if (source.mayRead(incompleteBytes, length)) return true
     // The deadline for the first request must not close a client that this node holds back.
     this.connection.spoke()
@@ -779,7 +794,7 @@ export class Pipeline<Request> implements Session {
     if (this.state === 'closed') return
     const { socket } = this.connection
     const isBuffering =
-      (this.isStalled && !this.source.isWaiting) ||
+      (this.isStalled && !this.source.isWaiting && !this.isHeld) ||
       ((this.isBlocked || this.isHeld) && !this.connection.isCrowded)
     if (this.input.length === 0 || isBuffering) {
       if (socket.isPaused()) socket.resume()
