@@ -54,6 +54,7 @@ export class CoordinatingNode extends ScriptedNode {
       shardCount: () => shardCount,
       nodeId: 'coordinator',
       candidates: () => [],
+      peers: { onRefused: () => {} },
       metadata: () => ({ level: this.level, nodes: [] }),
       timeoutMsMax: 5_000,
     }

@@ -6,6 +6,7 @@ const lines = (text: string) => text.trim().split(/\s*[\n|]\s*/)
 
 export const largeCalls = lines(`
   DEL … :filler# | UNLINK … :filler# | EXISTS … :filler# | TOUCH … :filler# | MGET … :filler# | MSET … :filler# a
+  KEY.MARK … :filler#
   MSETNX … :new# a | SORT :list ALPHA STORE :none | SORT_RO :list ALPHA | RANDOMKEY 1
   BITFIELD :text … SET u8 # 1 | BITFIELD_RO :text … GET u8 # | BITOP OR :none … :filler#
   PFADD :visitors … n# | PFCOUNT … :new# | PFMERGE :none … :new#
