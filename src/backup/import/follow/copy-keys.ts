@@ -3,7 +3,9 @@
 import { slotCount } from '../../../base/api/slot.ts'
 import { RemoteError } from '../../../base/errors.ts'
 import { emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import type { Client } from '../../../client/client.ts'
+import { keysPerMark } from '../../../core/commands/keys/marks.ts'
 import { CallWindow } from '../../restore/call-window.ts'
 import {
   type Existing,
@@ -92,7 +94,8 @@ export async function copyKeys(
     )
   }
   const takeOver = async (parts: readonly KeyPart[]) => {
-    if (overwrites && parts.length > 0) await client.run('KEY.MARK', ...parts.map(({ key }) => key))
+    for (const some of partsOf(overwrites ? parts : [], keysPerMark))
+      await client.run('KEY.MARK', ...some.map(({ key }) => key))
   }
   const kept: Buffer[] = []
   const load: KeyTarget['load'] = async keys => {

@@ -2,7 +2,7 @@
  * The commands with which `import` avoids overwriting what a client has written. It marks the keys that it copies, every write
  * removes a key's mark, and it replaces or deletes only marked keys (`marked` in keyspace/types/whole-value.ts).
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -10,12 +10,18 @@ import { write } from '../command.ts'
 import { readOnly } from '../rights.ts'
 import { done } from '../shared/replies.ts'
 
+/** Every replica marks the keys of a call without a pause. */
+export const keysPerMark = 1_000
+
 export const mark = write({
   name: 'KEY.MARK',
-  summary: 'Marks each key as a copy until it is next written; used by imports',
+  summary: 'Marks each of up to 1,000 keys as a copy until it is next written; used by imports',
   usage: 'key [key …]',
   keys: 'all',
   since: featureLevels.markedCopies,
+  check({ length }) {
+    if (length > keysPerMark) throw invalid(`number of keys ${length}`, `at most ${keysPerMark}`)
+  },
   gather: () => done,
   run(keyspace, keys) {
     for (const key of keys) if (keyspace.has(key)) keyspace.keys.mark(toLatin1(key))

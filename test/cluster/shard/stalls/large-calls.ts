@@ -6,7 +6,6 @@ const lines = (text: string) => text.trim().split(/\s*[\n|]\s*/)
 
 export const largeCalls = lines(`
   DEL … :filler# | UNLINK … :filler# | EXISTS … :filler# | TOUCH … :filler# | MGET … :filler# | MSET … :filler# a
-  KEY.MARK … :filler#
   MSETNX … :new# a | SORT :list ALPHA STORE :none | SORT_RO :list ALPHA | RANDOMKEY 1
   BITFIELD :text … SET u8 # 1 | BITFIELD_RO :text … GET u8 # | BITOP OR :none … :filler#
   PFADD :visitors … n# | PFCOUNT … :new# | PFMERGE :none … :new#
@@ -47,6 +46,7 @@ export const largeCalls = lines(`
 
 /** The commands that take a list or a count and need no case, and why. */
 export const exempt: readonly (readonly [names: RegExp, reason: string])[] = [
+  [/^KEY\.MARK$/, 'It takes at most 1,000 keys.'],
   [/^SCAN$/, 'A page visits at most 10,000 keys, and its cursor leads to the other shards.'],
   [
     /^(XGROUP|XSETID|MEMORY|OBJECT)$/,
