@@ -81,7 +81,7 @@ class PipelineRules {
       void this.connect(coordinators[i % coordinators.length]!, i, i % 4 < 2 ? all : others)
     await world.run(world.nowMs + 60 + 40 * this.random.next())
     const commits = machines.reduce((sum, { node }) => sum + node!.stats().transactions_committed!, 0)
-    if (2 * commits > this.pipelines) return `${this.pipelines} pipelines took ${commits} commits`
+    if (commits > 0.75 * this.pipelines) return `${this.pipelines} pipelines took ${commits} commits`
     this.fail(all)
     await world.run(world.nowMs + (fault === 'none' ? 150 : 800), () => this.wrong !== null)
     this.isOver = true
