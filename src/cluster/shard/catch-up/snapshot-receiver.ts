@@ -45,7 +45,7 @@ export interface Offer {
 }
 
 interface Incoming {
-  readonly group: number
+  readonly replica: Replica
   readonly staged: StagedSnapshot
   readonly message: Message
   /** The disk space that it takes until it is installed. */
@@ -79,7 +79,7 @@ export class SnapshotReceiver {
   }
 
   get isHurried(): boolean {
-    return [...this.incoming.values()].some(({ group }) => this.options.isHurried(group))
+    return [...this.incoming.values()].some(({ replica }) => this.options.isHurried(replica.group))
   }
 
   /** The number of snapshots that wait for each stage. */
@@ -118,6 +118,8 @@ export class SnapshotReceiver {
       if (message.term <= running.message.term) return
       this.cancel(replica, running)
     }
+    // A replica that has halted never installs its snapshot, and is removed only when its successor has got one.
+    for (const each of this.incoming.values()) if (each.replica.halted !== null) this.forget(each.replica)
     if (this.incoming.size >= incomingMax || snapshot.meta.index <= replica.appliedIndex) {
       // At the download limit, the sender will offer again. For a stale snapshot, Raft responds with its position.
       if (snapshot.meta.index <= replica.appliedIndex) replica.step(message)
@@ -134,7 +136,7 @@ export class SnapshotReceiver {
     const staged = this.stage(replica, manifest)
     if (staged === null) return
     const incoming: Incoming = {
-      group: replica.group,
+      replica,
       staged,
       message,
       spaceBytes,
