@@ -22,6 +22,7 @@ class Bench {
     group: 0,
     appliedIndex: 1,
     isFresh: true,
+    halted: null,
     raft: this.raft,
     step: ({ snapshot }: Message) => {
       this.raft.pendingSnapshotIndex = snapshot!.meta.index
@@ -114,6 +115,16 @@ describe('an incoming snapshot', () => {
     await settled()
     await bench.install(10)
     bench.offer(1, 20, { 'rows.0': 100 }, other)
+    assert.deepEqual(bench.staged, [10, 20])
+  })
+
+  it('does not wait for that of a replica which has halted', () => {
+    const bench = new Bench()
+    const successor = { ...bench.replica, id: 9 } as Replica
+    bench.freeBytes = 400
+    bench.offer(1, 10, { 'rows.0': 100 })
+    Object.assign(bench.replica, { halted: 'it is quarantined' })
+    bench.offer(1, 20, { 'rows.0': 100 }, successor)
     assert.deepEqual(bench.staged, [10, 20])
   })
 
