@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -123,6 +123,25 @@ describe('a backup of a cluster with transactions across shards', () => {
       await run(cluster, ['verify'])
     })
   })
+
+  for (const format of ['physical', 'jsonl'])
+    it(`reuses the unchanged shards of a ${format} backup, across any number of barriers`, async () => {
+      const inodesAfter = async (number: number, ...flags: string[]) => {
+        const since = number === 0 ? [] : ['--since', join(baseDir, `${format}-${number - 1}`)]
+        const directory = join(baseDir, `${format}-${number}`)
+        await backUp(`${format}-${number}`, '--format', format, ...since, ...flags)
+        const { shards } = await manifestIn(directory)
+        return await Promise.all(shards.map(async ({ file }) => (await stat(join(directory, file))).ino))
+      }
+      await quiesce()
+      let earlier = await inodesAfter(0)
+      for (const [i, flags] of [['--barrier'], ['--barrier'], []].entries()) {
+        await client.set('changed', i)
+        const inodes = await inodesAfter(i + 1, ...flags)
+        assert.equal(inodes.filter(each => !earlier.includes(each)).length, 1)
+        earlier = inodes
+      }
+    })
 
   it('gives an export only whole transactions under load', async () => {
     const min = acknowledged

@@ -162,8 +162,7 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   const names = [...objects.map(({ name }) => name), ...folders]
   const { started, shards, start_revisions: resumed } = await start(source, run, names, restored)
   // Equal rows do not mean an equal position in the log, which an archive needs.
-  const mayReuse =
-    !run.hasBarrier && run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
+  const mayReuse = run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
   const barrier = run.hasBarrier ? await barrierOf(source, run.signal) : null
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
@@ -421,7 +420,8 @@ async function backUpShard(
     if (readHold(rows).isHeld) throw new RoundhouseError('RESTORING', {})
     if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
-  const entryOf = (rows: RowStore) => ({ shard, index: copy.index, ...positionOf(rows) })
+  const current_at = { index: copy.index, term: copy.term }
+  const entryOf = (rows: RowStore) => ({ shard, index: copy.index, current_at, ...positionOf(rows) })
   const read: ReadCopy = async (...range) => {
     const bytes = await source.read(...range)
     tally.advance(bytes.length)
@@ -430,10 +430,14 @@ async function backUpShard(
   try {
     const old = earlier?.shards.get(shard)
     const rows_digest = rowsDigestOf(copy.parts)
-    const isUnchanged = rows_digest === (old?.snapshot ? rowsDigestOf(old.snapshot.parts) : old?.rows_digest)
+    // The entry of a barrier changes no data, but it advances the clock and so changes the digest.
+    const isUnchanged =
+      rows_digest === (old?.snapshot ? rowsDigestOf(old.snapshot.parts) : old?.rows_digest) ||
+      (old?.current_at?.term === copy.term &&
+        old.current_at.index === copy.index - (barrier === null ? 0 : 1))
     if (mayReuse && isUnchanged && (await reuse(earlier!.storage, old!, run))) {
       tally.skip(old!)
-      return old!
+      return { ...old!, current_at }
     }
     tally.start(copy.parts)
     await pace(0)
