@@ -20,7 +20,7 @@ const clusterNote = 'Reported only by the leader of the meta shard.'
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', create: commandsTable },
-  { name: 'missing', page: 'docs/guides/redis.md', create: missingTable },
+  { name: 'missing', page: 'docs/reference/redis.md', create: missingTable },
   { name: 'methods', page: 'docs/guides/typescript.md', create: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', create: metricsTable },
   { name: 'errors', page: 'docs/reference/errors.md', create: errorsTable },

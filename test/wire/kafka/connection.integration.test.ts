@@ -72,9 +72,9 @@ describe('a Kafka connection', () => {
     assert.deepEqual(node.service.streams.list(), [])
   })
 
-  it('advertises the versions that the guide lists', async t => {
-    const guide = readFileSync(join(import.meta.dirname, '../../../docs/guides/kafka.md'), 'utf8')
-    const listed = [...guide.matchAll(/\| (\w+) \| (\d+–\d+)/g)].map(([, name, range]) => `${name} ${range}`)
+  it('advertises the versions that the reference lists', async t => {
+    const page = readFileSync(join(import.meta.dirname, '../../../docs/reference/kafka.md'), 'utf8')
+    const listed = [...page.matchAll(/\| (\w+) \| (\d+–\d+)/g)].map(([, name, range]) => `${name} ${range}`)
     const { apiKeys } = await (await (await start(t)).connect()).call(apiVersionsSchema, {})
     const advertised = apiKeys.map(
       each => `${apis.get(each.apiKey)!.schema.name} ${each.minVersion}–${each.maxVersion}`,

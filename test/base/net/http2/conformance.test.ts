@@ -254,7 +254,7 @@ const endConnection: readonly Row[] = [
   ['hpack/6.3/1', 'a table larger than we allow', frame(headers, whole, 1, [0x3f, 0xe2, 0x1f]), 'goaway 9'],
 ]
 
-/** Cases in which h2spec expects the different response of RFC 7540. docs/guides/grpc.md has the reasons. */
+/** Cases in which h2spec expects the different response of RFC 7540. docs/reference/protocols.md has the reasons. */
 const respondedOtherwise: readonly Row[] = [
   ['5.1/11', 'data of a call that is over ends no connection', get(1), '1 end', someData, 'reset 1 5'],
   [

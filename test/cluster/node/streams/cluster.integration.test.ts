@@ -236,7 +236,7 @@ describe('streams on a cluster', () => {
       type: 300,
       headers: [{ name: 'h', value: Buffer.from('v') }],
     }
-    // The layout is the one in docs/guides/grpc.md.
+    // The layout is the one in docs/reference/protocols.md.
     const crc = crc32(Buffer.from('\xac\x02\x01\x01k\x01\x01h\x01vvalue', 'latin1'))
     for (const client of clients) await client.produce({ stream: 'sums', record })
     await clients[0]!.produce({ stream: 'sums', record: { ...record, crc } })

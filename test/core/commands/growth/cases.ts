@@ -82,7 +82,7 @@ export const linear = lines(`
   ZUNION 2 :zset :few | ZUNIONSTORE :none 2 :zset :few | XGROUP DELCONSUMER :stream g c | XGROUP DESTROY :stream g
 `)
 
-/** Bounded in one shard, and linear across shards. The elements must move to the other shard ("Costs" in docs/guides/redis.md). */
+/** Bounded in one shard, and linear across shards. The elements must move to the other shard ("Costs" in docs/reference/redis.md). */
 export const linearAcrossShards = lines(`
   RENAME :set :none | RENAME :text :none | RENAMENX :zset :none
 `)

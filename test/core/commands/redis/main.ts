@@ -46,7 +46,7 @@ const needsRedis8 = (call: readonly string[]) =>
   call.some(word => /^ENTRIES(READ|ADDED)$/.test(word)) ||
   (call.includes('FIELDS') && /^(NX|XX|GT|LT)$/.test(call.at(-1)!))
 
-/** Scripts that use what docs/guides/scripts.md lists as different, or an integer of over 8 bytes, which C leaves undefined. */
+/** Scripts that use what docs/reference/redis.md lists as different, or an integer of over 8 bytes, which C leaves undefined. */
 const differsOnPurpose = (call: readonly string[]) =>
   /'blpop'|return os |redis\.log\(9/.test(call[1] ?? '') ||
   (/struct/.test(call[1] ?? '') && /[iI](9|\d\d)/.test(call[3] ?? ''))

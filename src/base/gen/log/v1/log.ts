@@ -80,7 +80,7 @@ export interface Record {
    */
   timestampMs: bigint;
   /**
-   * CRC-32 of the record's content, as specified in docs/guides/grpc.md. It is computed when the record is produced and
+   * CRC-32 of the record's content, as specified in docs/reference/protocols.md. It is computed when the record is produced and
    * never changes. If a producer sets it, the server verifies it.
    */
   crc?:
