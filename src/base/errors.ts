@@ -465,6 +465,8 @@ const definitions = {
     f => `TRYAGAIN another backup is still reading the shards of its barrier on ${f.node}`,
   ),
   NO_SUCH_TRANSFER: define<{ id: string }>('precondition', f => `no such transfer: ${f.id}`),
+  /** The call was routed under another shard count than the shard has, or cannot start while the count changes. */
+  DOUBLING: define<Record<string, never>>('unavailable', () => 'TRYAGAIN the shard count is changing'),
   HOP_LIMIT: define<{ shard: number }>(
     'unavailable',
     f => `NOT_LEADER a forwarded request reached a node that does not lead shard ${f.shard}`,

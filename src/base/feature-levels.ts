@@ -190,4 +190,6 @@ export const featureLevels = {
   withdrawals: 15,
   /** The calls of a script may have a redundant option where Redis allows that. */
   repeatedOptions: 15,
+  /** META.SHARD_COUNT, META.DOUBLING.* and the entries that close and split a shard. */
+  doubling: 15,
 } as const

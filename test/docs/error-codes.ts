@@ -23,6 +23,7 @@ const descriptions: Record<ErrorCode, string> = {
   DEADLINE: 'The deadline passed before the call completed.',
   DENIED: 'The caller does not have the required permission.',
   DISK_FULL: 'The disks of a quorum of the shard are nearly full.',
+  DOUBLING: 'The call met a doubling of the shards, and was not applied. Try again.',
   DUPLICATE_NODE: 'Another process is running with a copy of the same data directory.',
   EMPTY_KEY: 'The key is empty.',
   EVICTING: 'A restore or import writes to a database that evicts keys.',

@@ -301,6 +301,7 @@ function contextOf(parts: BaseParts, host: Host, later: Later): NodeContext {
     writeMebibytes: () => nodes.writeMebibytes,
     metadata: () => later().controller.metadata,
     shardCount: () => later().controller.metadata?.settings.shardCount ?? null,
+    doublings: () => later().controller.metadata?.doublings ?? 0,
     meta: (command, request) => metaRequests.execute(command, request),
     decide: (session, plan) => metaRequests.decide(session, plan),
     candidates: shard => later().view.candidates(shard),

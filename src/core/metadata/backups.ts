@@ -4,6 +4,7 @@ import { RoundhouseError } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import { recordBackupTarget } from './backup-target.ts'
+import { rejectWhileSwitching } from './doubling.ts'
 import { appendEvent } from './event-log/append.ts'
 import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
@@ -68,6 +69,7 @@ const restore = defineGuarded<RestoreRequest>(
       storeCluster(keyspace, { ...cluster, restore: { ...before, note, rewind } })
       return json({})
     }
+    if (note !== null) rejectWhileSwitching(cluster)
     const fence = loadFences(keyspace).fences.find(({ stream }) => replacedStreams.includes(stream))
     if (fence !== undefined)
       throw new RoundhouseError('STREAM_IN_USE', { stream: fence.stream, fence: fence.name })

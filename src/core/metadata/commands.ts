@@ -9,12 +9,14 @@ import type { Member } from '../raft/member.ts'
 import { archiveCommands } from './archives.ts'
 import { backupCommands } from './backups.ts'
 import { changeDatabase } from './databases.ts'
+import { doublingCommands } from './doubling.ts'
 import { appendEvent, reportEvents } from './event-log/append.ts'
 import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
 import { defineGuarded } from './late-requests.ts'
 import {
+  type ChildIds,
   type ClusterMetadata,
   type ClusterRow,
   type ClusterSettings,
@@ -35,6 +37,7 @@ import {
 import { dropPinsOf, placementCommands } from './placement.ts'
 import { newProducerId } from './producer-ids.ts'
 import {
+  childrenKey,
   clusterKey,
   define,
   fencesKey,
@@ -79,6 +82,8 @@ export interface BootstrapRequest {
   readonly firstReplica: number
   /** Holds off clients from the start. It needs a node of feature level 7. */
   readonly awaitsRestore?: boolean
+  /** The cluster doubles its shards by itself, if its first node has feature level 15. */
+  readonly isShardCountAuto?: boolean
 }
 
 export interface JoinRequest {
@@ -171,6 +176,7 @@ const bootstrapShape: Shape<BootstrapRequest> = {
   settings,
   firstReplica: id,
   awaitsRestore: optional(flag),
+  isShardCountAuto: optional(flag),
   node: fits<BootstrapRequest['node']>({ ...joiner, metaReplica: id, lostStoreId: optional(text) }),
 }
 
@@ -221,6 +227,8 @@ const bootstrap = define<BootstrapRequest>('META.FOUND', bootstrapShape, (keyspa
     ...(request.awaitsRestore === true && levelOfNode(node) >= featureLevels.awaitedRestores
       ? { restore: { note: '', holdsClients: true, isAwaited: true } }
       : {}),
+    ...(request.isShardCountAuto === true &&
+      levelOfNode(node) >= featureLevels.doubling && { isShardCountAuto: true }),
   })
   return json({})
 })
@@ -327,6 +335,8 @@ const open = define<OpenRequest>(
     const record = loadShard(keyspace, request.group)
     if (record === undefined || (record.operation?.id ?? 0) !== request.replaces)
       return json({ operation: null })
+    // The children of a doubling get the members that their parent had at the start of the hold.
+    if (cluster.doubling?.phase === 'holding') return json({ operation: null })
     const nodes = new Set(
       loadNodes(keyspace)
         .filter(node => node.state !== 'left')
@@ -547,6 +557,7 @@ export const metaCommands: CommandTable = new Map(
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read, settle],
     ...placementCommands,
     ...sizeCommands,
+    ...doublingCommands,
     ...stagingCommands,
     ...archiveCommands,
     changeDatabase,
@@ -577,6 +588,7 @@ export class MetadataReader {
     const sizesRow = get(sizesKey)
     const loadsRow = get(loadsKey)
     const targetRow = get(targetKey)
+    const childrenRow = get(childrenKey)
     const level = cluster.level ?? 1
     this.last = {
       ...cluster,
@@ -591,6 +603,7 @@ export class MetadataReader {
       ...(sizesRow && { sizes: this.cached<SizesRecord>('sizes', sizesRow) }),
       ...(loadsRow && { loads: this.cached<PlacementLoads>('loads', loadsRow) }),
       ...(targetRow && { target: this.cached<TargetRecord>('target', targetRow) }),
+      ...(childrenRow && { children: this.cached<ChildIds>('children', childrenRow) }),
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last

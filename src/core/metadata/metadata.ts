@@ -27,17 +27,23 @@ const settingNames: Readonly<Record<keyof ClusterSettings, string>> = {
 
 /**
  * Describes every explicit setting of a node that conflicts with the cluster's. Returns null if there is none. Once an operator
- * has changed the replication factor, a node's own value does not conflict: it must still restart with the settings that it had.
+ * has changed the replication factor, or the shards have doubled, a node's own value does not conflict:
+ * it must still restart with the settings that it had.
  */
 export function differencesOf(
   expected: Partial<ClusterSettings>,
-  { settings: actual, hasFactorChanged }: Pick<ClusterMetadata, 'settings' | 'hasFactorChanged'>,
+  {
+    settings: actual,
+    hasFactorChanged,
+    doublings,
+  }: Pick<ClusterRow, 'settings' | 'hasFactorChanged' | 'doublings'>,
 ): string | null {
   const found: string[] = []
   for (const [name, text] of Object.entries(settingNames) as [keyof ClusterSettings, string][]) {
     const value = expected[name]
     if (value === undefined || value === actual[name]) continue
     if (name === 'replicationFactor' && hasFactorChanged) continue
+    if (name === 'shardCount' && doublings !== undefined) continue
     const hint = name === 'replicationFactor' ? ' ("roundhouse replication-factor" changes it)' : ''
     found.push(`${text} is ${value} here and ${actual[name]} in the cluster${hint}`)
   }
@@ -124,6 +130,13 @@ export interface ClusterRow {
   readonly settings: ClusterSettings
   /** Present once an operator has changed the replication factor. */
   readonly hasFactorChanged?: true
+  /** How often the shards have doubled. Absent: 0. */
+  readonly doublings?: number
+  /** Present if the cluster doubles its shards by itself. */
+  readonly isShardCountAuto?: true
+  readonly doubling?: DoublingRecord
+  /** The number of the latest hold of a doubling, which is the time of its start by the log clock of the meta shard. */
+  readonly lastHold?: number
   /** Increases with every change. */
   readonly epoch: number
   readonly isPaused: boolean
@@ -159,6 +172,8 @@ export interface ClusterMetadata extends Omit<ClusterRow, 'rewinds'> {
   /** The last uneven load that called for moves (node/control/next-loads.ts). */
   readonly loads?: PlacementLoads
   readonly target?: TargetRecord
+  /** Present during a doubling. */
+  readonly children?: ChildIds
   /** The cluster's feature level (feature-level.ts). It is at least `levelMin`, and never falls. */
   readonly level: number
   /** Present while the meta shard still records a level below `levelMin`. */
@@ -175,6 +190,24 @@ export interface ClusterMetadata extends Omit<ClusterRow, 'rewinds'> {
   /** Absent if no fence was ever created. */
   readonly fences?: FenceCatalog
 }
+
+/** The doubling in progress (doubling.ts). */
+export interface DoublingRecord {
+  /** Further doublings follow until the cluster has this many shards. */
+  readonly targetCount: number
+  readonly cause: string
+  /** By the log clock of the meta shard. */
+  readonly startedMs: number
+  /** While it is `splitting`, the settings already have the new count. */
+  readonly phase: 'preparing' | 'holding' | 'splitting'
+  /** The share of the rows that the replicas have copied. */
+  readonly percent: number
+  /** Why it makes no progress, if it makes none. It continues the words "it waits for". */
+  readonly waitsFor?: string | undefined
+}
+
+/** The ID of each replica's first child, by the replica's ID. The second child has the next ID. */
+export type ChildIds = Readonly<Record<number, number>>
 
 /** An operator's choice of a node for a replica or the leader of a shard (placement.ts). */
 export interface PinRecord {

@@ -7,6 +7,7 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { rejectWhileSwitching } from './doubling.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { RewindRecord } from './metadata.ts'
 import { isNote, removeRestore } from './restore-record.ts'
@@ -39,6 +40,7 @@ const start = define<StartRewind>(
     const cluster = loadCluster(keyspace)
     const earlier = cluster.restore?.rewind
     if (earlier !== undefined && cluster.restore!.id === restoreId) return json(earlier)
+    rejectWhileSwitching(cluster)
     const isChanging = earlier?.phase === 'changing'
     // Canceling the rewind would expose what that restore has left.
     if (cluster.restore !== undefined && earlier === undefined)

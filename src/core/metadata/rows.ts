@@ -8,7 +8,7 @@ import type { ClusterRow, NodeRecord } from './metadata.ts'
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `loads`, `target`, `producer`,
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `loads`, `target`, `children`, `producer`,
  * `shard:<group>`, and those of stream-catalog.ts and late-requests.ts.
  */
 
@@ -19,6 +19,7 @@ export const pinsKey = fromUtf8('pins')
 export const sizesKey = fromUtf8('sizes')
 export const loadsKey = fromUtf8('loads')
 export const targetKey = fromUtf8('target')
+export const childrenKey = fromUtf8('children')
 export const shardKey = (group: number) => fromUtf8(`shard:${group}`)
 
 export function load<Row>(keyspace: Keyspace, key: Bytes): Row | undefined {

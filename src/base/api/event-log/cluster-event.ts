@@ -28,6 +28,8 @@ export const clusterEventKinds = {
   disk_ok: { topic: 'health', severity: 'info' },
   move: { topic: 'moves', severity: 'info' },
   move_canceled: { topic: 'moves', severity: 'warning' },
+  doubling: { topic: 'moves', severity: 'info' },
+  doubling_canceled: { topic: 'moves', severity: 'warning' },
   snapshot: { topic: 'snapshots', severity: 'info' },
   snapshot_failed: { topic: 'snapshots', severity: 'warning' },
   writes_slowed: { topic: 'snapshots', severity: 'warning' },

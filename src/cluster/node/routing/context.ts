@@ -20,6 +20,8 @@ export interface ShardContext {
   readonly commands: CommandTable
   /** Null until this node has the cluster metadata. */
   readonly shardCount: () => number | null
+  /** How often the shards have doubled. A shard's number is valid only under the value at which it was computed. */
+  readonly doublings: () => number
   /** The other nodes with a replica of the shard, most likely leader first. */
   readonly candidates: (shard: number) => readonly string[]
   readonly addressOf: (node: string) => string | null

@@ -152,6 +152,7 @@ class Bench {
       commands: new Map([...commands, [younger.name, younger]]),
       metadata: () => ({ level: this.level, nodes: this.nodes }),
       shardCount: () => this.shardCount,
+      doublings: () => 0,
       candidates: () => this.candidates,
       leaderTerm: () => this.leaderTerm,
       hasQuorum: () => this.hasQuorum,
