@@ -27,6 +27,7 @@ import { PackedItems } from './packed-items.ts'
  *  'c' keys | sessions | groups    count(8)
  *  'c' pieces                      the number of 'i' rows (8)
  *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
+ *  'c' closed | children           the steps of a doubling, see doubling/steps.ts
  *  'c' databases                   see database-rows.ts
  *  'c' limit | evicted             the revision of that limit, and the keys evicted so far (8)
  *  'c' fences                      version of the fences, see geo/fences.ts
@@ -148,6 +149,8 @@ export const systemRows = {
   image: prefixes.clock + 'image',
   openImage: prefixes.clock + 'open',
   hold: prefixes.clock + 'hold',
+  closed: prefixes.clock + 'closed',
+  children: prefixes.clock + 'children',
   chunks: prefixes.clock + 'pieces',
   split: prefixes.clock + 'split',
   fences: prefixes.clock + 'fences',
