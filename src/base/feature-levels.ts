@@ -5,7 +5,7 @@
  *
  * There are four ways to depend on a level:
  * - A new command sets `since`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
- * - A new option of an existing command sets `sinceOf`, with the same effect.
+ * - A new option of an existing command makes `since` a function of the arguments, with the same effect.
  * - A change in how an existing command is applied tests `keyspace.level`. That is the level recorded in the entry, so
  *   all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
  *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.

@@ -59,7 +59,9 @@ function entries(): Entry[] {
   const ofProtocol = ownCommands.map((command): Entry => {
     const { name, group, summary } = command.info
     return {
-      family: ownFamilies[name === 'function' ? 'server' : group] ?? familyOf({ name, redis: { group } }),
+      family:
+        ownFamilies[name === 'function' ? 'server' : group] ??
+        familyOf({ dataKind: 'key', redis: { group } }),
       form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
       summary: ownLikeRedis.has(group) ? null : summary,
       protocols: 'redis',

@@ -235,6 +235,17 @@ ${callable
   .map(({ name }) => `  '${name}',`)
   .join('\n')}
 ])
+
+/**
+ * The reads that a node may run for as long as its \`--script-timeout\`. No session recognizes a retry, so each would run
+ * again from the start, and hold its shard's writes meanwhile. The client therefore waits while the node responds to PING.
+ */
+export const longReads: ReadonlySet<string> = new Set([
+${callable
+  .filter(({ access, work, keys }) => access === 'read' && (work === 'unbounded' || keys === 'script'))
+  .map(({ name }) => `  '${name}',`)
+  .join('\n')}
+])
 `,
     'src/client/commands/generated/options.ts': `${header}
 import type { Duration, Input } from '../../core/input.ts'

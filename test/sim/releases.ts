@@ -11,6 +11,7 @@ import type { Bytes } from '../../src/base/lib/bytes.ts'
 import type { Random } from '../../src/base/lib/prng.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
 import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
+import { given } from '../../src/core/commands/command.ts'
 import { isImageEntry } from '../../src/core/commands/machine/envelope.ts'
 import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
 import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
@@ -19,7 +20,7 @@ import { incr } from '../../src/core/commands/strings/strings.ts'
 /** It stands for the release from which a rolling upgrade starts: it lacks the newer commands, and holds the level down. */
 export const previousRelease: Release = {
   level: levelMin,
-  commands: new Map([...thisRelease.commands].filter(([, { since = 1 }]) => since <= levelMin)),
+  commands: new Map([...thisRelease.commands].filter(([, { since }]) => (given(since, []) ?? 1) <= levelMin)),
 }
 
 /** A counter like INCR that needs the next feature level. */

@@ -1,5 +1,15 @@
-/** What both a node and the client know about a command: where its keys are, and the type of its result. */
+/** What both a node and the client know about a command: what it works on, where its keys are, and the type of its result. */
 import { splitRead } from './redis-streams/read-arguments.ts'
+
+/** What a command works on. Geo objects, partitioned streams and consumer groups belong to no database, and have no revision. */
+export type DataKind = 'key' | 'geo' | 'stream' | 'group'
+
+/** A node has this as `Command.dataKind`. `name` is in uppercase. */
+export function dataKindOf(name: string): DataKind {
+  if (name.startsWith('GEO.')) return 'geo'
+  if (name.startsWith('STREAM.')) return 'stream'
+  return name.startsWith('GROUP.') ? 'group' : 'key'
+}
 
 /** Which arguments of a command are keys. That decides where the command runs. */
 export type KeyPositions =

@@ -21,11 +21,6 @@ export function shardOfDatabase(database: number, shardCount: number): number {
   return database % shardCount
 }
 
-/** True for the commands on geo objects, partitioned streams and consumer groups, which belong to no database. */
-export function isOutsideDatabases(command: string): boolean {
-  return /^(?:GEO|GROUP|STREAM)\./.test(command)
-}
-
 export const evictionPolicies = ['noeviction', 'allkeys-lru', 'volatile-lru'] as const
 export type EvictionPolicy = (typeof evictionPolicies)[number]
 

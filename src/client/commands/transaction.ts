@@ -7,7 +7,7 @@
  * If nothing is committed, the tokens are checked one by one. Each was valid from its read until its check, so all were
  * valid at the moment before the first check, and the function saw the state of that moment.
  */
-import { keysAmong, type ResultKind } from '../../base/api/command-facts.ts'
+import { dataKindOf, keysAmong, type ResultKind } from '../../base/api/command-facts.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { pause } from '../../base/lib/clock.ts'
 import { groupBy } from '../../base/lib/lists.ts'
@@ -64,8 +64,6 @@ const timeoutMsDefault = 30_000
 const transactionOptions = { attempts: integer(1, 1_000_000), timeout: duration(1, 1, 86_400_000) }
 /** The pause after a conflict is random, up to a bound that doubles from `min` to `max`. */
 const conflictPauseMs = { min: 8, max: 500 }
-/** These commands read geo objects, streams and consumer groups, which have no revision to guard. */
-const unguardedCommands = /^(GEO|STREAM|GROUP)\./
 
 /** Rejects with the function's exception, or with CallError. Its code is TRANSACTION_CONFLICT if no attempt was left. */
 export async function runTransaction<Data, Result>(
@@ -147,7 +145,8 @@ class Attempt<Data> {
     this.requireOpen(command)
     const args = given.map((arg, i) => toBytes(arg, `${command}: argument ${i + 1}`))
     const keys = keysAmong(args, facts.keys)
-    if (keys.length === 0 || (facts.access === 'read' && unguardedCommands.test(command)))
+    // Only keys have a revision to guard.
+    if (keys.length === 0 || (facts.access === 'read' && dataKindOf(command) !== 'key'))
       throw new TypeError(
         `${command}: a transaction accepts only commands on keys; call it outside of the transaction`,
       )

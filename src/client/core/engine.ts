@@ -11,10 +11,11 @@
  */
 
 import { guessMs } from '../../base/api/cluster-time.ts'
-import { isOutsideDatabases } from '../../base/api/databases.ts'
+import { dataKindOf } from '../../base/api/command-facts.ts'
 import { type SequenceNumber, Sessions } from '../../base/api/sessions.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
+import { longReads } from '../commands/generated/facts.ts'
 import { Aborts } from './aborts.ts'
 import { reportingAwaiters } from './awaiters.ts'
 import { ByteWindow } from './byte-window.ts'
@@ -46,7 +47,6 @@ import {
 } from './engine-options.ts'
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
 import { KeyOrder } from './key-order.ts'
-import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
 import { Operations } from './operations.ts'
 import { isTooLateToWrite, mayRetry, nextAttemptMs, recordFailure, retryPauseMs } from './retry.ts'
@@ -400,7 +400,8 @@ export class Engine {
     const [first] = keys
     if (first === undefined) return null
     const { map } = this.nodes
-    if (this.database !== undefined && !isOutsideDatabases(command)) return map.shardOfDatabase(this.database)
+    if (this.database !== undefined && dataKindOf(command) === 'key')
+      return map.shardOfDatabase(this.database)
     const shard = map.shardOf(first)
     return keys.every(key => key === first || map.shardOf(key) === shard) ? shard : null
   }

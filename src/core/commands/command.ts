@@ -1,4 +1,9 @@
-import type { KeyPositions, ResultKind } from '../../base/api/command-facts.ts'
+import {
+  type DataKind,
+  dataKindOf,
+  type KeyPositions,
+  type ResultKind,
+} from '../../base/api/command-facts.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import type { Random } from '../../base/lib/prng.ts'
@@ -17,6 +22,8 @@ import type { SubscriberCounts } from './scripts/receivers.ts'
 export interface Command {
   /** In uppercase. */
   readonly name: string
+  /** What the command works on. It follows from the name. */
+  readonly dataKind: DataKind
   /** One sentence without a period, for the help, the docs and the client's method. */
   readonly summary: string
   /** The arguments in the notation of the Redis documentation: `key value [EX seconds | …] [NX | XX]`. */
@@ -43,51 +50,47 @@ export interface Command {
   readonly events?: EventRule
   /** The command's Redis metadata and reply shape. Absent if Redis has no such command. */
   readonly redis?: RedisFacts
-  /** The feature level that introduced the command (machine/release.ts). The default is 1. */
-  readonly since?: number
-  /** The feature level that these arguments require, if they use an option that was added later. */
-  readonly sinceOf?: (args: readonly Bytes[]) => number
+  /** The feature level that introduced the command, or the options among its arguments (machine/release.ts). The default is 1. */
+  readonly since?: number | ByArguments<number>
   /**
    * True for writes that only remove rows, and `later` for those that lead to a removal but may take some space first. Both are
-   * still accepted when disks are nearly full (shard/loop/full-disk.ts).
+   * still accepted when disks are nearly full (shard/loop/full-disk.ts). A step of a transaction decides by the commands that it carries.
    */
-  readonly frees?: true | 'later'
+  readonly frees?: true | 'later' | ByArguments<boolean>
   /** True for a write that deletes data in bulk. Its result has `stampMs`, for the event log (auth/attributed-service.ts). */
   readonly destroys?: true
   /**
    * True if the reply contains data that the command removed. The session stores such a reply in full, so that a retry
-   * can return it.
+   * can return it. A step of a transaction decides by the commands that it carries.
    */
-  readonly takes?: boolean
+  readonly takes?: true | ByArguments<boolean>
+  /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
+  readonly isReplyLong?: true
   /** Whether this write uses only its declared keys and returns a plain success, whatever they hold. */
   readonly isBlind?: (args: readonly Bytes[]) => boolean
-  /** Like `frees` and `takes`, for a command that carries other commands. */
-  readonly freesOf?: (args: readonly Bytes[]) => boolean
-  readonly takesOf?: (args: readonly Bytes[]) => boolean
   /** True for a write that may be sent again without a session, because a duplicate does no harm. */
   readonly isIdempotent?: true
   /** True if the command may access keys that it does not declare. It may then meet any lock in its shard. */
   readonly touchesAnyKey?: true
   /** The lock that the command takes instead of those of its keys. Such a command can be in a transaction across shards. */
   readonly lockOf?: (args: readonly Bytes[]) => string
-  /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
-  readonly mayBeLarge?: true
-  /** The same for a read that is large only with some arguments. */
-  readonly mayBeLargeOf?: (args: readonly Bytes[]) => boolean
-  /** For a write that may visit more elements than its arguments list: about how many more (shared/work.ts). It must not throw. */
-  readonly elementsOf?: (args: readonly Bytes[]) => number
-  /** For a write that has the effect of one call for each of its elements in turn (shared/element-slices.ts). */
-  readonly elementList?: ElementList
-  /** For a write that finds its elements in the data: `run`, with a pause after each slice of them (shared/element-slices.ts). */
-  readonly slices?: (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
+  /**
+   * The work beyond what the arguments list (shared/work.ts). It is `unbounded` if it grows with the stored data: one node then runs
+   * the command, off the main thread if it is long. A number estimates the elements that a write visits. The function must not throw.
+   */
+  readonly work?: 'unbounded' | ByArguments<number | 'unbounded'>
+  /**
+   * How replicas pause within a write (shared/element-slices.ts). A write that has the effect of one call for each of its elements
+   * describes their list. One that finds its elements in the data provides `run` with a pause after each slice of them.
+   */
+  readonly slices?: ElementList | PausableRun
   /** For a command that draws from the collection at its first key: `run` in increments. See `drawing`. */
-  readonly draws?: (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
-  /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
-  readonly isReplyLong?: boolean
-  /** True if an argument holds many values. The value limit then applies to each of them, not to the argument. */
-  readonly bundlesValues?: boolean
-  /** True if it writes stored elements back. A field with its name can be larger than an entry, like the HSET that wrote it. */
-  readonly carriesElements?: true
+  readonly draws?: PausableRun
+  /**
+   * Set if an argument holds many values. The value limit then applies to each of them, not to the argument. Stored `elements` may
+   * also exceed the limit of an entry, like the HSET that wrote them.
+   */
+  readonly bundles?: 'values' | 'elements'
   /** True for commands that only the cluster proposes. Clients cannot call them. */
   readonly isInternal?: boolean
   /** With `isInternal`: a node builds the command for a client and routes it like any call. */
@@ -141,13 +144,29 @@ export interface Command {
   readonly run: (keyspace: Keyspace, args: readonly Bytes[], inner?: InnerRunner) => Reply
 }
 
-/** Whether the operation leads to free space. */
-export function isFreeing(command: Command | undefined, args: readonly Bytes[]): boolean {
-  return command?.frees !== undefined || command?.freesOf?.(args) === true
+type PausableRun = (keyspace: Keyspace, args: readonly Bytes[]) => Pausable<Reply>
+type ByArguments<Value> = (args: readonly Bytes[]) => Value
+
+/** Returns the value of a field for one call. */
+export function given<Value extends number | string | boolean>(
+  field: Value | ByArguments<Value> | undefined,
+  args: readonly Bytes[],
+): Value | undefined {
+  return typeof field === 'function' ? field(args) : field
 }
 
-export function mayBeLarge(command: Command, args: readonly Bytes[]): boolean {
-  return command.mayBeLarge === true || command.mayBeLargeOf?.(args) === true
+/** Whether the operation leads to free space. */
+export function isFreeing(command: Command | undefined, args: readonly Bytes[]): boolean {
+  return Boolean(given<boolean | 'later'>(command?.frees, args))
+}
+
+export function mayBeLarge({ work }: Command, args: readonly Bytes[]): boolean {
+  return given(work, args) === 'unbounded'
+}
+
+/** Whether the reply of a write contains stored data. */
+export function returnsStoredData({ takes, isReplyLong }: Command): boolean {
+  return takes === true || isReplyLong === true
 }
 
 /** Whether one of the operations `destroys`. */
@@ -157,7 +176,7 @@ export function destroys(operations: readonly { readonly command: string }[], ta
 }
 
 /** By default the first argument is the key, and the number of arguments follows from `usage`. */
-type Description = Omit<Command, 'access' | Defaulted> & Partial<Pick<Command, Defaulted>>
+type Description = Omit<Command, 'access' | 'dataKind' | Defaulted> & Partial<Pick<Command, Defaulted>>
 type Defaulted = 'arity' | 'keys'
 
 export const read = (about: Description): Command => describe('read', about)
@@ -169,20 +188,19 @@ export const write = (about: Description): Command => describe('write', about)
  */
 // biome-ignore format: a list of names
 const blank: Record<keyof Command, undefined> = {
-  name: undefined, summary: undefined, usage: undefined, arity: undefined, keys: undefined,
-  access: undefined, events: undefined, run: undefined, destination: undefined, rights: undefined,
-  returns: undefined, redis: undefined, since: undefined, sinceOf: undefined,
-  frees: undefined, takes: undefined, isBlind: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
-  touchesAnyKey: undefined, isReplyLong: undefined, bundlesValues: undefined, isInternal: undefined, isRouted: undefined,
-  mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
-  destroys: undefined, gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined, mayBeLarge: undefined, mayBeLargeOf: undefined, carriesElements: undefined, excerpt: undefined, draws: undefined,
-  lockOf: undefined, elementsOf: undefined, elementList: undefined, slices: undefined, isPageFull: undefined,
+  name: undefined, summary: undefined, usage: undefined, arity: undefined, keys: undefined, access: undefined,
+  events: undefined, run: undefined, dataKind: undefined, destination: undefined, rights: undefined, returns: undefined,
+  redis: undefined, since: undefined, frees: undefined, destroys: undefined, takes: undefined, isReplyLong: undefined,
+  isBlind: undefined, isIdempotent: undefined, touchesAnyKey: undefined, lockOf: undefined, work: undefined, slices: undefined,
+  draws: undefined, bundles: undefined, isInternal: undefined, isRouted: undefined, mayBeAtomic: undefined, needsLeader: undefined,
+  operations: undefined, isIndependent: undefined, isGuard: undefined, gather: undefined, isPageFull: undefined, preconditions: undefined,
+  across: undefined, excerpt: undefined, plan: undefined, check: undefined, prepare: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {
   const defaults = {
     access,
+    dataKind: dataKindOf(about.name),
     keys: 'first',
     arity: arityOf(about.usage),
     events: about.name.toLowerCase(),
@@ -305,6 +323,8 @@ export interface RedisFacts {
   readonly group: RedisGroup
   /** Separated by spaces. `write`, `readonly` and `movablekeys` are derived from `access` and `keys`. */
   readonly flags?: string
+  /** The flags of each key specification, separated by commas, if the rest of the definition does not imply them (key-specs.ts). */
+  readonly keyFlags?: string
   /** The shape can depend on the arguments: LPOP returns an array if it has a count. */
   readonly reply: ReplyShape | ((args: readonly Bytes[]) => ReplyShape)
   /** Builds a reply that no shape describes. It returns null to use the shape. */

@@ -111,11 +111,11 @@ export function parseSpanningCall(
   }
   let bytes = 0
   for (const { length } of args) {
-    if (command.bundlesValues !== true) checkSize('value', length, largeLimits.valueBytesMax)
+    if (command.bundles === undefined) checkSize('value', length, largeLimits.valueBytesMax)
     bytes += length
   }
   // The size of a packed write is checked without its framing, when it is unpacked.
-  const { argumentBytesMax } = mayBeLarge && command.carriesElements === true ? commandLimits : max
+  const { argumentBytesMax } = mayBeLarge && command.bundles === 'elements' ? commandLimits : max
   if (command !== packedWrite) checkSize(isTransaction ? 'transaction' : 'command', bytes, argumentBytesMax)
   if (!isChecked) command.check?.(args, database, level)
   if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)

@@ -7,28 +7,28 @@ import { commands } from './table.ts'
  * `isInternal`, and programs that call them keep working.
  */
 const buildingBlocks = new Set([
-  ...[
-    'DATABASE.SIZES',
-    'KEY.EXPIRING',
-    'KEY.EXEC',
-    'KEY.MATCH',
-    'KEY.LOAD',
-    'KEY.MARK',
-    'KEY.MARKED',
-    'KEY.RAISE',
-    'KEY.STEPWISE',
-    'KEY.TAIL',
-    'FENCE.SET',
-    'SHARD.CHECK',
-    'GROUP.LOAD',
-  ],
+  'DATABASE.SIZES',
+  'KEY.EXPIRING',
+  'KEY.EXEC',
+  'KEY.MATCH',
+  'KEY.LOAD',
+  'KEY.MARK',
+  'KEY.MARKED',
+  'KEY.RAISE',
+  'KEY.STEPWISE',
+  'KEY.TAIL',
+  'FENCE.SET',
+  'SHARD.CHECK',
+  'GROUP.LOAD',
 ])
-/** Users reach streams by name through the Log and Streams services, and Kafka groups through the Kafka protocol. */
-const buildingBlockPrefixes = ['STREAM.', 'GROUP.KAFKA.', 'IMAGE.']
+/** Users reach Kafka groups through the Kafka protocol, and images through a restore. */
+const buildingBlockPrefixes = ['GROUP.KAFKA.', 'IMAGE.']
 
 export const userCommands: readonly Command[] = [...commands.values()].filter(
-  ({ name, isInternal }) =>
+  ({ name, dataKind, isInternal }) =>
     isInternal !== true &&
+    // Users reach streams by name through the Log and Streams services.
+    dataKind !== 'stream' &&
     !buildingBlocks.has(name) &&
     !buildingBlockPrefixes.some(prefix => name.startsWith(prefix)),
 )

@@ -539,6 +539,7 @@ const raiseLevel = define<object>('META.LEVEL', {}, keyspace => {
 /** Returns one metadata row. Each node builds its local copy of the metadata from these rows. */
 const read: Command = {
   name: 'META.READ',
+  dataKind: 'key',
   summary: 'An internal command of the meta shard',
   usage: 'row',
   arity: { min: 1, max: 1 },

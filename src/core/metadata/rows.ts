@@ -72,6 +72,7 @@ export function define<Request>(
 ): Command {
   return {
     name,
+    dataKind: 'key',
     summary: 'An internal command of the meta shard',
     usage: 'json',
     arity: { min: 1, max: 1 },

@@ -9,7 +9,7 @@ import { slotOf } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { needsPauses } from '../../cluster/node/routing/packed-writes.ts'
 import type { ScriptMode } from '../../cluster/node/scripts/ports.ts'
-import type { Command } from '../../core/commands/command.ts'
+import { type Command, returnsStoredData } from '../../core/commands/command.ts'
 import { usesDatabase } from '../../core/commands/shared/databases.ts'
 import { parseSafeInteger } from '../../core/commands/shared/integer.ts'
 import { isScan } from '../../core/commands/shared/numeric-cursors.ts'
@@ -69,9 +69,7 @@ export function concurrencyOf({ name, known, args }: RedisRequest, client: RespC
   if (command.keys === 'script') return scriptClassOf(command, args, client)
   if (!reachesShardsAtOnce(command, args, database)) return exclusiveWorkClass
   if (isScan(name) && withKnownPosition(client, name, args) === null) return exclusiveWorkClass
-  return command.access === 'read' || command.takes === true || command.isReplyLong === true
-    ? readClass
-    : writeClass
+  return command.access === 'read' || returnsStoredData(command) ? readClass : writeClass
 }
 
 function scriptClassOf(

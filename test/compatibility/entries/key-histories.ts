@@ -1,6 +1,8 @@
 /** Histories of keys. Each is named after the feature whose earlier behavior it depends on. */
+
 import { isError } from '../../../src/base/errors.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { given } from '../../../src/core/commands/command.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
 import { sweepEnvelope } from '../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../src/core/commands/table.ts'
@@ -25,7 +27,7 @@ export const keyHistories: Record<string, History> = {
   randomCommands: {
     write(log) {
       const random = new Prng(log.level)
-      const isKnown = (name: string) => (commands.get(name)?.since ?? 1) <= log.level
+      const isKnown = (name: string) => (given(commands.get(name)?.since, []) ?? 1) <= log.level
       while (log.entries.length < 400) {
         try {
           const operation = log.operation(randomCall(random, isKnown))

@@ -108,7 +108,7 @@ describe('a write of many elements in a piece', () => {
       return isLargeRequest({ command: commit.name, args }, new Locks())
     }
     for (const { name, slices } of commands.values()) {
-      assert.equal(isLarge(name, featureLevels.elementSlices), slices !== undefined, name)
+      assert.equal(isLarge(name, featureLevels.elementSlices), typeof slices === 'function', name)
       assert.equal(isLarge(name, featureLevels.elementSlices - 1), false, name)
     }
   })

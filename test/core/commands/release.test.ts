@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { given } from '../../../src/core/commands/command.ts'
 import { levelOf, thisRelease } from '../../../src/core/commands/machine/release.ts'
 import { metaCommands } from '../../../src/core/metadata/commands.ts'
 
 describe('this release', () => {
   it('supports the level of every command that it has', () => {
-    for (const { name, since = 1 } of [...thisRelease.commands.values(), ...metaCommands.values()])
-      assert.ok(since >= 1 && since <= supportedLevel, `${name} is of level ${since}`)
+    for (const { name, since } of [...thisRelease.commands.values(), ...metaCommands.values()]) {
+      const level = given(since, []) ?? 1
+      assert.ok(level >= 1 && level <= supportedLevel, `${name} is of level ${level}`)
+    }
   })
 })
 

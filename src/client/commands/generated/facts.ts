@@ -353,3 +353,29 @@ export const unbatchedCommands: ReadonlySet<string> = new Set([
   'GROUP.KAFKA.LIST',
   'SCRIPT',
 ])
+
+/**
+ * The reads that a node may run for as long as its `--script-timeout`. No session recognizes a retry, so each would run
+ * again from the start, and hold its shard's writes meanwhile. The client therefore waits while the node responds to PING.
+ */
+export const longReads: ReadonlySet<string> = new Set([
+  'RANDOMKEY',
+  'SORT_RO',
+  'HRANDFIELD',
+  'LPOS',
+  'SRANDMEMBER',
+  'SINTER',
+  'SUNION',
+  'SDIFF',
+  'SINTERCARD',
+  'ZRANDMEMBER',
+  'ZUNION',
+  'ZINTER',
+  'ZDIFF',
+  'ZINTERCARD',
+  'GEOSEARCH',
+  'GEORADIUS_RO',
+  'GEORADIUSBYMEMBER_RO',
+  'EVAL_RO',
+  'EVALSHA_RO',
+])

@@ -1,5 +1,5 @@
 /** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
-import { evicts, isOutsideDatabases, shardOfDatabase } from '../../../base/api/databases.ts'
+import { evicts, shardOfDatabase } from '../../../base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
@@ -185,7 +185,7 @@ export class Evictor {
     const found = this.all.get(number)
     if (found === undefined || !evicts(found.database.limit)) return
     if (!this.isUse.has(command))
-      this.isUse.set(command, !inspections.includes(command.name) && !isOutsideDatabases(command.name))
+      this.isUse.set(command, !inspections.includes(command.name) && command.dataKind === 'key')
     if (!this.isUse.get(command)) return
     const nowMs = this.options.clock.now()
     for (const key of keys) {

@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import type { Command, ListItem, Reply } from '../../../core/commands/command.ts'
+import { type Command, type ListItem, type Reply, read } from '../../../core/commands/command.ts'
 import { readFenceName, readFenceRequest } from '../../../core/commands/geo/fence-request.ts'
 import { fenceSet } from '../../../core/commands/geo/fence-set.ts'
 import { geoFenceCreate, geoFenceDelete, geoFenceNamespaces } from '../../../core/commands/geo/geo.ts'
@@ -51,16 +51,14 @@ function areaOf(shape: Shape): unknown {
 }
 
 /** An internal command that reads the local replica, however stale it is. */
-const fenceVersion: Command = {
+const fenceVersion = read({
   name: 'FENCE.VERSION',
   summary: 'Which fences a shard has',
   usage: '',
-  arity: { min: 0, max: 0 },
   keys: 'none',
-  access: 'read',
   isInternal: true,
   run: keyspace => ({ kind: 'count', count: keyspace.fences.version }),
-}
+})
 
 export class Fences {
   private readonly options: FencesOptions

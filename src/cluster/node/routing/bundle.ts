@@ -14,7 +14,7 @@
  */
 
 import { equalBytes, toUpperName } from '../../../base/lib/bytes.ts'
-import type { Command, CommandTable } from '../../../core/commands/command.ts'
+import { type Command, type CommandTable, returnsStoredData } from '../../../core/commands/command.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import { bundledReplyBytesMax, mayShareSeries } from '../../shard/jobs/computed-series.ts'
 import type { Ticket } from './call-order.ts'
@@ -39,10 +39,7 @@ export const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) 
 export function returnsData({ command, args }: Part): boolean {
   if (command.name === 'SET')
     return args.some((arg, i) => i > 1 && arg.length === 3 && toUpperName(arg) === 'GET')
-  return (
-    command.access === 'write' &&
-    (command.takes === true || command.isReplyLong === true || command.operations !== undefined)
-  )
+  return command.access === 'write' && (returnsStoredData(command) || command.operations !== undefined)
 }
 
 /** A read that may have been applied stays a bundle even if it is alone, because only its session has its reply. */

@@ -11,7 +11,7 @@ export function subjectOf(name: string, args: readonly Bytes[], database = 0): S
   try {
     // The first argument of a transaction is the key of its first command.
     if (command.operations !== undefined) return named('key', args[0], database)
-    if (name.startsWith('GEO.')) return named('geo', args[0], 0)
+    if (command.dataKind === 'geo') return named('geo', args[0], 0)
     return command.redis === undefined ? null : named('key', keysOf(command, args)[0], database)
   } catch {
     // The arguments are invalid.

@@ -65,18 +65,7 @@ export function peek<Result>(replica: Replica, look: (partitions: Partitions) =>
     result = look(partitions)
     return noReply
   }
-  replica.peek(
-    {
-      name: 'STREAM.PEEK',
-      summary: '',
-      usage: '',
-      arity: emptyRead.arity,
-      keys: 'none',
-      access: 'read',
-      run,
-    },
-    [],
-  )
+  replica.peek({ ...emptyRead, name: 'STREAM.PEEK', run }, [])
   return result
 }
 

@@ -1,5 +1,5 @@
 /** Finds what a call has used. Only an argument that is certainly a name becomes a label, because any other may be a secret. */
-import { isOutsideDatabases, shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { isBlockingPop, parseBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
@@ -73,9 +73,9 @@ function statementsOf({ command: name, args }: Operation): Statement[] {
 }
 
 function accessOf(context: AccessContext, statement: Statement, key: Bytes, database: number): Access {
-  const { name, redis, access, isGuard } = statement.command
+  const { dataKind, access, isGuard } = statement.command
   const shardCount = context.shardCount() ?? 1
-  const isKey = redis !== undefined || !isOutsideDatabases(name)
+  const isKey = dataKind === 'key'
   return {
     label: isKey ? named('key', key, database) : otherLabel(context, statement),
     shard:
@@ -84,9 +84,9 @@ function accessOf(context: AccessContext, statement: Statement, key: Bytes, data
   }
 }
 
-function otherLabel({ streamName }: AccessContext, { command: { name }, args }: Statement): Label | null {
-  if (name.startsWith('GEO.')) return named('geo', args[0], 0)
-  if (!name.startsWith('STREAM.')) return null
+function otherLabel({ streamName }: AccessContext, { command: { dataKind }, args }: Statement): Label | null {
+  if (dataKind === 'geo') return named('geo', args[0], 0)
+  if (dataKind !== 'stream') return null
   const [id = 0, partition = -1] = args.slice(1, 3).map(each => Number(toLatin1(each)))
   const stream = streamName(id)
   return stream === undefined || partition !== partition >>> 0 ? null : partitionLabel(stream, partition)
@@ -96,7 +96,7 @@ function withoutKeys({ command: name, args }: Operation, visited: readonly numbe
   if (name === 'PUBLISH' || name === 'SPUBLISH')
     return [{ label: named('channel', args[0], 0), shard: null, isWrite: true }]
   const command = commands.get(name)
-  const label = name.startsWith('GEO.') && command?.keys !== 'catalogue' ? named('geo', args[0], 0) : null
+  const label = command?.dataKind === 'geo' && command.keys !== 'catalogue' ? named('geo', args[0], 0) : null
   const isWrite = command?.access === 'write'
   return (visited.length === 0 ? [null] : visited).map(shard => ({ label, shard, isWrite }))
 }

@@ -210,7 +210,7 @@ export class Attempt {
     this.width = Math.min(this.width, widthOf(this.steps.options, pieces.length, count))
     this.isLarge = count > transactionLimits.unpausedArgumentsMax
     this.hasRecords ||= pieces.some(({ piece }) =>
-      piece.operations.some(({ command }) => isOnStream({ name: command })),
+      piece.operations.some(({ command }) => isOnStream(this.steps.options.commands.get(command)!)),
     )
   }
 

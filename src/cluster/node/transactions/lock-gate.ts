@@ -493,7 +493,7 @@ export function needsGate(command: Command): boolean {
   return isOnAllKeys(command) || isOnStream(command)
 }
 
-export const isOnStream = ({ name }: Pick<Command, 'name'>) => name.startsWith('STREAM.')
+export const isOnStream = ({ dataKind }: Command) => dataKind === 'stream'
 
 const noNeeds = (): Needs => ({
   locks: new Map(),
@@ -528,9 +528,12 @@ function needsOf(located: LocatedCall, table: CommandTable, isRead: boolean): Ne
   }
 }
 
-export function mayTouchAnyKey({ name, rights, touchesAnyKey }: Command, args: readonly Bytes[]): boolean {
+export function mayTouchAnyKey(
+  { dataKind, rights, touchesAnyKey }: Command,
+  args: readonly Bytes[],
+): boolean {
   // A geo write appends to the streams of fences.
-  if (touchesAnyKey === true || name.startsWith('GEO.')) return true
+  if (touchesAnyKey === true || dataKind === 'geo') return true
   const declared = typeof rights === 'function' ? rights(args) : rights
   return declared?.kind === 'keys' && declared.readsAnyKey === true
 }

@@ -27,7 +27,7 @@ export function runsAtLeader(write: Write, table: CommandTable): boolean {
 /** Whether the write has a script, a long command or very many arguments. Only the limits of a thread end it. */
 export function isUnbounded(operations: Write['operations'], table: CommandTable): boolean {
   for (const operation of operations)
-    if (runsScript(operation) || table.get(operation.command)?.mayBeLarge === true) return true
+    if (runsScript(operation) || table.get(operation.command)?.work === 'unbounded') return true
   return isLargeWrite(operations)
 }
 

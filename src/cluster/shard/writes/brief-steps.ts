@@ -5,7 +5,7 @@
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { Command, CommandTable } from '../../../core/commands/command.ts'
+import { type Command, type CommandTable, returnsStoredData } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ReadOptions, ReadResult, StateMachine } from '../../../core/commands/machine/machine.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
@@ -61,9 +61,6 @@ export function checkBrief(
 }
 
 /** The arguments of any other command bound its work and its reply. */
-const dependsOnData = (
-  { access, takes, isReplyLong, mayBeLarge, isBlind }: Command,
-  args: readonly Bytes[],
-) =>
-  isBlind?.(args) !== true &&
-  (access === 'read' || takes === true || isReplyLong === true || mayBeLarge === true)
+const dependsOnData = (command: Command, args: readonly Bytes[]) =>
+  command.isBlind?.(args) !== true &&
+  (command.access === 'read' || returnsStoredData(command) || command.work === 'unbounded')

@@ -5,7 +5,7 @@ import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import type { Random } from '../../../base/lib/prng.ts'
 import { shortList } from '../../../base/lib/short-list.ts'
-import type { Command, PrepareContext } from '../../../core/commands/command.ts'
+import { type Command, type PrepareContext, returnsStoredData } from '../../../core/commands/command.ts'
 import { mayPass } from '../../../core/commands/effects/passing.ts'
 import {
   type Envelope,
@@ -391,10 +391,7 @@ export class Writes {
   }
 
   private returnsData({ operations }: Write): boolean {
-    for (const { command } of operations) {
-      const { takes, isReplyLong } = this.commandOf(command)
-      if (takes === true || isReplyLong === true) return true
-    }
+    for (const { command } of operations) if (returnsStoredData(this.commandOf(command))) return true
     return false
   }
 

@@ -129,7 +129,7 @@ const bitop = write({
   keys: 'behind-first',
   redis: { since: '2.6.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
   across: 'stored',
-  elementsOf: () => Number.POSITIVE_INFINITY,
+  work: () => Number.POSITIVE_INFINITY,
   check(args) {
     const name = nameOf(args)
     if (!Object.hasOwn(operations, name)) rejectSyntax('expected AND, OR, XOR or NOT')
@@ -170,7 +170,13 @@ const bitfield = write({
     'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',
   returns: 'custom',
   events: 'setbit',
-  redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
+  redis: {
+    since: '3.2.0',
+    group: 'bitmap',
+    flags: 'denyoom',
+    keyFlags: 'RW access update variable_flags',
+    reply: 'integers',
+  },
   check: ([, ...fields], _database, level) => void parseBitFields(fields, level),
   run(keyspace, [key, ...args]) {
     const fields = parseBitFields(args, keyspace.level)

@@ -151,7 +151,7 @@ const geosearch = read({
     reply: 'array',
     value: (reply, args) => resultsValue(reply, parseGeosearch(args)),
   },
-  mayBeLarge: true,
+  work: 'unbounded',
   check: args => void parseGeosearch(args),
   run(keyspace, args) {
     const search = parseGeosearch(args)
@@ -171,7 +171,7 @@ const geosearchstore = write({
   arity: { min: 7, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   redis: { since: '6.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
-  mayBeLarge: true,
+  work: 'unbounded',
   across: 'stored',
   excerpt: args => excerptOf(geosearch.name, args[1]!, args.slice(2), parseGeosearchstore(args)),
   check: args => void parseGeosearchstore(args),

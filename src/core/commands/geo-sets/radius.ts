@@ -1,5 +1,5 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { Command } from '../command.ts'
+import { type Command, read, write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import {
   excerptOf,
@@ -16,7 +16,7 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
   const isReadOnly = name.endsWith('_RO')
   const form: SearchForm = { command: name, starts, stores: isReadOnly ? 'none' : 'key' }
   const parse = (args: readonly Bytes[]) => parseSearch(args.slice(1), form)
-  return {
+  return (isReadOnly ? read : write)({
     name,
     isReplyLong: true,
     summary: `Returns the members within a radius of a ${starts}; an older form of GEOSEARCH`,
@@ -24,7 +24,6 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
     arity: { min: starts === 'member' ? 4 : 5, max: Number.POSITIVE_INFINITY },
     keys: isReadOnly ? 'first' : 'stored',
     ...(isReadOnly ? {} : { destination: args => parse(args).destination }),
-    access: isReadOnly ? 'read' : 'write',
     redis: {
       since: redisSince,
       group: 'geo',
@@ -38,7 +37,7 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
       'WITHCOORD WITHDIST WITHHASH': 'locations',
       ...(isReadOnly ? {} : { STORE: 'integer', STOREDIST: 'integer' }),
     },
-    mayBeLarge: true,
+    work: 'unbounded',
     across: 'stored',
     excerpt: args => excerptOf(`${name}_RO`, args[0]!, args.slice(1), parse(args)),
     check: args => void parse(args),
@@ -48,5 +47,5 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
       if (search.destination === undefined) return membersReply(matches, search, keyspace.level)
       return count(storeMembers(keyspace, search.destination, matches, search))
     },
-  }
+  })
 }

@@ -87,7 +87,7 @@ function expireCommand(name: string, unit: TimeUnit): Command {
   const description = unit.isRelative ? 'time to live of fields' : 'expiry of fields as Unix time'
   return write({
     name,
-    elementsOf: expiringFields,
+    work: expiringFields,
     summary: `Sets the ${description} in ${unitName(unit)}; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing)`,
     usage: `key ${unit.isRelative ? '' : 'unix-time-'}${unitName(unit)} [NX | XX | GT | LT] ${fieldsUsage}`,
     returns: 'integers',
@@ -148,7 +148,7 @@ function expiryQuery(name: string, unit: TimeUnit): Command {
 
 const hpersist = write({
   name: 'HPERSIST',
-  elementsOf: expiringFields,
+  work: expiringFields,
   summary: 'Removes the expiry of fields; returns for each 1 (removed), -1 (no expiry) or -2 (missing)',
   usage: `key ${fieldsUsage}`,
   returns: 'integers',
@@ -212,7 +212,7 @@ const getForm = expiryForm('PERSIST', 1)
 
 const hgetex = write({
   name: 'HGETEX',
-  elementsOf: expiringFields,
+  work: expiringFields,
   summary: 'Returns the values of fields, and sets or removes their expiry',
   usage: `key [${expiryUsage} | PERSIST] ${fieldsUsage}`,
   returns: 'values',
@@ -245,7 +245,7 @@ const setForm = expiryForm('KEEPTTL', 2, [
 
 const hsetex = write({
   name: 'HSETEX',
-  elementsOf: expiringFields,
+  work: expiringFields,
   summary:
     'Sets fields with an expiry; with FNX only if none exists, with FXX only if all do; returns 1 if set',
   usage: `key [FNX | FXX] [${expiryUsage} | KEEPTTL] FIELDS numfields field value [field value …]`,

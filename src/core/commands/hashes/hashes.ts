@@ -22,7 +22,7 @@ const hsetnx = write({
   returns: 'boolean',
   rights: writeOnly,
   events: 'hset',
-  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
+  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', keyFlags: 'RW insert', reply: 'integer' },
   run(keyspace, [key, field, value]) {
     if (keyspace.hashes.get(key!, [field!])[0] !== undefined) return count(0)
     return count(keyspace.hashes.put(key!, [[field!, value!]], null))
@@ -79,7 +79,7 @@ const hdel = write({
     arity: { min: 2, max: Number.POSITIVE_INFINITY },
   },
   frees: true,
-  elementList: countedElements,
+  slices: countedElements,
   run(keyspace, [key, ...fields]) {
     if (fields.length === 0) return count(keyspace.hashes.deleteAll(key!) ? 1 : 0)
     return count(keyspace.hashes.delete(key!, fields))
@@ -122,7 +122,7 @@ const hlen = read({
   name: 'HLEN',
   summary: 'Returns the number of fields in a hash',
   usage: 'key',
-  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.hashes.count(key!)),
 })
 
@@ -131,7 +131,7 @@ const hexists = read({
   summary: 'Returns 1 if a hash has the field, otherwise 0',
   usage: 'key field',
   returns: 'boolean',
-  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0] === undefined ? 0 : 1),
 })
 
@@ -164,7 +164,7 @@ const hmset = write({
   check(args) {
     if (args.length % 2 === 0) throw new RoundhouseError('WRONG_ARITY', { command: 'HMSET', usage })
   },
-  elementList: fieldsAndValues,
+  slices: fieldsAndValues,
   run(keyspace, [key, ...rest]) {
     const pairs: [Bytes, Bytes][] = []
     for (let i = 0; i < rest.length; i += 2) pairs.push([rest[i]!, rest[i + 1]!])
@@ -177,7 +177,7 @@ const hstrlen = read({
   name: 'HSTRLEN',
   summary: "Returns the length of a field's value in bytes, or 0 if the field is missing",
   usage: 'key field',
-  redis: { since: '3.2.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  redis: { since: '3.2.0', group: 'hash', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0]?.length ?? 0),
 })
 

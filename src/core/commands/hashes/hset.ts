@@ -30,7 +30,7 @@ export const hset = write({
     if (ttl === 0n) return args.slice(0, 3)
     return [...args.slice(0, 3), integerBytes(absoluteMs('hset', ttl, seconds, context))]
   },
-  elementList: fieldsAndValues,
+  slices: fieldsAndValues,
   run(keyspace, args) {
     const pairs: [Bytes, Bytes][] = []
     for (let i = 1; i + 1 < args.length; i += 2) pairs.push([args[i]!, args[i + 1]!])

@@ -28,7 +28,13 @@ const pfadd = write({
   usage: 'key [element …]',
   returns: 'boolean',
   rights: writeOnly,
-  redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom fast', reply: 'integer' },
+  redis: {
+    since: '2.8.9',
+    group: 'hyperloglog',
+    flags: 'denyoom fast',
+    keyFlags: 'RW insert',
+    reply: 'integer',
+  },
   run: (keyspace, [key, ...elements]) => count(add(keyspace, key!, elements.map(observationOf)) ? 1 : 0),
 })
 
@@ -80,7 +86,7 @@ const pfcount = read({
   summary: 'Returns the approximate number of distinct elements in HyperLogLogs',
   usage: 'key [key …]',
   keys: 'all',
-  redis: { since: '2.8.9', group: 'hyperloglog', reply: 'integer' },
+  redis: { since: '2.8.9', group: 'hyperloglog', keyFlags: 'RW access', reply: 'integer' },
   across: 'read',
   run: (keyspace, keys) =>
     count(keys.length === 1 ? countOf(keyspace, keys[0]!) : estimate(mergedRegisters(keyspace, keys))),

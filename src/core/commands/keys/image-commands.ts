@@ -65,8 +65,7 @@ const merge = write({
   usage: 'key revision KEEP | OVERWRITE batch',
   events: 'restore',
   rights: args => rightsOf('write', args[3]!),
-  bundlesValues: true,
-  carriesElements: true,
+  bundles: 'elements',
   touchesAnyKey: true,
   check(args) {
     overwrites(args[2]!)
@@ -120,7 +119,7 @@ const existing = read({
     if (unit !== undefined && toLatin1(unit).toUpperCase() !== 'BYTES') throw invalid('unit', 'BYTES')
   },
   rights: args => rightsOf('read', args[1]!),
-  bundlesValues: true,
+  bundles: 'values',
   touchesAnyKey: true,
   run(keyspace, [, batch, unit]) {
     const found = decodeBatch(batch!, null).filter(

@@ -24,7 +24,7 @@ const del = write({
   usage: 'key [key …]',
   rights: writeOnly,
   keys: 'all',
-  redis: { since: '1.0.0', group: 'generic', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'generic', keyFlags: 'RM delete', reply: 'integer' },
   frees: true,
   gather: sumCounts,
   run(keyspace, keys) {
@@ -65,7 +65,7 @@ const exists = read({
   summary: 'Returns how many of the keys exist; a key named twice counts twice',
   usage: 'key [key …]',
   keys: 'all',
-  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   gather: sumCounts,
   run(keyspace, keys) {
     let found = 0
@@ -78,7 +78,7 @@ const type = read({
   name: 'TYPE',
   summary: 'Returns the type of a key: string, hash, list, set, zset, stream or none',
   usage: 'key',
-  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'status' },
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', keyFlags: 'RO', reply: 'status' },
   run: (keyspace, [key]) => ({ kind: 'value', value: fromLatin1(keyspace.type(key!) ?? 'none') }),
 })
 
@@ -128,7 +128,7 @@ const rename = write({
   usage: 'key newkey',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
-  redis: { since: '1.0.0', group: 'generic', reply: 'ok' },
+  redis: { since: '1.0.0', group: 'generic', keyFlags: 'RW access delete,OW update', reply: 'ok' },
   run(keyspace, [from, to]) {
     if (!keyspace.rename(from!, to!)) rejectNoSuchKey(from!)
     return done
@@ -144,8 +144,14 @@ const copy = write({
   events: 'copy_to',
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
-  mayBeLarge: true,
-  redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
+  work: 'unbounded',
+  redis: {
+    since: '6.2.0',
+    group: 'generic',
+    flags: 'denyoom',
+    keyFlags: 'RO access,OW update',
+    reply: 'integer',
+  },
   check([source, destination, ...options], database) {
     if ((parseCopy(options).database ?? database) !== database)
       rejectOptions('COPY to another database is not supported, because databases are in different shards')
@@ -219,7 +225,13 @@ const renamenx = write({
   returns: 'boolean',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
-  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  redis: {
+    since: '1.0.0',
+    group: 'generic',
+    flags: 'fast',
+    keyFlags: 'RW access delete,OW insert',
+    reply: 'integer',
+  },
   run(keyspace, [from, to]) {
     if (!keyspace.has(from!)) rejectNoSuchKey(from!)
     if (keyspace.has(to!)) return count(0)
@@ -255,11 +267,12 @@ const sort = write({
   events: 'sortstore',
   keys: 'stored',
   destination: args => parseSort(args, true).destination,
-  mayBeLarge: true,
+  work: 'unbounded',
   redis: {
     since: '1.0.0',
     group: 'generic',
     flags: 'denyoom',
+    keyFlags: 'RO access,RO access,OW update',
     reply: args => (parseSort(args, true).destination === undefined ? 'array' : 'integer'),
   },
   across: 'stored',
@@ -280,7 +293,7 @@ const sortRo = read({
   usage: 'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]',
   returns: 'values',
   rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
-  mayBeLarge: true,
+  work: 'unbounded',
   redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
   check: (args, database) => checkSort(args, false, database),
   run: (keyspace, args) => sortReply(sorted(keyspace, args[0]!, parseSort(args, false))),

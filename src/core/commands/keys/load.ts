@@ -22,10 +22,8 @@ export const load = write({
   usage: 'key value [key value …]',
   events: 'restore',
   keys: 'alternate',
-  bundlesValues: true,
-  carriesElements: true,
-  sinceOf: args =>
-    args.some((arg, i) => i % 2 === 1 && isMarkedWhole(arg)) ? featureLevels.markedCopies : 1,
+  bundles: 'elements',
+  since: args => (args.some((arg, i) => i % 2 === 1 && isMarkedWhole(arg)) ? featureLevels.markedCopies : 1),
   check(args) {
     for (let i = 1; i < args.length; i += 2) {
       const { type, elements } = wholeOf(args[i]!)

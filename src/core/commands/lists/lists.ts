@@ -26,7 +26,7 @@ const llen = read({
   name: 'LLEN',
   summary: 'Returns the length of a list',
   usage: 'key',
-  redis: { since: '1.0.0', group: 'list', flags: 'fast', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'list', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.lists.count(key!)),
 })
 
@@ -115,7 +115,7 @@ const lrem = write({
   usage: 'key count element',
   rights: writeOnly,
   events: removes('lrem'),
-  mayBeLarge: true,
+  work: 'unbounded',
   redis: { since: '1.0.0', group: 'list', reply: 'integer' },
   frees: true,
   check: args => void parseIndex(args[1]!),
@@ -133,8 +133,8 @@ const linsert = write({
     'Inserts an element before or after the first occurrence of pivot; returns the new length, or -1 if pivot is not found',
   usage: 'key BEFORE | AFTER pivot element',
   rights: writeOnly,
-  redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
-  mayBeLarge: true,
+  redis: { since: '2.2.0', group: 'list', flags: 'denyoom', keyFlags: 'RW insert', reply: 'integer' },
+  work: 'unbounded',
   check: args => void sideOf(args),
   run: (keyspace, args) => count(keyspace.lists.insertBeside(args[0]!, args[2]!, args[3]!, sideOf(args))),
 })
@@ -196,7 +196,7 @@ const lmpop = write({
   takes: true,
   redis: { since: '7.0.0', group: 'list', reply: 'popped' },
   across: 'pop',
-  elementsOf: countOption(1),
+  work: countOption(1),
   frees: true,
   check: args => void readPop(args, ['LEFT', 'RIGHT']),
   run(keyspace, args) {

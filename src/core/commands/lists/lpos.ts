@@ -12,7 +12,7 @@ export const lpos = read({
   usage: 'key element [RANK rank] [COUNT count] [MAXLEN length]',
   returns: { default: 'maybeInteger', COUNT: 'integers' },
   redis: { since: '6.0.6', group: 'list', reply: args => (parse(args).isList ? 'integers' : 'integer') },
-  mayBeLarge: true,
+  work: 'unbounded',
   check: args => void parse(args),
   run(keyspace, args) {
     const { search, isList } = parse(args)

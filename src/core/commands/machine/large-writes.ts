@@ -13,7 +13,7 @@ export const packedWrite = write({
   usage: 'key command arguments',
   isInternal: true,
   isRouted: true,
-  bundlesValues: true,
+  bundles: 'values',
   mayBeAtomic: false,
   touchesAnyKey: true,
   takes: true,

@@ -6,7 +6,7 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
-import type { Command, CommandTable, Reply } from '../command.ts'
+import { type Command, type CommandTable, given, type Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { rejectedReply } from '../server/exec.ts'
@@ -157,10 +157,7 @@ export function isFinal(applied: Applied): boolean {
 
 /** A reply with removed data is its only copy, so a session stores it in full, unless large reads came with it. */
 export function storedBytesMax(operations: readonly Operation[], table: CommandTable, level: number): number {
-  const isTaking = ({ command: name, args }: Operation) => {
-    const command = table.get(name)
-    return command?.takes === true || command?.takesOf?.(args) === true
-  }
+  const isTaking = ({ command, args }: Operation) => given(table.get(command)?.takes, args) === true
   if (level < featureLevels.largeLimits || !operations.some(isTaking)) return limits.sessionReplyBytesMax
   return level < featureLevels.largestLimits ? Number.POSITIVE_INFINITY : limits.takenReplyBytesMax
 }

@@ -1,6 +1,6 @@
 import { supportedLevel } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { CommandTable } from '../command.ts'
+import { type CommandTable, given } from '../command.ts'
 import { commands } from '../table.ts'
 
 export interface Release {
@@ -17,9 +17,7 @@ export function levelOf(
   table: CommandTable,
 ): number {
   let level = 1
-  for (const { command: name, args = [] } of operations) {
-    const command = table.get(name)
-    level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)
-  }
+  for (const { command: name, args = [] } of operations)
+    level = Math.max(level, given(table.get(name)?.since, args) ?? 1)
   return level
 }

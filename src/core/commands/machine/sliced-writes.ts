@@ -11,7 +11,7 @@ import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
-import type { Command, CommandTable, Reply } from '../command.ts'
+import type { Command, CommandTable, ElementList, Reply } from '../command.ts'
 import { hasSlices, inSlices, sliceElements } from '../shared/element-slices.ts'
 import type { Envelope } from './envelope.ts'
 
@@ -27,8 +27,8 @@ export function isSlicedWrite({ operations, level = 1 }: Envelope, table: Comman
   if (operations.length !== 1 || level < featureLevels.elementSlices) return false
   const { command, args } = operations[0]!
   // Most writes are short, and need no lookup of their command.
-  const list = args.length > sliceElements ? table.get(command)?.elementList : undefined
-  return list !== undefined && hasSlices(list, args)
+  const list = args.length > sliceElements ? table.get(command)?.slices : undefined
+  return typeof list === 'object' && hasSlices(list, args)
 }
 
 /** Returns a stand-in for the command, which moves the draft to `rows`, or throws the error of a slice. */
@@ -50,7 +50,7 @@ export function* draftSlices(
   draft.limit = keyspace.keys
   let finish: () => Reply
   try {
-    const reply = yield* inSlices(command.elementList!, args, slice => command.run(keyspace, slice))!
+    const reply = yield* inSlices(command.slices as ElementList, args, slice => command.run(keyspace, slice))!
     finish = () => {
       rows.adopt(draft)
       for (const change of changedKeys) shard.keys.onKey(...change)

@@ -61,7 +61,7 @@ function define<Request extends object, Result = void>({
   access,
   ...about
 }: Definition<Request, Result>): ProducerCommand<Request, Result> {
-  const command = (access === 'read' ? read : write)({
+  const command: Command = (access === 'read' ? read : write)({
     ...about,
     usage: 'key json',
     isInternal: true,
@@ -69,7 +69,7 @@ function define<Request extends object, Result = void>({
     isIdempotent: true,
     lockOf: ([key, request]) => lock(key!, parse(request!)),
     check([key, bytes]) {
-      if (about.name.startsWith('GROUP.')) checkGroup(about, key!)
+      if (command.dataKind === 'group') checkGroup(about, key!)
       const request = readRequest(shape, bytes!)
       if (typeof request === 'string')
         throw invalid(`${request} in ${about.name}`, 'a request within the limits of Kafka transactions')

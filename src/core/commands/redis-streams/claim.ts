@@ -20,7 +20,7 @@ export const xclaim = write({
   usage:
     'key group consumer min-idle-time id [id …] [IDLE milliseconds] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]',
   returns: 'custom',
-  redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'array' },
+  redis: { since: '5.0.0', group: 'stream', flags: 'fast', keyFlags: 'RW update', reply: 'array' },
   takes: true,
   frees: 'later',
   run({ keys }, args) {
@@ -94,11 +94,11 @@ export const xautoclaim = write({
     'Claims idle pending entries from an ID on; returns the ID to continue at, the entries and the IDs of deleted ones',
   usage: 'key group consumer min-idle-time start [COUNT count] [JUSTID]',
   returns: 'custom',
-  redis: { since: '6.2.0', group: 'stream', flags: 'fast', reply: 'array' },
+  redis: { since: '6.2.0', group: 'stream', flags: 'fast', keyFlags: 'RW delete', reply: 'array' },
   takes: true,
   frees: 'later',
   check: args => void parseAutoclaim(args),
-  elementsOf: countOption(0),
+  work: countOption(0),
   run({ keys }, args) {
     const { nowMs } = keys
     const { idleMsMin, start, count, isJustId } = parseAutoclaim(args)

@@ -19,7 +19,7 @@ export const xack = write({
   summary: 'Acknowledges entries that a group has delivered; returns how many were pending',
   usage: 'key group id [id …]',
   rights: writeOnly,
-  redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'integer' },
+  redis: { since: '5.0.0', group: 'stream', flags: 'fast', keyFlags: 'RW update', reply: 'integer' },
   frees: true,
   run({ keys }, [key, name, ...ids]) {
     const stream = Stream.find(keys, key!)

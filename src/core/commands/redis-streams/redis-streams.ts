@@ -24,7 +24,7 @@ const xlen = read({
   name: 'XLEN',
   summary: 'Returns the number of entries in a stream key',
   usage: 'key',
-  redis: { since: '5.0.0', group: 'stream', flags: 'fast', reply: 'integer' },
+  redis: { since: '5.0.0', group: 'stream', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: ({ keys }, [key]) => count(Stream.find(keys, key!)?.header.length ?? 0),
 })
 

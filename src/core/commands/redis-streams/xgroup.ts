@@ -44,7 +44,7 @@ export const xgroup = write({
     subcommands: Object.keys(xgroupSubcommands),
     check: args => void readSubcommand('XGROUP', xgroupSubcommands, args),
   },
-  mayBeLarge: true,
+  work: 'unbounded',
   frees: 'later',
   check: args => void parseGroupCall(args),
   run({ keys }, args) {

@@ -62,11 +62,11 @@ export const xreadgroup = write({
   usage: 'GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
   returns: 'custom',
   keys: 'streams',
-  redis: { since: '5.0.0', group: 'stream', flags: 'blocking', reply: 'array' },
+  redis: { since: '5.0.0', group: 'stream', flags: 'blocking', keyFlags: 'RO access', reply: 'array' },
   // The group has moved past these entries, so a retry must get the same reply.
   takes: true,
   frees: 'later',
-  elementsOf: countOption(Number.POSITIVE_INFINITY),
+  work: countOption(Number.POSITIVE_INFINITY),
   check: (args, _database, level) => void parseRead(args, true, level),
   gather: (parts, args) => gather(hasCount(args, true) ? allParts(parts, limits.replyBytesMax) : parts, args),
   // Delivered entries cannot be left out afterwards, so the next part of a page is sent only if a full one would fit.

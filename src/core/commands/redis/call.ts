@@ -49,6 +49,6 @@ function checkForm(command: Command, args: readonly Bytes[]): void {
 }
 
 /** Whether the Redis protocol offers the command. */
-export function isServed({ redis, name, isInternal }: Command): boolean {
-  return isInternal !== true && (redis !== undefined || name.startsWith('GEO.'))
+export function isServed({ redis, dataKind, isInternal }: Command): boolean {
+  return isInternal !== true && (redis !== undefined || dataKind === 'geo')
 }

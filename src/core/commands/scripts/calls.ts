@@ -9,7 +9,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../base/lib/bytes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { LimitExceeded } from '../../lua/budget.ts'
-import type { Command, CommandTable, Reply } from '../command.ts'
+import { type Command, type CommandTable, given, type Reply } from '../command.ts'
 import { addsData } from '../eviction/rules.ts'
 import { hasSurplusOption, redisError } from '../redis/error.ts'
 import { withoutRedundantOptions } from '../redis/redundant-options.ts'
@@ -254,7 +254,7 @@ export class ScriptCalls implements ScriptHost {
   private find(name: string): Command | undefined {
     const { table, level } = this.backend
     const command = table.get(name)
-    return command?.redis === undefined || (command.since ?? 1) > level ? undefined : command
+    return command?.redis === undefined || (given(command.since, []) ?? 1) > level ? undefined : command
   }
 
   /** Runs a command that is not in the table. */

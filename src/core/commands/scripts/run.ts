@@ -50,7 +50,7 @@ export function internalCommands(commands: Commands): Command[] {
       ...running,
       name: internalNames.read,
       summary: 'Runs a read-only script',
-      mayBeLarge: true,
+      work: 'unbounded',
       run: (keyspace, args, inner) => evaluate(keyspace, requestIn(args), inner, commands, false),
     }),
     put,
@@ -113,7 +113,7 @@ const put = write({
   // Libraries load a script before they call it, also one that purges a cache. The store is bounded.
   frees: 'later',
   // So that a fault in the compiler fails one call.
-  mayBeLarge: true,
+  work: 'unbounded',
   run(keyspace, [, body, queue], inner) {
     const source = sourceOf(body!)
     compile(source, budgetOf(keyspace, inner))

@@ -89,7 +89,7 @@ const seedMax = 2 ** 32
  */
 const randomkey = read({
   name: 'RANDOMKEY',
-  mayBeLarge: true,
+  work: 'unbounded',
   summary: 'Returns a random key, or nil if there are no keys',
   usage: '',
   arity: { min: 0, max: 1 },

@@ -20,8 +20,8 @@ const sadd = write({
   summary: 'Adds members to a set and returns how many are new',
   usage: 'key member [member …]',
   rights: writeOnly,
-  redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', reply: 'integer' },
-  elementList: countedElements,
+  redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', keyFlags: 'RW insert', reply: 'integer' },
+  slices: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sets.add(key!, members)),
 })
 
@@ -33,7 +33,7 @@ const srem = write({
   events: removes('srem'),
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
   frees: true,
-  elementList: countedElements,
+  slices: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sets.remove(key!, members)),
 })
 
@@ -51,7 +51,7 @@ const sismember = read({
   summary: 'Returns 1 if a set has the member, otherwise 0',
   usage: 'key member',
   returns: 'boolean',
-  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key, member]) => count(keyspace.sets.has(key!, member!) ? 1 : 0),
 })
 
@@ -59,7 +59,7 @@ const scard = read({
   name: 'SCARD',
   summary: 'Returns the number of members in a set',
   usage: 'key',
-  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.sets.count(key!)),
 })
 
@@ -173,7 +173,7 @@ const sintercard = read({
   usage: 'numkeys key [key …] [LIMIT limit]',
   keys: 'counted',
   redis: { since: '7.0.0', group: 'set', reply: 'integer' },
-  mayBeLarge: true,
+  work: 'unbounded',
   across: 'read',
   excerpt: args => countingExcerpt(parseSintercard(args)),
   check: args => void parseSintercard(args),

@@ -11,7 +11,7 @@ import { count } from './replies.ts'
 /** It decides which rows an entry writes, so changing it needs a feature level. */
 export const sliceElements = 256
 
-/** The commands that have `Command.slices`. A piece shows by a flag that it has one of them, because its size does not. */
+/** The commands whose `slices` is a function. A piece shows by a flag that it has one of them, because its size does not. */
 export const slicedNames = /^(ZREMRANGEBY[A-Z]+|ZRANGESTORE|[SZ](UNION|INTER|DIFF)STORE)$/
 
 /** For `key element [element …]`, with a reply that counts elements. */

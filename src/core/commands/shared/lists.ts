@@ -17,8 +17,8 @@ export function pushCommand(name: string, end: End): Command {
     summary: `Adds elements to the ${end} of a list one by one, and returns its new length`,
     usage: 'key element [element …]',
     rights: writeOnly,
-    redis: { since: '1.0.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
-    elementList: pushedElements,
+    redis: { since: '1.0.0', group: 'list', flags: 'denyoom fast', keyFlags: 'RW insert', reply: 'integer' },
+    slices: pushedElements,
     run: (keyspace, [key, ...elements]) => count(keyspace.lists.push(key!, elements, end)),
   })
 }
@@ -30,8 +30,8 @@ export function pushIfExistsCommand(name: string, end: End): Command {
     usage: 'key element [element …]',
     events: end === 'head' ? 'lpush' : 'rpush',
     rights: writeOnly,
-    redis: { since: '2.2.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
-    elementList: pushedElements,
+    redis: { since: '2.2.0', group: 'list', flags: 'denyoom fast', keyFlags: 'RW insert', reply: 'integer' },
+    slices: pushedElements,
     run: ({ lists }, [key, ...elements]) =>
       count(lists.count(key!) === 0 ? 0 : lists.push(key!, elements, end)),
   })
@@ -47,7 +47,7 @@ export function popCommand(name: string, end: End): Command {
     events: removes(name.toLowerCase()),
     returns: { default: 'value', count: 'maybeList' },
     takes: true,
-    elementsOf: secondArgument,
+    work: secondArgument,
     redis: {
       since: '1.0.0',
       group: 'list',

@@ -4,8 +4,8 @@ import { type Bytes, quote } from '../../../base/lib/bytes.ts'
 import type { Command } from '../command.ts'
 
 /** Geo objects, consumer groups and the administration of streams have state that only a `lockOf` protects. */
-export function maySpanShards({ name, lockOf }: Pick<Command, 'name' | 'lockOf'>): boolean {
-  return !/^(GEO|GROUP|FENCE|STREAM)\./.test(name) || name === 'STREAM.APPEND' || lockOf !== undefined
+export function maySpanShards({ name, dataKind, lockOf }: Command): boolean {
+  return dataKind === 'key' || name === 'STREAM.APPEND' || lockOf !== undefined
 }
 
 /** Checks that two keys can be in one entry. Throws CROSS_SHARD, which names both. */

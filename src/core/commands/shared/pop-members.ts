@@ -35,7 +35,7 @@ export function popMembersCommand(name: string, side: Side): Command {
     events: removes(name.toLowerCase()),
     returns: { default: 'maybeScored', count: 'scored' },
     takes: true,
-    elementsOf: secondArgument,
+    work: secondArgument,
     redis: {
       since: '5.0.0',
       group: 'sorted-set',

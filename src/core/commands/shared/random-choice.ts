@@ -15,10 +15,10 @@ const bytesPerChoice = 256
 const pairsMax = (2n ** 63n - 1n) / 2n
 
 /**
- * Defines how a draw runs. Only one replica can sample (keyspace/draw-method.ts), which `mayBeLarge` ensures. The exception is the
+ * Defines how a draw runs. Only one replica can sample (keyspace/draw-method.ts), which `unbounded` ensures. The exception is the
  * piece of a transaction across shards: every replica runs it on the main thread, in increments.
  */
-export function drawing(draws: NonNullable<Command['draws']>): Pick<Command, 'draws' | 'mayBeLarge' | 'run'> {
+export function drawing(draws: NonNullable<Command['draws']>): Pick<Command, 'draws' | 'work' | 'run'> {
   const run: Command['run'] = (keyspace, args) => {
     const work = draws(keyspace, args)
     for (let next = work.next(); ; next = work.next()) {
@@ -27,7 +27,7 @@ export function drawing(draws: NonNullable<Command['draws']>): Pick<Command, 'dr
       keyspace.keys.meter?.read(drawLimits.incrementElementsMax * bytesPerChoice)
     }
   }
-  return { draws, mayBeLarge: true, run }
+  return { draws, work: 'unbounded', run }
 }
 
 /** Checks `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */

@@ -18,7 +18,7 @@ export function removeRange(
   return write({
     name,
     ...words,
-    mayBeLarge: true,
+    work: 'unbounded',
     redis: { since: redisSince, group: 'sorted-set', reply: 'integer' },
     events: removes(name.toLowerCase()),
     rights: writeOnly,

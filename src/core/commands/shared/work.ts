@@ -4,7 +4,7 @@
  */
 import { type Bytes, toUpperName } from '../../../base/lib/bytes.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import type { Command, CommandTable, RedisGroup } from '../command.ts'
+import { type Command, type CommandTable, given, type RedisGroup } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
 
 /** One unit is the work for one element of a list or a set, a microsecond or two. Batches of 1,000 elements of any type are light. */
@@ -25,13 +25,14 @@ export function isHeavyWrite(
 }
 
 export function unitsOf(command: Command | undefined, args: readonly Bytes[]): number {
-  const elements = args.length + (command?.elementsOf?.(args) ?? 0)
+  const work = given(command?.work, args)
+  const elements = args.length + (typeof work === 'number' ? work : 0)
   // Most calls are short, and need no lookup of their group.
   const isIndexed = elements > 8 && indexedGroups.has(command?.redis?.group)
   return unitsPerCommand + elements * (isIndexed ? unitsPerIndexedElement : 1)
 }
 
-type ElementsOf = NonNullable<Command['elementsOf']>
+type ElementsOf = (args: readonly Bytes[]) => number
 
 const amountOf = (text: Bytes) => Math.max(0, parseSafeInteger(text) ?? Number.POSITIVE_INFINITY)
 

@@ -198,7 +198,7 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     summary,
     usage: `numkeys key [key …] ${operation === 'difference' ? '' : `${options} `}[WITHSCORES]`,
     keys: 'counted',
-    mayBeLarge: true,
+    work: 'unbounded',
     redis: {
       since: redisSince,
       group: 'sorted-set',
@@ -227,7 +227,7 @@ export function storedZsetAlgebra(
     summary,
     usage: `destination numkeys key [key …]${operation === 'difference' ? '' : ` ${options}`}`,
     keys: 'destination-counted',
-    mayBeLarge: true,
+    work: 'unbounded',
     redis: { since: redisSince, group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
     across: 'stored',
     check: args => void parseArgs(args),

@@ -33,7 +33,7 @@ const zrem = write({
   events: removes('zrem'),
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   frees: true,
-  elementList: countedElements,
+  slices: countedElements,
   run: (keyspace, [key, ...members]) => count(keyspace.sortedSets.remove(key!, members)),
 })
 
@@ -68,7 +68,7 @@ const zcard = read({
   name: 'ZCARD',
   summary: 'Returns the number of members in a sorted set',
   usage: 'key',
-  redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
+  redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.sortedSets.count(key!)),
 })
 
@@ -185,7 +185,7 @@ const zrangestore = write({
   usage: 'destination source min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]',
   returns: 'custom',
   keys: 'pair',
-  mayBeLarge: true,
+  work: 'unbounded',
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
   across: 'stored',
   excerpt: args => ({
@@ -217,7 +217,7 @@ const zmpop = write({
   takes: true,
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'popped-pairs' },
   across: 'pop',
-  elementsOf: countOption(1),
+  work: countOption(1),
   frees: true,
   check: args => void readPop(args, ['MIN', 'MAX']),
   run(keyspace, args) {
@@ -333,7 +333,7 @@ const zintercard = read({
   summary: 'Returns the size of the intersection of sorted sets, counting up to LIMIT',
   usage: 'numkeys key [key …] [LIMIT limit]',
   keys: 'counted',
-  mayBeLarge: true,
+  work: 'unbounded',
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'integer' },
   across: 'read',
   excerpt: args => countingExcerpt(parseZintercard(args)),

@@ -21,7 +21,7 @@ export const zadd = write({
   },
   // This includes the scores, which are never long.
   check: args => void parse(args),
-  elementList: { width: 2, startOf: args => readOptions(args).at },
+  slices: { width: 2, startOf: args => readOptions(args).at },
   run(keyspace, args) {
     const { pairs, rule, countsChanges } = parse(args)
     const results = keyspace.sortedSets.add(args[0]!, pairs, rule, rejectNotANumber)

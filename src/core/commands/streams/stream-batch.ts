@@ -17,7 +17,7 @@ export const streamBatch = write({
   usage: `${partitionUsage} records [records …]`,
   rights: produces,
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
   check(args) {
     partitionOf(args)
     let records = 0
@@ -37,7 +37,7 @@ export const streamCompressed = write({
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
   check(args) {
     partitionOf(args)
     checkPacked(args[3]!, limits.firstArgumentsMax, { allowsBatches: true })

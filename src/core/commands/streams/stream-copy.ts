@@ -28,7 +28,7 @@ export const streamCopyCompressed = write({
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
   ...copying('STREAM.COPY.COMPRESSED', checkCopiedRun, packedOf),
 })
 

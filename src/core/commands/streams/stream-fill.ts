@@ -28,7 +28,7 @@ export const streamFill = write({
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
   check(args) {
     if (args.length % 3 !== 1) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.FILL', usage })
     partitionOf(args)

@@ -21,7 +21,7 @@ export const streamLoad = write({
   usage: `${partitionUsage} records times [aborted]`,
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
   check(args) {
     partitionOf(args)
     checkItems('records', args[3]!, value => decodeStored(value) !== null)

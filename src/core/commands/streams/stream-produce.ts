@@ -24,7 +24,7 @@ const shared = {
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
-  bundlesValues: true,
+  bundles: 'values',
 } as const
 
 export const streamProduce = write({

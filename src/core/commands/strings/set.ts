@@ -32,7 +32,13 @@ export const set = write({
       condition === null && !get && (expiry === null || expiry === 'keep' || isAlwaysValid(expiry.amount))
     )
   },
-  redis: { since: '1.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
+  redis: {
+    since: '1.0.0',
+    group: 'string',
+    flags: 'denyoom',
+    keyFlags: 'RW access update variable_flags',
+    reply: 'ok',
+  },
   check(args) {
     optionsOf(args)
   },

@@ -65,7 +65,7 @@ const mset = write({
   rights: writeOnly,
   events: 'set',
   keys: 'alternate',
-  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'ok' },
+  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', keyFlags: 'OW update', reply: 'ok' },
   gather: () => done,
   isBlind: () => true,
   run(keyspace, args) {
@@ -95,7 +95,7 @@ const append = write({
   summary: 'Appends to a string and returns its new length in bytes',
   usage: 'key value',
   rights: writeOnly,
-  redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', keyFlags: 'RW insert', reply: 'integer' },
   run(keyspace, [key, tail]) {
     const string = keyspace.getParts(key!)
     const bytes = string.length + tail!.length
@@ -111,7 +111,7 @@ const strlen = read({
   name: 'STRLEN',
   summary: 'Returns the length of a string in bytes, or 0 if the key is missing',
   usage: 'key',
-  redis: { since: '2.2.0', group: 'string', flags: 'fast', reply: 'integer' },
+  redis: { since: '2.2.0', group: 'string', flags: 'fast', keyFlags: 'RO', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.getParts(key!).length),
 })
 
@@ -163,7 +163,7 @@ const setnx = write({
   returns: 'boolean',
   rights: writeOnly,
   events: 'set',
-  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', keyFlags: 'OW insert', reply: 'integer' },
   run(keyspace, [key, value]) {
     if (keyspace.has(key!)) return count(0)
     keyspace.putString(key!, value!, null)
@@ -308,7 +308,7 @@ const msetnx = write({
   rights: writeOnly,
   events: 'set',
   keys: 'alternate',
-  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'integer' },
+  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', keyFlags: 'OW insert', reply: 'integer' },
   run(keyspace, args) {
     for (let i = 0; i < args.length; i += 2) if (keyspace.has(args[i]!)) return count(0)
     for (let i = 0; i < args.length; i += 2) keyspace.putString(args[i]!, args[i + 1]!, null)

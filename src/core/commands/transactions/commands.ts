@@ -33,7 +33,7 @@ export const prepare = write({
   ...step,
   name: 'TXN.PREPARE',
   summary: 'Runs a piece of a transaction without applying it, and locks its keys',
-  freesOf: args => hasFlag(args, 'frees'),
+  frees: args => hasFlag(args, 'frees'),
   run: (keyspace, args) => runToEnd(participantOf(keyspace).prepare(decodePrepare(args))),
 })
 
@@ -41,8 +41,8 @@ export const commit = write({
   ...step,
   name: 'TXN.COMMIT',
   summary: 'Applies the primary piece of a transaction and records that it has committed',
-  freesOf: args => hasFlag(args, 'frees'),
-  takesOf: args => hasFlag(args, 'takes'),
+  frees: args => hasFlag(args, 'frees'),
+  takes: args => hasFlag(args, 'takes'),
   run: (keyspace, args) => runToEnd(participantOf(keyspace).commit(decodeCommit(args))),
 })
 
@@ -88,7 +88,7 @@ export const readPiece = read({
   ...step,
   name: 'TXN.READ',
   summary: 'Runs a piece of a transaction without applying it or locking',
-  mayBeLargeOf: hasDraws,
+  work: args => (hasDraws(args) ? 'unbounded' : 0),
   run: (keyspace, args) => participantOf(keyspace).read(decodeRead(args)),
 })
 
@@ -97,7 +97,7 @@ export const draw = read({
   name: 'TXN.DRAW',
   summary: 'Chooses the random elements for a piece of a transaction',
   mayBeAtomic: false,
-  mayBeLarge: true,
+  work: 'unbounded',
   run: (keyspace, args) => participantOf(keyspace).draw(decodeDraw(args)),
 })
 

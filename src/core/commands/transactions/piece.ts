@@ -214,7 +214,7 @@ export function addLocksOfCall(
   locks: Map<string, boolean>,
 ): void {
   if (command.lockOf !== undefined) addLock(locks, command.lockOf(args), isWriting(command))
-  else if (command.keys === 'first' && command.name.startsWith('STREAM.'))
+  else if (command.keys === 'first' && command.dataKind === 'stream')
     addLock(locks, lockOf(partitionOf(args)), isWriting(command))
   else for (const key of keys) addLock(locks, toLatin1(key), isWriting(command))
 }
@@ -421,10 +421,11 @@ export class PieceRunner {
 
   private slicesOf(command: Command, args: readonly Bytes[], level: number): Pausable<Reply> | null {
     if (level < featureLevels.elementSlices) return null
-    const { elementList, slices, run } = command
+    const { slices, run } = command
     const work =
-      slices?.(this.keyspace, args) ??
-      (elementList && inSlices(elementList, args, slice => run(this.keyspace, slice)))
+      typeof slices === 'object'
+        ? inSlices(slices, args, slice => run(this.keyspace, slice))
+        : slices?.(this.keyspace, args)
     return work == null ? null : this.releasing(work)
   }
 

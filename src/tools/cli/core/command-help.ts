@@ -68,16 +68,13 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
   geo: 'Geospatial indexes',
 }
 
+const dataKindNames = { stream: 'Streams', group: 'Consumer groups', geo: 'Geo objects' }
+
 export function familyOf({
-  name,
+  dataKind,
   redis,
-}: {
-  readonly name: string
-  readonly redis?: { readonly group: RedisGroup } | undefined
-}): string {
-  if (/^STREAM\./.test(name)) return 'Streams'
-  if (/^GROUP\./.test(name)) return 'Consumer groups'
-  if (/^(GEO|FENCE)\./.test(name)) return 'Geo objects'
+}: Pick<Command, 'dataKind'> & { readonly redis?: { readonly group: RedisGroup } | undefined }): string {
+  if (dataKind !== 'key') return dataKindNames[dataKind]
   return (redis && familyNames[redis.group]) ?? 'Keys'
 }
 

@@ -56,10 +56,10 @@ export function needsOf(name: string, args: readonly Bytes[], selected = 0): Com
 }
 
 function defaultNeeds(command: Command, args: readonly Bytes[], database: number): CommandNeeds {
-  const { name, access, keys } = command
-  if (name.startsWith('GROUP.')) return translate(allGroupStreams, command, args, database)
-  if (name.startsWith('STREAM.')) return objects(on(['admin'], 'stream:*'))
-  if (name.startsWith('GEO.')) return objects(on([access], objectOf('geo', args[0] ?? emptyBytes)))
+  const { dataKind, access, keys } = command
+  if (dataKind === 'group') return translate(allGroupStreams, command, args, database)
+  if (dataKind === 'stream') return objects(on(['admin'], 'stream:*'))
+  if (dataKind === 'geo') return objects(on([access], objectOf('geo', args[0] ?? emptyBytes)))
   if (keys === 'none') return objects([])
   if (keys === 'every-shard' || keys === 'shard-by-shard')
     return objects(on([access], keyObject(database, '*')))

@@ -19,33 +19,15 @@ export interface KeySpec {
 
 type Location = Omit<KeySpec, 'flags'>
 
-const reads = 'RO access'
-const replaces = 'OW update'
-
-/** The flags of each specification of a command, separated by commas, where they do not follow from its definition. */
+/** `RedisFacts.keyFlags` for subcommands and the protocol's own commands, which have no definition in the command table. */
 const ownFlags = byName({
-  RO: `exists touch watch hexists hlen hstrlen llen scard sismember strlen type xlen zcard memory|usage
-    object|encoding object|freq object|idletime object|refcount`,
-  'RW access': 'pfcount',
-  'RW insert':
-    'append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd xgroup|create xgroup|createconsumer',
-  'RW delete': `hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore
-    xgroup|delconsumer xgroup|destroy`,
-  'RW access delete': `getdel hgetdel lpop rpop spop zpopmax zpopmin lmpop zmpop
-    blpop brpop bzpopmax bzpopmin blmpop bzmpop`,
-  'RW access update': `decr decrby getex getset hgetex hincrby hincrbyfloat incr incrby incrbyfloat move setbit zincrby
-    eval evalsha`,
-  'RW access update variable_flags': 'bitfield set',
-  'RM delete': 'del unlink',
-  'OW insert': 'msetnx setnx',
-  [replaces]: 'mset psetex setex',
-  [reads]: 'xreadgroup',
+  RO: 'watch memory|usage object|encoding object|freq object|idletime object|refcount',
+  'RW insert': 'xgroup|create xgroup|createconsumer',
+  'RW delete': 'xgroup|delconsumer xgroup|destroy',
+  'RW access delete': 'blpop brpop bzpopmax bzpopmin blmpop bzmpop',
+  'RW access delete,RW insert': 'blmove brpoplpush',
+  'RW access update': 'move',
   not_key: 'spublish ssubscribe sunsubscribe',
-  'RW access delete,RW insert': 'blmove brpoplpush lmove rpoplpush smove',
-  'RW access delete,OW update': 'rename',
-  'RW access delete,OW insert': 'renamenx',
-  'RO access,OW update': 'copy',
-  'RW access insert,RO access': 'pfmerge',
 })
 
 const range = (lastkey: number, keystep = 1, limit = 0) =>
@@ -73,16 +55,24 @@ const unknown: Location = { beginSearch: { type: 'unknown' }, findKeys: { type: 
 
 /** `command` is undefined if the protocol implements the command itself. */
 export function keySpecsOf(info: RedisCommandInfo, command: Command | undefined): KeySpec[] {
-  const flags = ownFlags.get(info.name)?.split(',') ?? derivedFlags(info, command)
+  const flags = (command?.redis?.keyFlags ?? ownFlags.get(info.name) ?? derivedFlags(info, command)).split(
+    ',',
+  )
   const locations = locationsOf(info, command, flags.length > 1)
   return locations.map((location, i) => ({ flags: (flags[i] ?? flags.at(-1)!).split(' '), ...location }))
 }
 
-function derivedFlags({ name, flags }: RedisCommandInfo, command: Command | undefined): string[] {
-  if (flags.includes('readonly')) return [reads]
-  // SORT also reads the keys that its patterns name.
-  if (command?.keys === 'stored') return name === 'sort' ? [reads, reads, replaces] : [reads, replaces]
-  return command?.across === 'stored' ? [replaces, reads] : ['RW update']
+function derivedFlags({ flags }: RedisCommandInfo, command: Command | undefined): string {
+  if (flags.includes('readonly')) return 'RO access'
+  if (command === undefined) return 'RW update'
+  const { keys, across, frees, takes, rights } = command
+  if (keys === 'stored') return 'RO access,OW update'
+  if (across === 'stored') return 'OW update,RO access'
+  if (across === 'updated') return 'RW access insert,RO access'
+  if (keys === 'pair') return 'RW access delete,RW insert'
+  if (frees === true) return takes === true ? 'RW access delete' : 'RW delete'
+  // A write declares rights if its reply reveals no stored data. Those of a script cover the commands that it calls.
+  return rights === undefined || keys === 'script' ? 'RW access update' : 'RW update'
 }
 
 /** With `isFirstSpecial`, the first key has a specification of its own. */

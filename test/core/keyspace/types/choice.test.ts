@@ -138,8 +138,8 @@ it('a leader draws without a scan, also at level 9, and sees the earlier writes 
 })
 
 it('every command that draws runs at the leader alone', () => {
-  for (const { name, draws, mayBeLarge } of commands.values())
-    if (draws !== undefined || name.includes('RANDOM')) assert.ok(mayBeLarge, name)
+  for (const { name, draws, work } of commands.values())
+    if (draws !== undefined || name.includes('RANDOM')) assert.equal(work, 'unbounded', name)
 })
 
 it('a count that fits in no reply is rejected before anything is chosen, unless the key is missing', t => {
