@@ -140,7 +140,7 @@ describe('Redis libraries on three nodes', () => {
     { skip: hasOneReplica },
     shared(async (cluster, t) => {
       const { shards } = await cluster.settled()
-      const { leader } = shards.find(({ shardId }) => shardId === shardOfDatabase(1, shardCount))!
+      const { leader } = shards.find(({ shardId }) => shardId === shardOfDatabase(1, shardCount, 0))!
       const victim = cluster.nodes.find(({ id }) => id === leader)!
       const survivor = cluster.nodes.find(node => node !== victim)!
       const before = open(t, victim, 1)

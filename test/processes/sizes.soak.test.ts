@@ -60,7 +60,7 @@ describe('large operations', () => {
         const counts = cluster.nodes.map(({ id }) => all.filter(({ leader }) => leader === id).length)
         return counts.sort().join() === '2,3,3' && all
       })
-      const { leader } = shards[shardOfDatabase(db, shardCount)]!
+      const { leader } = shards[shardOfDatabase(db, shardCount, 0)]!
       const connection = at(cluster.nodes.find(({ id }) => id !== leader)!, db)
       const redis = open(t, connection)
       const other = open(t, { ...connection, db: 2 })

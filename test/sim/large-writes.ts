@@ -43,7 +43,7 @@ export class LargeWrites {
     const locations = [
       { database: 0, shard: 0 },
       { database: 0, shard: shardCount - 1 },
-      { database: otherDatabase, shard: shardOfDatabase(otherDatabase, shardCount) },
+      { database: otherDatabase, shard: shardOfDatabase(otherDatabase, shardCount, 0) },
     ]
     this.pairs = locations.map(({ database, shard }, i) => {
       const prefix = `{${keyIn(shard, shardCount)}}large${i}`

@@ -1,4 +1,5 @@
 import { parseSize } from '../lib/units.ts'
+import { shardOfSlot, slotsOfShard } from './slot.ts'
 
 /**
  * Redis's numbered databases. Database 0 is spread over all shards by slot (slot.ts). Each of the others lives in one
@@ -16,9 +17,23 @@ export function isDatabase(number: number): boolean {
   return Number.isInteger(number) && number >= 0 && number < databaseCount
 }
 
-/** Returns the shard of a database other than 0. Stored data depends on this mapping, so it must never change. */
-export function shardOfDatabase(database: number, shardCount: number): number {
-  return database % shardCount
+/** Fractions of a range, in sixteenths. The first 2^n of them fall into different parts when the range is halved n times. */
+const spread = [0, 8, 4, 12, 2, 10, 6, 14, 1, 9, 5, 13, 3, 11, 7, 15]
+
+/**
+ * Returns the slot that a database other than 0 follows when the shards double. It lies in shard `database` modulo the
+ * cluster's first shard count, and each doubling separates the databases that share a shard. Stored data depends on this
+ * mapping, so it must never change.
+ */
+export function slotOfDatabase(database: number, firstShardCount: number): number {
+  const { from, to } = slotsOfShard(database % firstShardCount, firstShardCount)
+  return from + ((to - from) * spread[Math.floor(database / firstShardCount)]!) / databaseCount
+}
+
+/** Returns the shard of a database other than 0, in a cluster that has reached `shardCount` by so many doublings. */
+export function shardOfDatabase(database: number, shardCount: number, doublings: number): number {
+  if (doublings === 0) return database % shardCount
+  return shardOfSlot(slotOfDatabase(database, shardCount >> doublings), shardCount)
 }
 
 export const evictionPolicies = ['noeviction', 'allkeys-lru', 'volatile-lru'] as const

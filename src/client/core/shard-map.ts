@@ -26,7 +26,7 @@ const goneStates = ['dead', 'left']
 export class ShardMap {
   /** The addresses that the caller gave. */
   seeds: readonly string[]
-  private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, events: 0 }
+  private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, doublings: 0, events: 0 }
   private members: readonly Member[] = []
   /** The members that are considered dead. A node that is cut off says that of all the others. */
   private dead: readonly Member[] = []
@@ -55,7 +55,8 @@ export class ShardMap {
 
   /** Returns the unit of routing for all keys of a database other than 0. Without a map, it is a number above all slots. */
   shardOfDatabase(database: number): number {
-    return this.isKnown ? shardOfDatabase(database, this.seen.shardCount) : slotCount
+    const { shardCount, doublings } = this.seen
+    return this.isKnown ? shardOfDatabase(database, shardCount, doublings) : slotCount
   }
 
   /** Returns `host:port`, or null if the leader is unknown. */
@@ -109,7 +110,7 @@ export class ShardMap {
 
   /** Returns false if the map is older than the current one. */
   take(map: MapResponse, requestedAt: number): boolean {
-    const { clusterId, epoch, shardCount, nodes, leaders } = map
+    const { clusterId, epoch, shardCount, doublings = 0, nodes, leaders } = map
     // The epochs of a cluster that replaces a lost one start over.
     if (!isShardCount(shardCount) || (clusterId === this.seen.clusterId && epoch < this.seen.epoch))
       return false
@@ -117,6 +118,7 @@ export class ShardMap {
     if (shardCount !== this.seen.shardCount) this.hints.clear()
     this.seen.epoch = epoch
     this.seen.shardCount = shardCount
+    this.seen.doublings = doublings
     const before = [...addressesIn([...this.members, ...this.dead]), ...this.departed]
     const now = addressesIn(nodes.filter(({ state }) => state !== 'left'))
     this.departed = this.seeds.filter(seed => before.includes(seed) && !now.includes(seed))

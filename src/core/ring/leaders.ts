@@ -16,6 +16,8 @@ export interface LeadersInput {
   /** The nodes of each shard, voters first. Never empty. */
   readonly replicas: readonly (readonly number[])[]
   readonly voterCount: number
+  /** As in `PlacementInput`. */
+  readonly doublings?: number | undefined
   /** The current leader of each shard, or -1. */
   readonly today: readonly number[]
   /** The node that must lead the shard. It is one of the shard's replicas. */
@@ -49,7 +51,7 @@ class LeaderTable {
     this.load = new Int32Array(this.nodeCount)
     this.led = input.weights.map(() => new Set())
     this.databaseShards = new Set(
-      singleShardDatabases.map(each => shardOfDatabase(each, input.replicas.length)),
+      singleShardDatabases.map(each => shardOfDatabase(each, input.replicas.length, input.doublings ?? 0)),
     )
   }
 

@@ -61,6 +61,8 @@ export interface PlacementInput {
   /** In any order, with distinct ids. */
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
+  /** How often the shards have doubled, which decides where the databases are. Absent: 0. */
+  readonly doublings?: number | undefined
   readonly replicationFactor: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
@@ -136,6 +138,7 @@ export function computePlacement(input: PlacementInput): Placement {
     weights: nodes.map(node => node.weight),
     replicas: table.replicas,
     voterCount,
+    doublings: input.doublings,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
     pinned: chosenLeaders,
   })

@@ -14,9 +14,10 @@ const timeoutMs = 10_000
 
 /** Returns the databases in a shard that were ever written, or none if the caller may read all that can be there. */
 export async function usedDatabasesOf(service: Service, shard: number, rights: Rights): Promise<number[]> {
-  const { shardCount } = service.status()
+  const { shardCount, doublings = 0 } = service.status()
   const isHidden = (database: number) =>
-    shardOfDatabase(database, shardCount) === shard && !rights.may('read', keyObject(database, '*'))
+    shardOfDatabase(database, shardCount, doublings) === shard &&
+    !rights.may('read', keyObject(database, '*'))
   return singleShardDatabases.some(isHidden) ? [...(await sizesOf(service, shard)).keys()] : []
 }
 

@@ -10,7 +10,13 @@ export function idleSlowLog(clock: Clock = systemClock): SlowLog {
     nodeId: 'n1',
     clock,
     delays: new Delays(clock),
-    sampler: new Sampler({ clock, random: new Prng(1), shardCount: () => 1, streamName: () => undefined }),
+    sampler: new Sampler({
+      clock,
+      random: new Prng(1),
+      shardCount: () => 1,
+      doublings: () => 0,
+      streamName: () => undefined,
+    }),
     hasQuorum: () => true,
     notePause: () => {},
   })

@@ -53,7 +53,7 @@ export class Feed {
 
   constructor(cluster: Cluster, from: WatchCursor, options: FeedOptions) {
     const { database } = cluster.engine
-    const shard = database === undefined ? null : shardOfDatabase(database, Object.keys(from).length)
+    const shard = database === undefined ? null : shardOfDatabase(database, Object.keys(from).length, 0)
     this.run(cluster, shard === null ? from : { [shard]: from[shard]! }, options).catch(error => {
       if (!options.signal.aborted) options.onFailure(error)
     })

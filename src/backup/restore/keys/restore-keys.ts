@@ -199,7 +199,7 @@ class Job {
     const { hold, filter } = this.options
     if (hold === undefined) return 0
     const isHere = (database: number) =>
-      database === 0 || shardOfDatabase(database, this.shardCount) === shard
+      database === 0 || shardOfDatabase(database, this.shardCount, 0) === shard
     const ranges = (way === 'loaded' ? [] : hold.databases)
       .filter(database => isHere(database) && filter.hasKeysIn(database))
       .flatMap(database => filter.newPrefixes.map(prefix => [String(database), prefix]))
@@ -244,7 +244,7 @@ class Job {
       filter.movesKeys ||
       (ratio > 1 ? Math.floor(shard / ratio) === own : Math.floor(own * ratio) === shard) ||
       databases.some(
-        database => filter.hasKeysIn(database) && shardOfDatabase(database, shardCount) === shard,
+        database => filter.hasKeysIn(database) && shardOfDatabase(database, shardCount, 0) === shard,
       )
     const sources = all.filter(
       source => source[isForGeo ? 'places' : 'keys'] > 0 && images.some(image => feeds(source, image)),

@@ -240,7 +240,7 @@ export class SourceRows {
     const name = filter.key(cursor.name, cursor.database)
     if (name === null) return undefined
     if (filter.renamesKeys) this.name = name
-    if (database !== 0) return images[shardOfDatabase(database, shardCount)]
+    if (database !== 0) return images[shardOfDatabase(database, shardCount, 0)]
     return images[onlyShard ?? shardOfSlot(slotOf(name), shardCount)]
   }
 

@@ -18,6 +18,7 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     cluster_id: status.clusterId,
     epoch: Number(status.epoch),
     feature_level: status.featureLevel,
+    doublings: status.doublings,
     replication_factor: status.replicationFactor ?? null,
     nodes: status.nodes.map(nodeJson),
     shards: status.shards.map(shardJson),

@@ -60,6 +60,8 @@ export interface ClusterStatus {
   /** The cluster time in ms since 1970, or 0 until this node knows it. */
   readonly timeMs: number
   readonly shardCount: number
+  /** How often the shards have doubled. Absent: 0. */
+  readonly doublings?: number | undefined
   readonly replicationFactor?: number
   readonly nodes: readonly NodeStatus[]
   readonly shards: readonly ShardStatus[]

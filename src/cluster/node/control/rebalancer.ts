@@ -119,7 +119,8 @@ export function targetPlacement(
   const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata, leaders)
   const { pins = [], sizes, loads } = metadata
-  const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
+  const { doublings } = metadata
+  const input = { members, shardCount, doublings, replicationFactor, today, pins, hash64, vNodeCount }
   return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 

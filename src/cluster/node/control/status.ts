@@ -154,6 +154,7 @@ export class ClusterView {
       epoch: metadata?.epoch ?? 0,
       level: metadata?.level ?? 0,
       shardCount,
+      doublings: metadata?.doublings,
       replicationFactor: metadata?.settings.replicationFactor ?? 0,
       nodes: this.nodes(metadata, shards),
       shards,

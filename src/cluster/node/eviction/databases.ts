@@ -161,7 +161,9 @@ export class Databases {
 
   private shardsOf(database: number): number[] {
     const length = requireJoined(this.options.shardCount())
-    return database === 0 ? Array.from({ length }, (_, shard) => shard) : [shardOfDatabase(database, length)]
+    return database === 0
+      ? Array.from({ length }, (_, shard) => shard)
+      : [shardOfDatabase(database, length, this.options.doublings())]
   }
 
   private async usageIn(database: number, shard: number): Promise<ShardUsage> {

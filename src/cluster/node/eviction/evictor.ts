@@ -42,6 +42,7 @@ export class Evictor {
   private readonly isUse = new Map<Command, boolean>()
   private readonly ceilings = new DiskCeilings()
   private shardCount = 0
+  private doublings = 0
   private isScheduled = false
   private hasYielded = false
 
@@ -49,13 +50,14 @@ export class Evictor {
     this.options = options
   }
 
-  registered({ databases = [], settings }: ClusterMetadata): void {
+  registered({ databases = [], settings, doublings = 0 }: ClusterMetadata): void {
     const { clock, host, leaderTerm, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
     const changed = databases.filter(
       each => each.revision !== this.all.get(each.database)?.database.limit.revision,
     )
     if (changed.length === 0) return
     this.shardCount = settings.shardCount
+    this.doublings = doublings
     for (const limit of changed) {
       this.all.get(limit.database)?.database.change(limit)
       if (this.all.has(limit.database)) continue
@@ -75,7 +77,7 @@ export class Evictor {
   private hasShard(database: number, shard: number): boolean {
     return database === 0
       ? shard >= 0 && shard < this.shardCount
-      : shard === shardOfDatabase(database, this.shardCount)
+      : shard === shardOfDatabase(database, this.shardCount, this.doublings)
   }
 
   progressed(replica: Replica): void {
@@ -190,7 +192,9 @@ export class Evictor {
     const nowMs = this.options.clock.now()
     for (const key of keys) {
       const shard =
-        number === 0 ? shardOfSlot(slotOf(key), this.shardCount) : shardOfDatabase(number, this.shardCount)
+        number === 0
+          ? shardOfSlot(slotOf(key), this.shardCount)
+          : shardOfDatabase(number, this.shardCount, this.doublings)
       const hash = hashOfKey(key)
       found.database.shards.get(shard)?.use(hash, nowMs)
       found.reports.noteUse(shard, hash)

@@ -38,7 +38,7 @@ export const mayPause = ({ args, order, isAlone }: Call) =>
   needsPauses(args) && (order === undefined || isAlone === true)
 
 export class Routes {
-  private readonly cluster: Pick<NodeContext, 'shardCount' | 'random'>
+  private readonly cluster: Pick<NodeContext, 'shardCount' | 'doublings' | 'random'>
   /** Counts the accesses to each slot. */
   private readonly slotCalls: Uint32Array
 
@@ -81,7 +81,7 @@ export class Routes {
   private inDatabase(parsed: ResolvedCall, call: Call, database: number): Route {
     const { command } = parsed
     const shardCount = requireJoined(this.cluster.shardCount())
-    const shard = shardOfDatabase(database, shardCount)
+    const shard = shardOfDatabase(database, shardCount, this.cluster.doublings())
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
     // A filtered scan returns to the shard, where it must not see the calls behind it.
@@ -92,7 +92,7 @@ export class Routes {
   private planOf({ command, args }: ResolvedCall, { keyFilter }: Call, shardCount: number): Plan {
     const { random } = this.cluster
     return keyFilter === undefined
-      ? command.plan!(args, shardCount, random)
+      ? command.plan!(args, shardCount, random, undefined, this.cluster.doublings())
       : filteredScan(args, shardCount, random, keyFilter)
   }
 

@@ -53,7 +53,10 @@ import { ScriptCall } from './script-call.ts'
 import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
-  extends Pick<NodeContext, 'commands' | 'shardCount' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
+  extends Pick<
+    NodeContext,
+    'commands' | 'shardCount' | 'doublings' | 'metadata' | 'random' | 'clock' | 'subscribers'
+  > {
   /** See `Router.submit`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
@@ -172,7 +175,7 @@ export class Scripts {
     const { call, keys } = scriptCall
     const { order, callerTimeoutMs } = call
     const startLeftMs = callerTimeoutMs === undefined ? null : countdown(this.options.clock, callerTimeoutMs)
-    const shardCount = requireJoined(this.options.shardCount())
+    requireJoined(this.options.shardCount())
     const position = { kept: new KeptTicket(), publishing: order?.enterPublish(), startLeftMs }
     let tickets: Ticket[] = []
     try {
@@ -180,7 +183,7 @@ export class Scripts {
         return await this.runInAllQueues(scriptCall, position, order)
       if (order === undefined || !this.mustRunAlone(scriptCall))
         return await this.run(scriptCall, position, call)
-      const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
+      const shards = new Set(keys.map(key => this.shardOf(key, call)))
       tickets = [...shards].map(shard => order.enter(shard, null))
       for (const { previous } of tickets) if (previous !== null) await previous
       return await this.run(scriptCall, position, changedCall(unordered(call), { forward: call.forward }))
@@ -221,6 +224,12 @@ export class Scripts {
     }
   }
 
+  private shardOf(key: Bytes, { database = 0 }: Call): number {
+    const shardCount = this.options.shardCount()!
+    if (database === 0) return shardOfSlot(slotOf(key), shardCount)
+    return shardOfDatabase(database, shardCount, this.options.doublings())
+  }
+
   /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
   private mustRunAlone(scriptCall: ScriptCall): boolean {
     const mode = this.modes.of(scriptCall, scriptCall.call.database ?? 0)
@@ -233,7 +242,7 @@ export class Scripts {
     const { clock, random } = this.options
     const shardCount = requireJoined(this.options.shardCount())
     const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
-    const shard = shardOf(routingKey, call, shardCount)
+    const shard = this.shardOf(routingKey, call)
     const state: ScriptState = {
       position,
       shardCount,
@@ -313,7 +322,7 @@ export class Scripts {
         mayMove = false
         next = unordered(call)
         state.routingKey = retryRequest.key
-        state.shard = shardOf(retryRequest.key, call, state.shardCount)
+        state.shard = this.shardOf(retryRequest.key, call)
       } else {
         this.modes.observe(scriptCall, true)
         return this.across(scriptCall, state)
@@ -533,10 +542,6 @@ export class Scripts {
 
 function mayInvolveScripts({ redis, isRouted, operations }: Command): boolean {
   return redis?.group === 'scripting' || isRouted === true || operations !== undefined
-}
-
-function shardOf(key: Bytes, { database = 0 }: Call, shardCount: number): number {
-  return database === 0 ? shardOfSlot(slotOf(key), shardCount) : shardOfDatabase(database, shardCount)
 }
 
 function unordered(call: Call): Call {

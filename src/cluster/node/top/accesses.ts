@@ -14,6 +14,7 @@ import type { Access, Label, SampledCall } from './ports.ts'
 export interface AccessContext {
   readonly random: Random
   readonly shardCount: () => number | null
+  readonly doublings: () => number
   readonly streamName: (id: number) => string | undefined
 }
 
@@ -79,7 +80,9 @@ function accessOf(context: AccessContext, statement: Statement, key: Bytes, data
   return {
     label: isKey ? named('key', key, database) : otherLabel(context, statement),
     shard:
-      isKey && database > 0 ? shardOfDatabase(database, shardCount) : shardOfSlot(slotOf(key), shardCount),
+      isKey && database > 0
+        ? shardOfDatabase(database, shardCount, context.doublings())
+        : shardOfSlot(slotOf(key), shardCount),
     isWrite: access === 'write' && isGuard !== true,
   }
 }

@@ -8,7 +8,8 @@ import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { positionRead, positionReadAfter } from '../routing/position-read.ts'
 
-export interface StartPositionsOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+export interface StartPositionsOptions
+  extends Pick<NodeContext, 'clock' | 'shardCount' | 'doublings' | 'timeoutMsMax'> {
   readonly host: Pick<Host, 'readable'>
   readonly router: CallTarget
 }

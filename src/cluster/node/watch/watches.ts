@@ -147,7 +147,7 @@ export class Watches implements WatchService, WatchOwner {
     const isOneShard = database !== 0 && database !== 'all'
     if (isOneShard) checkDatabase(database)
     const shards = isOneShard
-      ? [shardOfDatabase(database, shardCount)]
+      ? [shardOfDatabase(database, shardCount, this.options.doublings())]
       : database === 'all'
         ? shardsOf(null, emptyBytes, shardCount)
         : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)

@@ -86,7 +86,9 @@ function Location({ name }: { readonly name: JsonBytes }) {
   if (overview === null || overview.shards.length === 0) return <>{location}</>
   const shardCount = overview.shards.length
   const shard =
-    database === 0 ? Math.floor((slot * shardCount) / 16_384) : shardOfDatabase(database, shardCount)
+    database === 0
+      ? Math.floor((slot * shardCount) / 16_384)
+      : shardOfDatabase(database, shardCount, overview.doublings ?? 0)
   return (
     <>
       {location}, <a href={`#/shards/${shard}`}>shard {shard}</a>

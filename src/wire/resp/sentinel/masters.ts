@@ -87,8 +87,9 @@ export class Masters {
   /** Returns null if this node knows none that can serve. */
   masterOf(name: string): NodeStatus | null {
     const database = databaseNames.get(name)
-    const { shards, shardCount } = this.status
-    const shard = database === undefined ? undefined : shards[shardOfDatabase(database, shardCount)]
+    const { shards, shardCount, doublings = 0 } = this.status
+    const shard =
+      database === undefined ? undefined : shards[shardOfDatabase(database, shardCount, doublings)]
     const leader = this.candidates.find(({ nodeId }) => nodeId === shard?.leader)
     if (leader !== undefined) return leader
     // A node that has just started or frozen looks alive in gossip, but leads no shard.

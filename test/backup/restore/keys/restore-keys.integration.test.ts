@@ -26,7 +26,9 @@ import { setLimits } from '../../../support/limits/shrink.ts'
 import { sourceOf, targetOver } from './shards.ts'
 
 const shardOf = (key: string, database: number, count: number) =>
-  database === 0 ? shardOfSlot(slotOf(Buffer.from(key, 'latin1')), count) : shardOfDatabase(database, count)
+  database === 0
+    ? shardOfSlot(slotOf(Buffer.from(key, 'latin1')), count)
+    : shardOfDatabase(database, count, 0)
 
 const linesOf = (rows: RowStore) => [...dump(rows, new Map(), { keys: 0, places: 0, records: 0, groups: 0 })]
 const keysOf = (rows: RowStore, namespace: string) =>
@@ -56,7 +58,7 @@ function randomShard(random: Prng, number: number, count: number): Shard {
   const names = Array.from({ length: 14 * count }, (_, i) => `key:${i}`).filter(
     key => shardOf(key, 0, count) === number,
   )
-  for (const database of [0, 3].filter(each => each === 0 || shardOfDatabase(each, count) === number)) {
+  for (const database of [0, 3].filter(each => each === 0 || shardOfDatabase(each, count, 0) === number)) {
     shard.database = database
     // A flush of many keys leaves their rows.
     shard.call('MSET', ...Array.from({ length: reportedKeysMax }, (_, i) => [`{${names[0]}}${i}`, '']).flat())

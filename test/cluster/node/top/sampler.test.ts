@@ -15,7 +15,13 @@ import { ManualClock } from '../../../support/manual-clock.ts'
 function setUp() {
   const clock = new ManualClock()
   const random = new Prng(1)
-  const sampler = new Sampler({ clock, random, shardCount: () => 8, streamName: () => undefined })
+  const sampler = new Sampler({
+    clock,
+    random,
+    shardCount: () => 8,
+    doublings: () => 0,
+    streamName: () => undefined,
+  })
   const watch = (query: Partial<TopQuery> = {}) =>
     sampler.sample({ by: 'key', sort: 'calls', durationMs: 1_000, ...query })
   const call = (line: string, replyBytes = 0, trace = new Trace('grpc', '127.0.0.1:1')) => {

@@ -78,6 +78,7 @@ class Bench {
           return { reply: { kind: 'count', count: 0 }, revision, lagMs: 0 }
         }),
         shardCount: () => 1,
+        doublings: () => 0,
         candidates: () => [0, 1, 2].filter(each => each !== self && this.copies[each] !== null).map(String),
         addressOf: node => node,
         isSilent: node => this.isSilent[Number(node)]!,

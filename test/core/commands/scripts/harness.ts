@@ -48,6 +48,7 @@ export class ScriptedNode implements RedisTarget {
       random: this.random,
       clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
       shardCount: () => this.shards.length,
+      doublings: () => 0,
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
       interact: interaction => this.interact(interaction),
@@ -110,7 +111,7 @@ export class ScriptedNode implements RedisTarget {
     if (command.plan === undefined || call.shard !== null) {
       const [key] = keysOf(command, args)
       const byKey = key === undefined ? 0 : shardOfSlot(slotOf(key), length)
-      const shard = call.shard ?? (database === 0 ? byKey : shardOfDatabase(database, length))
+      const shard = call.shard ?? (database === 0 ? byKey : shardOfDatabase(database, length, 0))
       return { reply: this.runOn(this.shards[shard]!, command, call), revision: 0, lagMs: 0 }
     }
     let step: Plan | Reply = command.plan(args, length, this.random)

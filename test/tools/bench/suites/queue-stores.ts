@@ -10,7 +10,7 @@ export async function leaderOfQueue(cluster: OwnCluster, db: number, queue: stri
   const shard =
     db === 0
       ? shardOfSlot(slotOf(Buffer.from(`bull:${queue}:wait`)), shards.length)
-      : shardOfDatabase(db, shards.length)
+      : shardOfDatabase(db, shards.length, 0)
   return cluster.node(shards.find(({ shardId }) => shardId === shard)!.leader)
 }
 

@@ -31,7 +31,7 @@ describe('Sentinel clients with the addresses of three nodes', {
   async function start(t: TestContext, hasTimeouts = false): Promise<[Applications, Member, Member[]]> {
     await members.settled(settleMsMax)
     const { shards } = await members.client.status(members.pick())
-    const { leader } = shards[shardOfDatabase(1, shardCount)]!
+    const { leader } = shards[shardOfDatabase(1, shardCount, 0)]!
     const master = members.all.find(({ id }) => id === leader)!
     const others = members.all.filter(member => member !== master)
     const applications = new Applications(

@@ -56,7 +56,11 @@ export interface StatusResponse {
     | Rewind
     | undefined;
   /** Absent if no database is full or shrunk. */
-  databasePressure?: DatabasePressure | undefined;
+  databasePressure?:
+    | DatabasePressure
+    | undefined;
+  /** How often the shards have doubled, which decides the shards of databases 1 to 15. Absent if they never have. */
+  doublings?: number | undefined;
 }
 
 /** A continuous backup, as its writer last reported it. */
@@ -299,7 +303,11 @@ export interface MapResponse {
     | string
     | undefined;
   /** The cluster's feature level. */
-  featureLevel?: number | undefined;
+  featureLevel?:
+    | number
+    | undefined;
+  /** As in StatusResponse. */
+  doublings?: number | undefined;
 }
 
 export interface TopRequest {
@@ -1201,6 +1209,7 @@ function createBaseStatusResponse(): StatusResponse {
     archives: [],
     rewind: undefined,
     databasePressure: undefined,
+    doublings: undefined,
   };
 }
 
@@ -1262,6 +1271,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.databasePressure !== undefined) {
       DatabasePressure.encode(message.databasePressure, writer.uint32(322).fork()).join();
+    }
+    if (message.doublings !== undefined) {
+      writer.uint32(552).uint32(message.doublings);
     }
     return writer;
   },
@@ -1415,6 +1427,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.databasePressure = DatabasePressure.decode(reader, reader.uint32());
             continue;
           }
+          case 69: {
+            if (tag !== 552) {
+              break;
+            }
+
+            message.doublings = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1457,6 +1477,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.databasePressure = (object.databasePressure !== undefined && object.databasePressure !== null)
       ? DatabasePressure.fromPartial(object.databasePressure)
       : undefined;
+    message.doublings = object.doublings ?? undefined;
     return message;
   },
 };
@@ -2991,6 +3012,7 @@ function createBaseMapResponse(): MapResponse {
     missingVoters: undefined,
     restore: undefined,
     featureLevel: undefined,
+    doublings: undefined,
   };
 }
 
@@ -3031,6 +3053,9 @@ export const MapResponse: MessageFns<MapResponse> = {
     }
     if (message.featureLevel !== undefined) {
       writer.uint32(80).uint32(message.featureLevel);
+    }
+    if (message.doublings !== undefined) {
+      writer.uint32(88).uint32(message.doublings);
     }
     return writer;
   },
@@ -3128,6 +3153,14 @@ export const MapResponse: MessageFns<MapResponse> = {
             message.featureLevel = reader.uint32();
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.doublings = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3155,6 +3188,7 @@ export const MapResponse: MessageFns<MapResponse> = {
     message.missingVoters = object.missingVoters ?? undefined;
     message.restore = object.restore ?? undefined;
     message.featureLevel = object.featureLevel ?? undefined;
+    message.doublings = object.doublings ?? undefined;
     return message;
   },
 };
