@@ -82,7 +82,7 @@ describe('the client publishes on node:diagnostics_channel', () => {
       return span as Span
     }
     trace.setGlobalTracerProvider({ getTracer: () => ({ startSpan }) as Tracer })
-    const page = readFileSync(new URL('../../docs/guides/typescript.md', import.meta.url), 'utf8')
+    const page = readFileSync(new URL('../../docs/reference/typescript.md', import.meta.url), 'utf8')
     const [, example] = /^```js\n([^`]*@opentelemetry[^`]*)^```$/m.exec(page)!
     const program = example!.replace('@opentelemetry/api', import.meta.resolve('@opentelemetry/api'))
     await import(`data:text/javascript,${encodeURIComponent(program)}`)

@@ -21,7 +21,7 @@ export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', create: commandsTable },
   { name: 'missing', page: 'docs/reference/redis.md', create: missingTable },
-  { name: 'methods', page: 'docs/guides/typescript.md', create: methodsTable },
+  { name: 'methods', page: 'docs/reference/typescript.md', create: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', create: metricsTable },
   { name: 'errors', page: 'docs/reference/errors.md', create: errorsTable },
 ] as const
