@@ -122,7 +122,7 @@ const descriptions: Record<ErrorCode, string> = {
   TRANSACTIONAL_ID_UNKNOWN: 'A Kafka transactional ID has expired, or has another producer ID.',
   TRANSACTIONS_FULL: 'A limit of Kafka transactions is reached.',
   TRANSACTION_ENDED: 'A batch or an offset arrived after the end of its Kafka transaction.',
-  TRANSACTION_FENCED: 'A newer producer, a timeout or an operator has fenced this Kafka producer.',
+  TRANSACTION_FENCED: 'A newer producer, a timeout or an operator has invalidated this Kafka producer.',
   TRANSACTION_STATE: 'The request does not fit the state of its Kafka transaction.',
   UNAUTHENTICATED: 'Credentials are missing or invalid.',
   UNKNOWN_COMMAND: 'The command does not exist.',
