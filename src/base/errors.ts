@@ -335,7 +335,7 @@ const definitions = {
   ),
   TRANSACTION_FENCED: define<{ id: string; why: string }>(
     'precondition',
-    f => `ERR the producer of transactional ID ${f.id} is fenced: ${f.why}`,
+    f => `ERR the producer of transactional ID ${f.id} is no longer valid: ${f.why}`,
   ),
   TRANSACTION_STATE: define<{ id: string; why: string }>(
     'precondition',

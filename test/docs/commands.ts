@@ -33,6 +33,7 @@ const ownLikeRedis = new Set(['connection', 'list', 'sorted-set', 'pubsub', 'tra
 
 interface Entry {
   readonly family: string
+  readonly name: string
   readonly form: string
   /** Null if the command behaves as in Redis. */
   readonly summary: string | null
@@ -51,6 +52,7 @@ function entries(): Entry[] {
     const isLikeRedis = isServed(command) && !name.includes('.') && !unlikeRedis.has(name)
     return {
       family: familyOf(command),
+      name,
       form: `${name} ${usage}`.trim(),
       summary: isLikeRedis ? null : summary,
       protocols: isServed(command) ? 'all' : 'others',
@@ -62,6 +64,7 @@ function entries(): Entry[] {
       family:
         ownFamilies[name === 'function' ? 'server' : group] ??
         familyOf({ dataKind: 'key', redis: { group } }),
+      name: name.toUpperCase(),
       form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
       summary: ownLikeRedis.has(group) ? null : summary,
       protocols: 'redis',
@@ -70,11 +73,11 @@ function entries(): Entry[] {
   return [...ofTable, ...ofProtocol]
 }
 
-/** Returns a block with the syntax of the commands that behave as in Redis, and a list that describes the others. */
+/** Returns the names of the commands that behave as in Redis, and a list that describes the others. */
 function blocksOf(listed: readonly Entry[]): string[] {
-  const forms = listed.filter(({ summary }) => summary === null).map(({ form }) => form)
+  const names = listed.filter(({ summary }) => summary === null).map(({ name }) => `\`${name}\``)
   const items = listed.flatMap(({ form, summary }) => (summary === null ? [] : `- \`${form}\`: ${summary}.`))
-  return [forms.length === 0 ? '' : ['```text', ...forms, '```'].join('\n'), items.join('\n')].filter(Boolean)
+  return [names.join(', '), items.join('\n')].filter(Boolean)
 }
 
 export function commandsTable(): string {

@@ -23,7 +23,7 @@ export const streamCalls = {
       {
         method: 'POST',
         path: '/streams/:name/abort',
-        summary: 'Aborts an open Kafka transaction in all its partitions, and fences its producer',
+        summary: 'Aborts an open Kafka transaction in all its partitions, and invalidates its producer',
         parameters: {
           stream: text('name'),
           partition: integer(0, 1023)('partition', 'Partition number, 0 by default'),

@@ -273,7 +273,7 @@ const abort: Subcommand = {
     ...connectionOptions,
   },
   examples: [
-    ['stream abort orders --partition 3', 'aborts it in all its partitions, and fences its producer'],
+    ['stream abort orders --partition 3', 'aborts it in all its partitions, and invalidates its producer'],
   ],
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {

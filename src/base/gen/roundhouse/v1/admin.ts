@@ -11980,7 +11980,7 @@ export const AdminService = {
       Buffer.from(ChangeDatabaseResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ChangeDatabaseResponse => ChangeDatabaseResponse.decode(value),
   },
-  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  /** Aborts an open Kafka transaction in all its partitions, and invalidates its producer. */
   abortTransaction: {
     path: "/roundhouse.v1.Admin/AbortTransaction" as const,
     requestStream: false as const,
@@ -12275,7 +12275,7 @@ export interface AdminServer extends UntypedServiceImplementation {
   listDatabases: handleUnaryCall<ListDatabasesRequest, ListDatabasesResponse>;
   /** Changes the size limit or the eviction policy of a database. Once it returns, no key is evicted under the old setting. */
   changeDatabase: handleUnaryCall<ChangeDatabaseRequest, ChangeDatabaseResponse>;
-  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  /** Aborts an open Kafka transaction in all its partitions, and invalidates its producer. */
   abortTransaction: handleUnaryCall<AbortTransactionRequest, AbortTransactionResponse>;
   /** Reads the responding node's copy of the event log, so it needs no quorum. */
   listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
@@ -12612,7 +12612,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ChangeDatabaseResponse) => void,
   ): ClientUnaryCall;
-  /** Aborts an open Kafka transaction in all its partitions, and fences its producer. */
+  /** Aborts an open Kafka transaction in all its partitions, and invalidates its producer. */
   abortTransaction(
     request: AbortTransactionRequest,
     callback: (error: ServiceError | null, response: AbortTransactionResponse) => void,
