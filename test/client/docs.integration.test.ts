@@ -95,8 +95,11 @@ describe('the client guide, docs/guides/typescript.md,', () => {
     )
   })
 
-  it('names every method that is not simply its command in lowercase', () => {
-    const named = new Set([...page.matchAll(/`([a-zA-Z ]+)`/g)].flatMap(([, names]) => names!.split(' ')))
+  it('has a reference that names every method that is not simply its command in lowercase', () => {
+    const reference = readFileSync(join(root, 'docs/reference/typescript.md'), 'utf8')
+    const named = new Set(
+      [...reference.matchAll(/`([a-zA-Z ]+)`/g)].flatMap(([, names]) => names!.split(' ')),
+    )
     assert.deepEqual(
       Object.keys(commands).filter(
         name => !named.has(name) && (name !== name.toLowerCase() || !table.has(name.toUpperCase())),

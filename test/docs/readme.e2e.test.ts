@@ -46,6 +46,8 @@ function examplesIn(readme: string): { commands: string[]; files: Map<string, st
   let withDocker: string[] = []
   const pattern = /^```(\w*)\n(.*?)\n```$|save\sthis\sas\s`(.+?)`|`((?:npx|node|\.\/roundhouse) .+?)`/gims
   for (const [, language, block = '', savedAs, inline] of readme.matchAll(pattern)) {
+    // A block of text is a diagram.
+    if (language === 'text') continue
     const lines = block.replaceAll('\\\n', '').split('\n')
     if (savedAs !== undefined) name = savedAs
     else if (inline !== undefined) commands.push(inline)
