@@ -127,6 +127,14 @@ export interface ReplicaState extends RowStore {
   isCold(access: 'read' | 'write'): boolean
   /** Starts a probe, which must end before the next one of the node starts. Null if nothing can be loaded. */
   probe(): RowProbe | null
+  /** Sets the listener that is called after every put and delete, and with null when a snapshot or image has replaced all rows. */
+  observe(listener: ((row: string | null) => void) | null): void
+  /**
+   * Gives a child of a doubling the records of its partitions, which are durable at its next checkpoint. Its earlier checkpoints
+   * must have the index 0. The files are shared, so the parent must have a checkpoint with its last entry: it would otherwise
+   * write them again after a crash. A NO_SPACE rejection may be retried.
+   */
+  inheritRecords(parent: ReplicaState): Promise<void>
   /** Opens the checkpoint's record logs if they are not open yet. Throws CORRUPT if records are missing. */
   openRecords(): void
   /**

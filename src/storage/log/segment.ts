@@ -380,13 +380,22 @@ export class Segment {
     this.indexedBytes = this.bytes
   }
 
+  /** An index file is replaced and never changed, so it can be shared. */
+  linkInto(directory: string): void {
+    const { disk } = this.context
+    const name = `${directory}/${segmentName(this.baseOffset)}`
+    disk.link(this.storePath, name + storeSuffix)
+    if (disk.exists(this.indexPath)) disk.link(this.indexPath, name + indexSuffix)
+  }
+
   /** Closes the segment and saves an active segment's index, so that the next open needs no scan. Does not sync. */
   close(): void {
     assert(!this.syncing, `${this.storePath}: closed during a sync`)
     this.context.warm.forget(this)
     try {
       if (this.sealedEnd === null && this.index !== null) {
-        this.truncateTail()
+        // A tail that was found at open may be the records of a child, which shares the file (records/record-logs.ts).
+        if (this.hasRemains) this.truncateTail()
         if (this.bytes > this.indexedBytes) this.tryWriteIndex(this.index, this.salt)
       }
     } finally {

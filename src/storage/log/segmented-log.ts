@@ -301,6 +301,12 @@ export class SegmentedLog {
       }))
   }
 
+  /** Creates `directory` with links to the files from the start on, and to their indexes. The caller syncs it. */
+  linkInto(directory: string): void {
+    this.context.disk.makeDirectory(directory)
+    for (const segment of this.segments) segment.linkInto(directory)
+  }
+
   /**
    * Makes the current contents durable off the main thread, except for new directory entries. Appends may
    * continue meanwhile, but only one sync may run at a time. If there is nothing to sync, `done` is called

@@ -63,6 +63,8 @@ export interface RecordFile {
   readonly bytes: number
 }
 
+type PartitionRows = Iterable<readonly [row: string, value: Bytes]>
+
 interface OpenLog {
   /** Null until the first write. Until then, the log has no files and starts at `base`. */
   segments: SegmentedLog | null
@@ -132,6 +134,29 @@ export class RecordLogs implements RecordStore {
         else disk.link(`${files}/${name}`, `${directory}/${name}`)
       this.resume(log, start, end)
       this.adoptedDirectories.push(...ancestorsOf(directory))
+    }
+  }
+
+  /**
+   * Adds the logs of the partitions in `rows` by linking the files of `parent`, which must never append again. It keeps reading
+   * its records, because these logs write only after them. A failed call can be repeated. Throws NO_SPACE, CORRUPT.
+   */
+  inherit(parent: RecordLogs, rows: PartitionRows): void {
+    const { disk } = this.context
+    try {
+      for (const { log, start, end } of logsOf(rows)) {
+        if (this.logs.has(log)) continue
+        if (start < end) {
+          const directory = `${this.directory}/${log}`
+          disk.removeTree(directory)
+          parent.logs.get(log)!.segments!.linkInto(directory)
+          this.adoptedDirectories.push(...ancestorsOf(directory))
+        }
+        this.resume(log, start, end)
+      }
+    } catch (error) {
+      if (!isNoSpace(error)) throw error
+      throw new RoundhouseError('NO_SPACE', { what: 'records', why: (error as Error).message })
     }
   }
 
@@ -420,19 +445,11 @@ export class RecordLogs implements RecordStore {
  * Opens the logs that `rows` describe in an edition's directory. Throws CORRUPT if records are missing, and
  * STORAGE_FAILED on a possibly transient error. The node's other replicas are unaffected.
  */
-export function openLogs(
-  context: RecordContext,
-  directory: string,
-  rows: Iterable<readonly [row: string, value: Bytes]>,
-): RecordLogs {
+export function openLogs(context: RecordContext, directory: string, rows: PartitionRows): RecordLogs {
   const logs = new RecordLogs(context, directory)
   try {
     const named = new Set<string>()
-    for (const [row, value] of rows) {
-      const partition = decodePartition(value)
-      const { end, birth } = partition
-      const start = logStart(partition)
-      const log = partitionLog(partitionIdOf(row), birth)
+    for (const { log, start, end } of logsOf(rows)) {
       logs.resume(log, start, end)
       // An empty log needs no files.
       if (start < end) named.add(log)
@@ -453,6 +470,14 @@ export function openLogs(
       throw new RoundhouseError('STORAGE_FAILED', { what: directory, why: message })
     if (code === undefined || !damageCodes.includes(code)) throw error
     throw new RoundhouseError('CORRUPT', { where: directory, what: message })
+  }
+}
+
+function* logsOf(rows: PartitionRows): Generator<{ log: string; start: number; end: number }> {
+  for (const [row, value] of rows) {
+    const partition = decodePartition(value)
+    const log = partitionLog(partitionIdOf(row), partition.birth)
+    yield { log, start: logStart(partition), end: partition.end }
   }
 }
 

@@ -114,6 +114,8 @@ export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
 /** The edition of a replica that has never installed a snapshot. */
 export const firstEdition = 1
 
+const partitionRows = [prefixes.partition, endOf(prefixes.partition)] as const
+
 const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
 
 /**
@@ -163,6 +165,7 @@ class LayeredState implements ReplicaState {
   private destroyed = false
   /** Opened on first use. */
   private logs: RecordLogs | null = null
+  private listener: ((row: string | null) => void) | null = null
 
   constructor(replica: number, base: StateBase, { index: indexBudget, longRows, counts }: Budgets) {
     this.longRows = new LongRows(longRows)
@@ -314,11 +317,25 @@ class LayeredState implements ReplicaState {
     const context = this.base.recordContext
     assert(context !== null, `replica ${this.replica}: this state keeps no records`)
     const { replica, record, base } = this
-    const partitions =
-      record === null ? [] : base.range(replica, prefixes.partition, endOf(prefixes.partition))
+    // A child of a doubling has partitions before it has their records, but only at the index 0.
+    const partitions = record === null || record.index === 0 ? [] : base.range(replica, ...partitionRows)
     const edition = record?.edition ?? firstEdition
     removeOlderLogs(context, replica, edition)
     return openLogs(context, editionDirectory(replica, edition), partitions)
+  }
+
+  observe(listener: ((row: string | null) => void) | null): void {
+    this.listener = listener
+  }
+
+  async inheritRecords(parent: ReplicaState): Promise<void> {
+    assert(parent instanceof LayeredState && parent.base === this.base, 'the parent is in another store')
+    assert(
+      parent.layers.memtables.every(each => each.range(...partitionRows).next() === null),
+      `replica ${parent.replica}: its records are inherited before its last entry is in a checkpoint`,
+    )
+    if (this.base.recordContext === null) return
+    this.recordLogs.inherit(parent.recordLogs, this.range(...partitionRows))
   }
 
   put(key: string, value: Bytes): void {
@@ -342,7 +359,8 @@ class LayeredState implements ReplicaState {
 
   delete(key: string): void {
     this.cachedCounts.note(key, false)
-    if (!(this.isOnlyInMemtable(key) && this.memtable.retract(key))) this.write(key, null)
+    if (this.isOnlyInMemtable(key) && this.memtable.retract(key)) this.listener?.(key)
+    else this.write(key, null)
   }
 
   /** A row that no lower layer has needs no tombstone. Header rows always get one, because the indexes must see the write. */
@@ -362,6 +380,7 @@ class LayeredState implements ReplicaState {
     this.memtable.limitUnordered()
     this.longRows.note(key, value)
     if (isHeaderRow(key)) this.keys.note(key, value && bytesOf(value, true))
+    this.listener?.(key)
   }
 
   range(from: string, to: string): Cursor {
@@ -529,6 +548,7 @@ class LayeredState implements ReplicaState {
         this.showRecord(manifest)
         this.logs?.close()
         this.logs = null
+        this.listener?.(null)
       }),
     )
     // Logs that are not open have no size, and the files of the old edition stay until these are opened.

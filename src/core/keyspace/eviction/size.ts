@@ -79,6 +79,13 @@ export class DatabaseSize {
     if (DatabaseSize.load(rows)?.isWanted) new DatabaseSize(rows, flushedBefore, true).save()
   }
 
+  /** Gives a child of the shard (../doubling) its part. The child counts again if this count is unfinished, or `bytes` is null. */
+  inherit(child: RowStore, bytes: number | null): void {
+    const size = new DatabaseSize(child, this.flushedBefore, this.isWanted)
+    if (this.isComplete && bytes !== null) [size.bytes, size.cursor] = [bytes, pastAllRows]
+    size.save()
+  }
+
   /** Until then, `bytes` is too low. */
   get isComplete(): boolean {
     return this.cursor === pastAllRows
@@ -187,11 +194,21 @@ const lengthOf = (row: string, value: RowValue | null) => (value === null ? 0 : 
 /** The bytes of a string, or of the elements of a packed collection. */
 const payloadOf = (header: RowValue) => Math.max(0, header.length - generationAt(bytesOf(header, true), 0))
 
-function generationRowOf(header: Bytes): string | null {
+/** It also finds one in some headers that cannot be decoded. */
+export function generationOfHeader(header: Bytes): string | null {
   const at = generationAt(header, 0)
   if (!hasRowsAt(header, 0) || header.length < at + generationBytes) return null
-  return prefixes.generationSize + latin1Of(header, at, at + generationBytes)
+  return latin1Of(header, at, at + generationBytes)
 }
+
+function generationRowOf(header: Bytes): string | null {
+  const generation = generationOfHeader(header)
+  return generation && prefixes.generationSize + generation
+}
+
+/** What a key adds to the size without the rows of its generation. */
+export const ownBytesOfKey = (nameBytes: number, header: Bytes) =>
+  nameBytes + (generationOfHeader(header) === null ? payloadOf(header) : 0)
 
 const systemCode = prefixes.clock.charCodeAt(0)
 
