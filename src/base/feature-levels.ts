@@ -7,8 +7,8 @@
  * - A new command sets `since`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
  * - A new option of an existing command makes `since` a function of the arguments, with the same effect.
  * - A change in how an existing command is applied tests `keyspace.level`. That is the level recorded in the entry, so
- *   all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
- *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
+ *   all replicas decide alike, also on replay. Reads always run at the newest level. The piece of a transaction carries
+ *   a level of its own.
  * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
  */
 export const supportedLevel = 15

@@ -1,10 +1,9 @@
 /**
- * A node's data directory: its identity, and the lock that limits it to one process.
+ * A node's data directory: its identity, and the lock that limits it to one process (directory-lock.ts).
  *
  *     node.json   the node's identity and its checksum:
  *                 { "format": 1, "clusterId": text or null, "nodeId", "storeId": 32 hex digits,
  *                   "startCount": a number, "crc32": 8 hex digits, over the compact JSON of the facts before it }
- *     LOCK        held while the directory is open (directory-lock.ts)
  *     CLEAN       written by a clean shutdown and removed at startup
  *     left/       the files of an earlier node that has left its cluster. It is named left.new until all have been moved.
  *
@@ -88,10 +87,9 @@ export async function openDataDirectory({
   assert(nodeId === null || nodeIdPattern.test(nodeId), `node id ${nodeId}`)
   const path = resolve(given)
   makeDirectory(path, nodeId)
-  // Check before locking, so that no lock is created in a foreign directory. The read under the lock is authoritative.
+  // Check before locking, so that nothing is removed from a foreign directory. The read under the lock is authoritative.
   readIdentity(path, nodeId)
-  let lock = await lockDirectory(path)
-  if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path)
+  const lock = await lockDirectory(path)
   if (lock.kind !== 'locked') throw dataDirError(path, lock.reason)
   try {
     if (nodeId !== null) finishSettingAside(path)

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { once } from 'node:events'
 import {
   chmodSync,
   existsSync,
@@ -15,7 +14,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
-import { createConnection, createServer, type Server } from 'node:net'
+import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -215,7 +214,7 @@ describe('a data directory', () => {
     await leaveDeadSocket(join(path, 'LOCK'))
     const directory = await open(path)
     assert.equal(directory.isNew, true)
-    assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'logs', 'lost+found', 'node.json'])
+    assert.deepEqual(readdirSync(path).sort(), ['logs', 'lost+found', 'node.json'])
     directory.close()
   })
 
@@ -360,7 +359,7 @@ describe('the lock of a data directory', () => {
     assert.equal(message, `data directory ${path}: another process holds it`)
     await rejection(path, /another process holds it/)
     assert.deepEqual(readFileSync(nodeFile(path)), before)
-    assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
+    assert.deepEqual(readdirSync(path).sort(), ['node.json'])
     directory.close()
     directory.close()
     assert.deepEqual(await child.call(`open ${path}`), { opened: 2 })
@@ -375,7 +374,6 @@ describe('the lock of a data directory', () => {
     child.process.kill('SIGSTOP')
     assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason: 'another process holds it' })
     await child.kill()
-    assert.ok(existsSync(join(path, 'LOCK')))
     const directory = await open(path)
     assert.equal(directory.identity.startCount, 2)
     directory.close()
@@ -396,7 +394,7 @@ describe('the lock of a data directory', () => {
         if (rejected !== undefined) assert.match(String(rejected), /another process/)
       }
       holder = winners[0]!
-      assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
+      assert.deepEqual(readdirSync(path).sort(), ['node.json'])
       await holder.call('close')
       await leaveDeadSocket(join(path, 'LOCK'))
     }
@@ -417,12 +415,9 @@ describe('the lock of a data directory', () => {
 
   it('is not taken from a holder or a contender of release 0.13.0, which has only its socket', async () => {
     const path = newDirectory()
-    for (const [name, reason] of [
-      ['LOCK', 'another process holds it'],
-      [`LOCK.${'f'.repeat(32)}`, 'another process is opening it'],
-    ] as const) {
+    for (const name of ['LOCK', `LOCK.${'f'.repeat(32)}`]) {
       const other = await listening(join(path, name))
-      assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason })
+      assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason: 'another process holds it' })
       assert.deepEqual(readdirSync(path), [name])
       other.close()
     }
@@ -441,40 +436,14 @@ describe('the lock of a data directory', () => {
     assert.deepEqual(await lockDirectory(path), { kind: 'rejected', reason: 'another process holds it' })
   })
 
-  it('has the socket that release 0.13.0 checks, and removes dead flags', async () => {
+  it('removes the dead sockets of earlier releases, and no other file', async () => {
     const path = newDirectory()
     for (const digit of '0f') await leaveDeadSocket(join(path, `LOCK.${digit.repeat(32)}`))
-    const lock = await lockDirectory(path)
-    assert.deepEqual(readdirSync(path), ['LOCK'])
-    const socket = createConnection(join(path, 'LOCK'))
-    await once(socket, 'connect')
-    socket.destroy()
-    if (lock.kind === 'locked') lock.release()
-  })
-
-  it('is still held after its socket was deleted', async () => {
-    const path = newPath()
-    const directory = await open(path)
-    rmSync(join(path, 'LOCK'))
-    await rejection(path, /another process holds it/)
-    directory.close()
-  })
-
-  it('that is not a socket is rejected and left in place', async () => {
-    const path = await usedDirectory()
     writeFileSync(join(path, 'LOCK'), 'somebody’s')
-    await rejection(path, /LOCK in it is not a socket/)
-    assert.equal(readFileSync(join(path, 'LOCK'), 'utf8'), 'somebody’s')
-    assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
-  })
-
-  it('removes only its own socket', async () => {
-    const path = newPath()
-    const directory = await open(path)
-    rmSync(join(path, 'LOCK'))
-    await leaveDeadSocket(join(path, 'LOCK'))
-    directory.close()
-    assert.ok(existsSync(join(path, 'LOCK')))
+    const lock = await lockDirectory(path)
+    assert.ok(lock.kind === 'locked')
+    assert.deepEqual(readdirSync(path), ['LOCK'])
+    lock.release()
   })
 
   it('works under a path that is longer than a socket address', async () => {

@@ -161,16 +161,15 @@ describe("a node's directory on a disk that filled up while the node was down", 
     third.close()
   })
 
-  it('also gets its lock by using the reserve, even if no inode is free', { skip }, async () => {
-    // The root, the directory, node.json, its draft, LOCK, and the reserve.
-    const names = SmallDisk.create(2 ** 20, 6)!
+  it('also starts by using the reserve if no inode is free', { skip }, async () => {
+    // The root, the directory, node.json, the reserve, and one more file.
+    const names = SmallDisk.create(2 ** 20, 5)!
     after(() => names.remove())
     const path = join(names.path, 'node')
     const options = { path, nodeId: 'node1', random: systemRandom }
     const first = await openDataDirectory(options)
     first.close()
-    // node.json.tmp is the leftover of a crashed write. It is removed before the next write.
-    for (const name of ['node.json.tmp', 'reserve', 'other']) writeFileSync(join(path, name), '')
+    for (const name of ['reserve', 'other']) writeFileSync(join(path, name), '')
     assert.throws(() => writeFileSync(join(path, 'one more'), ''), { code: 'ENOSPC' })
     const second = await openDataDirectory(options)
     assert.equal(second.identity.startCount, 2)

@@ -80,7 +80,7 @@ export class Sweeper {
   /**
    * Removes what has expired by the log clock in (expiry, key) order, then garbage, then flushed keys. Returns the number of
    * rows removed, which the last key may push slightly above `rowsMax`. Without `skipsLocked`, as in entries below feature
-   * level 5, locked keys use up the sweep or end it. The entry of a sweep has no level, so it brings `Keys.sparesSharedRows`.
+   * level 5, locked keys use up the sweep or end it. An old sweep records level 1, so each brings `Keys.sparesSharedRows`.
    */
   sweep(rowsMax: number, skipsLocked: boolean, sparesSharedRows: boolean): number {
     const { keys } = this

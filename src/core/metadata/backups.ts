@@ -128,7 +128,6 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'STREAM.LOADED',
   'GROUP.KAFKA.COMMIT',
   'DBSIZE',
-  'DATABASE.CHECK',
   'DATABASE.SIZES',
   'DATABASE.EVICTIONS',
   'PING',

@@ -4,10 +4,9 @@ import { isError } from '../../../src/base/errors.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { given } from '../../../src/core/commands/command.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
-import { sweepEnvelope } from '../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { randomCall } from '../../core/commands/redis/random-calls.ts'
-import { sessionId } from '../../core/commands/shard.ts'
+import { sessionId, sweepAt } from '../../core/commands/shard.ts'
 import { type History, type Log, words } from './log.ts'
 
 const mebibyte = 1024 * 1024
@@ -82,7 +81,7 @@ export const keyHistories: Record<string, History> = {
         PEXPIRE packed 10; PEXPIRE fields 10; PEXPIRE long 10`)
       log.nowMs += 20
       // These sweeps are too short to remove the garbage that they create.
-      for (let i = 0; i < 12; i++) log.append(encodeEnvelope(sweepEnvelope(log.nowMs, 1, log.level)))
+      for (let i = 0; i < 12; i++) log.append(encodeEnvelope(sweepAt(log.nowMs, 1, log.level)))
     },
   },
   idleTimeRejected: { write: log => log.run('SET k v; OBJECT IDLETIME k') },

@@ -7,11 +7,11 @@ import {
   type Operation,
   prepareOperation,
 } from '../../../src/core/commands/machine/envelope.ts'
-import { type Applied, StateMachine, sweepEnvelope } from '../../../src/core/commands/machine/machine.ts'
+import { type Applied, StateMachine } from '../../../src/core/commands/machine/machine.ts'
 import { levelOf } from '../../../src/core/commands/machine/release.ts'
 import { parseCall } from '../../../src/core/commands/table.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
-import { toBytes } from '../../core/commands/shard.ts'
+import { sweepAt, toBytes } from '../../core/commands/shard.ts'
 
 export interface LogEntry {
   readonly term: number
@@ -61,7 +61,7 @@ export class Log {
   wait(ms: number): void {
     this.nowMs += ms
     for (let left = 5; left > 0 && (this.machine.nextExpiry() ?? Infinity) <= this.nowMs; left--)
-      this.append(encodeEnvelope(sweepEnvelope(this.nowMs, undefined, this.level)))
+      this.append(encodeEnvelope(sweepAt(this.nowMs, undefined, this.level)))
   }
 
   operations(text: string): Operation[] {

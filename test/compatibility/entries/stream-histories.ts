@@ -192,3 +192,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
 }
+
+/** Release 0.14.0 records level 1 in its own sweeps, but applies those of a later leader too. */
+for (const name of ['producerEviction', 'groupStalls', 'groupElections', 'revocationsFirst', 'memberTallies'])
+  streamHistories[`${name} with sweeps of level 14`] = { ...streamHistories[name]!, levels: [14, 14] }

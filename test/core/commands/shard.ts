@@ -1,8 +1,9 @@
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
+import { featureLevels, levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { CommandTable, Reply } from '../../../src/core/commands/command.ts'
 import {
+  type Envelope,
   encodeEnvelope,
   type Operation,
   prepareOperation,
@@ -18,6 +19,17 @@ import type { RedisValue } from '../../../src/core/commands/redis/value.ts'
 import { commands, parseCall } from '../../../src/core/commands/table.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../../src/core/keyspace/sessions.ts'
+
+/** The sweep of a leader at any feature level. Below `levelMin`, it recorded level 1, and had only the arguments of its time. */
+export function sweepAt(timestampMs: number, rows: number | undefined, level: number): Envelope {
+  const envelope = sweepEnvelope(timestampMs, rows, level)
+  if (level >= levelMin) return envelope
+  const { command, args } = envelope.operations[0]!
+  const count = [1, featureLevels.sweepsSkipLocked, featureLevels.damagedKeys].filter(
+    since => level >= since,
+  ).length
+  return { ...envelope, level: 1, operations: [{ command, args: args.slice(0, count) }] }
+}
 
 export type Plain = null | string | boolean | number | bigint | readonly Plain[]
 
@@ -82,8 +94,8 @@ export class Shard {
     return this.machine.apply(this.entries.length, entry)
   }
 
-  sweep(rows?: number, level?: number): number {
-    const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs, rows, level)))
+  sweep(rows?: number, level = this.level): number {
+    const applied = this.apply(encodeEnvelope(sweepAt(this.nowMs, rows, level)))
     if (applied.kind === 'rejected') throw applied.error
     const [reply] = applied.replies
     if (reply?.kind !== 'count') throw new Error('a sweep counts rows')

@@ -4,7 +4,6 @@ export const commandFacts = {
   'PING': { access: 'read', keys: 'none' },
   'ECHO': { access: 'read', keys: 'none' },
   'DBSIZE': { access: 'read', keys: 'every-shard' },
-  'DATABASE.CHECK': { access: 'read', keys: 'none' },
   'DATABASE.SIZES': { access: 'read', keys: 'shard-by-shard' },
   'SHARD.CHECK': { access: 'read', keys: 'shard-by-shard' },
   'KEY.EXPIRING': { access: 'read', keys: 'every-shard' },
@@ -269,7 +268,6 @@ export const commandFacts = {
 
 /** The commands that a transaction rejects, or whose result in one could differ from their result alone. */
 export const unbatchedCommands: ReadonlySet<string> = new Set([
-  'DATABASE.CHECK',
   'DATABASE.SIZES',
   'SHARD.CHECK',
   'KEY.EXPIRING',

@@ -1,7 +1,7 @@
 /** One replica's part of a database with a limit. Every replica tracks recency, and the leader proposes the entries. */
 
 import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
+import { levelMin } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { hashOfName } from '../../../base/lib/hashes.ts'
 import type { Command } from '../../../core/commands/command.ts'
@@ -183,7 +183,7 @@ export class LimitedShard {
       timestampMs: this.replica.stampMs()!,
       session: null,
       operations: [{ command: command.name, args }],
-      level: featureLevels.databaseLimits,
+      level: levelMin,
       database: this.limit.database,
     })
     if (index !== null) this.inFlight.push({ index, bytes, atMs })

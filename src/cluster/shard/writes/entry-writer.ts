@@ -72,7 +72,6 @@ export class EntryWriter<Item> {
       return data.length
     }
     // Background work is scheduled by entry (background.ts), so it stays alone. So does a script, which may be slow.
-    // The entries that a replica proposes by itself can have level 1, which no batch may hold.
     const mayShare =
       (envelope.level ?? 1) >= featureLevels.batches &&
       !isBackground(envelope) &&

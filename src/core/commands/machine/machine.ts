@@ -1,5 +1,5 @@
 import { isError, type RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
+import { featureLevels, levelMin } from '../../../base/feature-levels.ts'
 import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
@@ -693,20 +693,20 @@ const envelopesOf = (bytes: Bytes): Envelopes => (bytes.length === 0 ? noOperati
 
 const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name
 
+const ownEnvelope = (timestampMs: number, level: number, { name }: Command, ...args: number[]): Envelope => ({
+  timestampMs,
+  session: null,
+  operations: [{ command: name, args: args.map(each => integerBytes(each)) }],
+  level,
+})
+
 /** The entry to propose when `nextExpiry()` has passed. */
-export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {
-  const flags = [featureLevels.sweepsSkipLocked, featureLevels.damagedKeys].filter(since => level >= since)
-  const args = [rows, ...flags.map(() => 1)].map(each => integerBytes(each))
-  return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
-}
+export const sweepEnvelope = (timestampMs: number, rows: number = limits.sweepRowsMax, level = levelMin) =>
+  ownEnvelope(timestampMs, level, sweep, rows, 1, 1)
 
 /** The entry to propose when a read returns `clock-wanted`. */
-export function clockEnvelope(timestampMs: number): Envelope {
-  return { timestampMs, session: null, operations: [{ command: clock.name, args: [] }] }
-}
+export const clockEnvelope = (timestampMs: number) => ownEnvelope(timestampMs, levelMin, clock)
 
 /** The entry that makes replicas compute a digest of their rows for comparison. */
-export function verifyEnvelope(timestampMs: number, level = 1): Envelope {
-  const operations = [{ command: verify.name, args: [] }]
-  return { timestampMs, session: null, operations, level: level >= featureLevels.passingEntries ? level : 1 }
-}
+export const verifyEnvelope = (timestampMs: number, level = levelMin) =>
+  ownEnvelope(timestampMs, level, verify)

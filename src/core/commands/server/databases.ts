@@ -3,16 +3,6 @@ import { assert } from '../../../base/lib/assert.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Reply, read } from '../command.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { done } from '../shared/replies.ts'
-
-/** The client of release 0.13.0 sends this when it connects to a database. */
-export const databaseCheck = read({
-  name: 'DATABASE.CHECK',
-  summary: 'Succeeds if every node supports the database of the call',
-  usage: '',
-  keys: 'none',
-  run: () => done,
-})
 
 /** A database that was written and emptied again is listed with 0 keys. */
 export const databaseSizes = read({

@@ -14,7 +14,7 @@ import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
 import { checkShard } from './check-shard.ts'
-import { databaseCheck, databaseSizes } from './databases.ts'
+import { databaseSizes } from './databases.ts'
 import { exec } from './exec.ts'
 import { guard, match, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
@@ -190,7 +190,6 @@ export const serverCommands = [
   ping,
   echo,
   dbsize,
-  databaseCheck,
   databaseSizes,
   checkShard,
   expiring,

@@ -4,7 +4,8 @@ import { parseSafeInteger } from '../shared/integer.ts'
 
 /**
  * Removes expired rows and the elements of deleted collections. The row limit is in the entry, so that replicas of
- * different releases remove the same rows. From feature level 5, a second argument makes it pass over locked keys.
+ * different releases remove the same rows. Up to release 0.14.0, sweeps recorded feature level 1, so two further arguments
+ * stand for `sweepsSkipLocked` and `damagedKeys`.
  */
 export const sweep = write({
   name: 'SWEEP',

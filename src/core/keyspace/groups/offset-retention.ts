@@ -2,7 +2,7 @@
  * Expires the offsets of streams that a group no longer uses, although the group itself lives on. A stream's offsets go together,
  * once no member has read it and nothing was committed in it for `groupEmptyMs`.
  *
- * Sweeps record no feature level, so heartbeats and commits do this. Until `offsetsDueMs` it costs them nothing.
+ * Heartbeats and commits do this. Until `offsetsDueMs` it costs them nothing.
  */
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Keys } from '../keys.ts'

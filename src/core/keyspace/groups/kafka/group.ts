@@ -52,7 +52,7 @@ export class KafkaGroup {
     this.members = new Map(rows.members.all().map(member => [member.id, member]))
     if (row.savedMs === undefined) noteTerm(row, keys)
     else if (row.term !== keys.term) this.noteElection(row.savedMs, keys.term)
-    // A sweep records no feature level, so the field says which rule applies.
+    // An old sweep records level 1, so the field says which rule applies.
     if (keys.level >= featureLevels.groupElections) row.savedMs ??= this.nowMs
   }
 
@@ -172,7 +172,7 @@ export class KafkaGroup {
     const { name, shared, row, members, store } = this
     for (const member of members.values()) this.rows.members.put(member, member.id)
     if (row.savedMs !== undefined) row.savedMs = this.nowMs
-    // A sweep may record a lower level. The next request then takes the full path, and restores the tally.
+    // An old sweep records level 1. The next request then takes the full path, and restores the tally.
     if (this.keys.level >= featureLevels.memberTallies && members.size > tallyLimits.untalliedMembersMax)
       row.tally = tallyOf([...members.values()])
     else delete row.tally

@@ -333,7 +333,7 @@ export class KafkaGroups {
     }
     const group = this.open(name, shared, row)
     const count = group.members.size
-    // A sweep records no feature level. The field exists only once the group has seen a request of `featureLevels.groupStalls`.
+    // An old sweep records level 1. The field exists only once the group has seen a request of `featureLevels.groupStalls`.
     if (row.isGraced !== undefined) row.isGraced = mayOvertake && !row.isGraced && group.isOverdue
     if (row.isGraced !== true) group.expire()
     group.save()
