@@ -180,10 +180,9 @@ function serviceOf(
 }
 
 export function archiveSourceOf({ archives, copies, controller }: Node): ArchiveSource {
-  const { clusterId, settings } = controller.metadata!
   return {
-    clusterId,
-    shardCount: settings.shardCount,
+    clusterId: controller.metadata!.clusterId,
+    shardCount: async () => controller.metadata!.settings.shardCount,
     open: request => archives.open(request),
     read: request => archives.read(request),
     noteGap: request => archives.noteGap(request),
@@ -204,12 +203,12 @@ async function isEmpty(settings: Settings, node: Node): Promise<boolean> {
 
 function backupSourceOf(settings: Settings, node: Node): BackupSource {
   const { copies, streams } = node
-  const { clusterId, shardCount } = node.status()
+  const { clusterId, shardCount } = archiveSourceOf(node)
   return {
     clusterId,
     shardCount,
     takeBarrier: () => copies.takeBarrier(),
-    copy: (shard, barrier) => copies.create(shard, barrier),
+    copy: (shard, barrier, count) => copies.create(shard, barrier, count),
     read: paced(
       ({ node: at, id }, part, position, length) => copies.read(at, { snapshot: id, part, position, length }),
       sender => node.pace.shareOf(sender),
@@ -223,8 +222,8 @@ function backupSourceOf(settings: Settings, node: Node): BackupSource {
         throw new RoundhouseError('NOT_READY', { why: 'it cannot read the current list of streams' })
       return streams.list().map(streamEntryOf)
     },
-    revisionOf: async shard => {
-      const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
+    revisionOf: async (shard, count) => {
+      const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, count).from)}}`)
       return (await execute(node, plainCall('GET', [key], settings.messageTimeoutMs))).revision
     },
   }

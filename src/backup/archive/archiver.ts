@@ -5,6 +5,9 @@
  * stores what follows as one file. If the nodes had to free entries before that, or their logs have another history, the archive has
  * a *gap*: it records that in the cluster, and starts a new run at the current positions.
  * Only a backup from within a run can be rolled forward by it.
+ *
+ * A run continues through a doubling. The archive first gets the last entries of all parents, and the nodes meanwhile retain those
+ * of the children.
  */
 import { hasCode, isTransient, RoundhouseError } from '../../base/errors.ts'
 import { type Clock, Pause } from '../../base/lib/clock.ts'
@@ -227,9 +230,11 @@ export class Archiver {
       if (gap.isFork && this.options.mayTakeOver !== true) this.reject(otherHistory)
       await this.requireSilence(tail)
     }
-    const positions = Array.from({ length: source.shardCount + 1 }, () => unknownPosition)
+    let positions = [unknownPosition]
     while (positions.includes(unknownPosition)) {
       if (!this.isWanted) return false
+      const length = (await source.shardCount()) + 1
+      if (length !== positions.length) positions = Array.from({ length }, () => unknownPosition)
       for (const { log, last, clockMs } of await this.read(positions, 0))
         if (positions[log] === unknownPosition) positions[log] = { ...last, clockMs, fingerprint: 0 }
       if (positions.includes(unknownPosition)) await this.rest(roundMs / 4)
@@ -264,7 +269,8 @@ export class Archiver {
   /** Adds rounds until the run ends. Returns null if this process is no longer wanted. Throws Overtaken. */
   private async extend(tail: Tail): Promise<Gap | null> {
     const { clock, onRun, storage } = this.options
-    const images = new ImageCopies(this.options, tail.run!, () => this.pause.wake())
+    const logs = { run: tail.run!, doublings: tail.doublings }
+    const images = new ImageCopies(this.options, logs, () => this.pause.wake())
     const throughMs = tail.positions.map(() => tail.throughMs)
     const missingSinceMs = new Map<number, number>()
     const { idleMs, silenceMs } = paceOf(storage)
@@ -299,13 +305,17 @@ export class Archiver {
         const hasLater = tail.positions.some(({ clockMs = 0 }) => clockMs > tail.throughMs)
         const completes = (hasLater || isLast) && block.throughMs > tail.throughMs
         const isDue = confirmed.length > 0 && clock.now() - storedMs >= idleMs
-        if (taken.length > 0 || completes || isDue) {
+        const haveSplit = excerpts.filter(({ state }) => state === 'split').length === throughMs.length - 1
+        // That leaves the meta shard. It has nothing more either, so no entry of a parent depends on a later file (causality.ts).
+        const doubles = haveSplit && confirmed.length > 0 && taken.length === 0
+        if (taken.length > 0 || completes || isDue || doubles) {
           // Another cluster may have taken over meanwhile, and merged the next numbers. Only this clock counts a suspension.
           if (clock.wall() - activeWallMs >= silenceMs) throw new Overtaken()
           storedMs = clock.now()
           activeWallMs = clock.wall()
-          await this.storing(tail.append(block))
+          await this.storing(doubles ? tail.appendDoubled(block) : tail.append(block))
         }
+        if (doubles) return await this.extend(tail)
         this.error = ''
         this.failures = 0
         if (this.run === null && excerpts.length > 0 && tail.isOwn) {
@@ -318,7 +328,8 @@ export class Archiver {
           this.isDrained = true
           this.drains = false
         }
-        if (!hasMore) await this.rest(taken.length > 0 ? roundMs : idleRoundMs)
+        if (haveSplit) await this.rest(taken.length > 0 ? loadingMs : roundMs / 4)
+        else if (!hasMore) await this.rest(taken.length > 0 ? roundMs : idleRoundMs)
         else if (taken.length === 0) await this.rest(loadingMs)
       }
       return null
@@ -328,11 +339,11 @@ export class Archiver {
   }
 
   private gapIn({ log, state }: ReadExcerpt): Gap {
-    const shard = log === this.options.source.shardCount ? 'the meta shard' : `shard ${log}`
+    const shard = log === this.tail!.positions.length - 1 ? 'the meta shard' : `shard ${log}`
     const isFork = state === 'diverged'
     const why = isFork
       ? `${shard} has another history than the archive: a node went back to an old volume, this cluster is a clone, or "recover --unsafe" was used`
-      : `no node has the next entries of ${shard}: the archive fell behind by more than journal_budget, or a disk is nearly full`
+      : `no node has the next entries of ${shard}: the archive fell behind by more than journal_budget, was stopped during a doubling, or a disk is nearly full`
     return { why, isFork }
   }
 

@@ -8,9 +8,9 @@ import type { Listing } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import { archiveIn, listBackups, requireAllRead } from './backup-list.ts'
 import { type BackupBase, basesAmong } from './bases.ts'
-import { readHeader } from './format.ts'
+import { type Header, readHeader } from './format.ts'
 import { fileName, filesIn, isOpen, type ListedFile, parseImageName } from './names.ts'
-import { startsBefore } from './ranges.ts'
+import { isImageAfter, startsBefore } from './ranges.ts'
 
 export interface ArchiveState {
   readonly run: string
@@ -25,6 +25,8 @@ interface Start {
   readonly base: BackupBase
   /** The first round that the backup needs. */
   readonly sequence: number
+  /** As in the header of a file with the backup's shards. */
+  readonly doublings: number
   manifestBytes?: number
 }
 
@@ -56,15 +58,17 @@ export class Coverage {
     // Only the newest base is checked, and an older folder cannot be that one.
     requireAllRead(unreadable.filter(({ name }) => name > (base?.name ?? '')))
     if (base === undefined) return `${this.backups.path} has no intact backup from which it continues`
-    const first = await this.firstFileOf(base, filesIn(state.listing))
+    const first = await this.firstHeaderOf(base, filesIn(state.listing))
     if (first === undefined) return `the files that follow the backup ${base.path} are missing or damaged`
-    this.start = { base, sequence: first.sequence }
+    const { sequence, positions, doublings = 0 } = first
+    const further = Math.log2((base.positions.length - 1) / (positions.length - 1))
+    this.start = { base, sequence, doublings: doublings + further }
     return await this.problemFrom(this.start, state)
   }
 
   /** A binary search. The run is the last in the archive, so the files that start after the backup come after all others. */
-  private async firstFileOf(base: BackupBase, files: readonly ListedFile[]): Promise<ListedFile | undefined> {
-    let found: ListedFile | undefined
+  private async firstHeaderOf(base: BackupBase, files: readonly ListedFile[]): Promise<Header | undefined> {
+    let found: Header | undefined
     for (let [low, high] = [0, files.length]; low < high; ) {
       const middle = (low + high) >>> 1
       const header = await readHeader(this.archive, files[middle]!, this.clusterId).catch(error => {
@@ -75,7 +79,7 @@ export class Coverage {
       const isStart = header !== null && startsBefore(header, base)
       if (header?.run === base.run && !isStart) high = middle
       else low = middle + 1
-      if (isStart) found = files[middle]
+      if (isStart) found = header
       else if (header === null) found = undefined
     }
     return found
@@ -97,12 +101,12 @@ export class Coverage {
     return null
   }
 
-  private archiveProblem({ base, sequence }: Start, state: ArchiveState): string | null {
+  private archiveProblem({ base, sequence, doublings }: Start, state: ArchiveState): string | null {
     const files = filesIn(state.listing).filter(({ last }) => last >= sequence)
     const present = new Map(state.listing.objects.map(({ name, bytes }) => [name, bytes]))
     const isNeededImage = (name: string) => {
       const image = parseImageName(name)
-      return image?.run === base.run && image.index > (base.positions[image.log]?.index ?? 0)
+      return image?.run === base.run && isImageAfter(image, { positions: base.positions, doublings })
     }
     // An image that has disappeared is remembered, because only the entries refer to it.
     const images = [...this.lengths.keys(), ...present.keys()].filter(isNeededImage)

@@ -7,7 +7,8 @@
  *  merged file       = header in JSON · blocks · an empty item
  *  block             = varint through · excerpts (shard/archive/excerpts.ts)
  * ```
- * A *run* is a sequence of files between which no entry is missing. A gap starts the next run.
+ * A *run* is a sequence of files between which no entry is missing. A gap starts the next run. All blocks of a file have the same logs:
+ * the first file of a doubling's children follows the last entries of all their parents.
  */
 
 import { crc32 } from '@node-rs/crc32'
@@ -30,8 +31,11 @@ import type { Storage } from '../objects/storage.ts'
 import { corruptFile, type FileLength, readItems } from './items.ts'
 import { isOpen, type ListedFile } from './names.ts'
 
-/** Format 2 allows merged files. */
-export const archiveFormat = 2
+/** Format 2 allows merged files, and format 3 a run in which the shards double. */
+export const archiveFormat = 3
+
+/** An earlier release can read a run until its first doubling. */
+export const formatFor = (doublings = 0) => (doublings === 0 ? 2 : archiveFormat)
 
 export interface Header {
   readonly format: number
@@ -54,6 +58,8 @@ export interface Header {
   readonly nonce?: number
   /** Present at the start of a run whose cluster has another history than the earlier files. These count only through this time. */
   readonly fork_ms?: number
+  /** How often the shards have doubled since the start of the run. Absent if they have not. */
+  readonly doublings?: number
 }
 
 export interface Block {
@@ -95,6 +101,7 @@ const isHeader = fits<Header>({
   writer: isOptionalCount,
   nonce: isOptionalCount,
   fork_ms: isOptionalCount,
+  doublings: isOptionalCount,
 })
 
 /** Returns null for an open file whose creation was interrupted. Throws as `Storage.read` does, and BACKUP for a later format. */

@@ -5,7 +5,7 @@ import type { Image } from '../../core/keyspace/rows/image.ts'
 import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
 import { itemWriter } from './items.ts'
-import { imageName } from './names.ts'
+import { imageName, type Logs } from './names.ts'
 import type { ArchiveSource } from './ports.ts'
 
 const chunkBytes = 1024 * 1024
@@ -21,7 +21,7 @@ interface ImageCopiesOptions {
 /** Copies the images of a restore into one run of an archive, one at a time, while the entries of other shards continue. */
 export class ImageCopies {
   private readonly options: ImageCopiesOptions
-  private readonly run: string
+  private readonly logs: Logs
   private readonly onCopied: () => void
   /** By log: the entry whose image was last attempted. */
   private readonly latest = new Map<number, { readonly index: number; failures: number; isCopied: boolean }>()
@@ -29,9 +29,9 @@ export class ImageCopies {
   private failure: Error | null = null
   private isStopped = false
 
-  constructor(options: ImageCopiesOptions, run: string, onCopied: () => void) {
+  constructor(options: ImageCopiesOptions, logs: Logs, onCopied: () => void) {
     this.options = options
-    this.run = run
+    this.logs = logs
     this.onCopied = onCopied
   }
 
@@ -73,7 +73,7 @@ export class ImageCopies {
         if (this.isStopped) throw new Error('the archive has stopped')
       },
     }
-    const name = imageName(this.run, log, last.index)
+    const name = imageName(this.logs, log, last.index)
     // If the file exists, the same image was copied before. That can take so long that its writer has to open the archive again.
     if ((await storage.names()).includes(name)) return
     await storage.create(name, async write => {

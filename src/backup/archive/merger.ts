@@ -14,10 +14,10 @@ import type { Listing } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import {
   type ArchiveFile,
-  archiveFormat,
   type Block,
   encodeBlock,
   encodeHeader,
+  formatFor,
   type Header,
   isAppended,
   readBlocks,
@@ -44,13 +44,15 @@ export interface MergerOptions {
 }
 
 interface Known {
-  /** Null if the file cannot be merged. */
-  readonly run: string | null
+  /** The same in files that can be merged with each other. Null if the file cannot be merged. */
+  readonly series: string | null
   /** The checksum of the positions at which it starts. */
   readonly start?: number
   /** The block of a round without entries, which need not be read again. */
   readonly idle?: Block
 }
+
+const seriesOf = ({ run, doublings = 0 }: Header) => `${run} ${doublings}`
 
 const checksumOf = ({ run, positions }: Pick<Header, 'run' | 'positions'>) =>
   crc32(`${run} ${positions.map(({ index }) => index).join()}`)
@@ -76,7 +78,7 @@ export class Merger {
     if (run !== this.run) this.known.clear()
     this.run = run
     this.known.set(name, {
-      run,
+      series: seriesOf(header),
       start: checksumOf(header),
       ...(block.excerpts.length === 0 && { idle: block }),
     })
@@ -117,7 +119,7 @@ export class Merger {
     await storage.remove(replaced.map(({ name }) => name))
   }
 
-  /** The sequences of small files of one run that are complete: they are at a limit, or something else follows them. */
+  /** The sequences of small files of one series that are complete: they are at a limit, or something else follows them. */
   private async groupsOf(files: readonly ListedFile[]): Promise<ListedFile[][]> {
     const { countMax, bytesMax, fileBytesMax } = this.options.limits ?? mergeLimits
     const isSmall = (file: ListedFile) =>
@@ -129,20 +131,27 @@ export class Merger {
     await inParallel(unknown, headersAtOnce, file =>
       this.reading(file, async () => {
         const { header } = await this.opened(file)
-        this.known.set(file.name, { run: isAppended(header) ? null : header.run, start: checksumOf(header) })
+        this.known.set(file.name, {
+          series: isAppended(header) ? null : seriesOf(header),
+          start: checksumOf(header),
+        })
       }),
     )
-    const runOf = (file: ListedFile) => (isSmall(file) ? (this.known.get(file.name)?.run ?? null) : null)
+    const seriesIn = (file: ListedFile) =>
+      isSmall(file) ? (this.known.get(file.name)?.series ?? null) : null
     const groups: ListedFile[][] = []
     let [group, bytes] = [[] as ListedFile[], 0]
     for (const file of files) {
       const last = group.at(-1)
       const isFull = group.length >= countMax || bytes >= bytesMax
-      if (last !== undefined && (isFull || runOf(file) !== runOf(last) || file.sequence !== last.last + 1)) {
+      if (
+        last !== undefined &&
+        (isFull || seriesIn(file) !== seriesIn(last) || file.sequence !== last.last + 1)
+      ) {
         if (group.length > 1) groups.push(group)
         ;[group, bytes] = [[], 0]
       }
-      if (runOf(file) === null) continue
+      if (seriesIn(file) === null) continue
       group.push(file)
       bytes += file.storedBytes
     }
@@ -159,7 +168,7 @@ export class Merger {
       const { header } = await this.opened(current)
       await storage.create(fileName(current.sequence, group.at(-1)!.last), async write => {
         const append = itemWriter(write, compresses)
-        await append(encodeHeader({ ...header, format: archiveFormat }))
+        await append(encodeHeader({ ...header, format: formatFor(header.doublings) }))
         // Consecutive blocks without entries are reduced to the last, so a roll-forward stops in front of the same entries.
         let idle: Block | null = null
         const end = { run: header.run, positions: [...header.positions] }
@@ -186,7 +195,7 @@ export class Merger {
       if (!(error instanceof Discontinuity)) return this.noteDamage(current, error)
       // The next pass merges without the late file, which no backup needs. A new run may have cleared `known` instead.
       const late = group[group.indexOf(current) - 1] ?? current
-      if (this.known.has(current.name)) this.known.set(late.name, { run: null })
+      if (this.known.has(current.name)) this.known.set(late.name, { series: null })
     })
   }
 

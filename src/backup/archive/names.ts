@@ -6,9 +6,16 @@
  *  000000012-000000311.entries    the merged files of these rounds
  *  000000011.open                 the file to which release 0.7.0 was appending
  *  RUN-LOG-INDEX.image            the parts of the image that this entry needs
+ *  RUN-LOG-INDEX-2.image          the same after the run's second doubling, when LOG is another shard
  * ```
  */
 import type { Listing } from '../objects/ports.ts'
+
+/** Identifies the logs that a file of entries has (format.ts). */
+export interface Logs {
+  readonly run: string
+  readonly doublings?: number
+}
 
 export interface ListedFile {
   readonly name: string
@@ -53,9 +60,14 @@ export function filesIn(listing: Listing): ListedFile[] {
   return files
 }
 
-export const imageName = (run: string, log: number, index: number) => `${run}-${log}-${index}.image`
+export const imageName = ({ run, doublings = 0 }: Logs, log: number, index: number) =>
+  `${run}-${log}-${index}${doublings === 0 ? '' : `-${doublings}`}.image`
 
-export function parseImageName(name: string): { run: string; log: number; index: number } | null {
-  const [, run, log, index] = /^([0-9a-f]+)-(\d+)-(\d+)\.image$/.exec(name) ?? []
-  return run === undefined ? null : { run, log: Number(log), index: Number(index) }
+export type ImageName = Required<Logs> & { readonly log: number; readonly index: number }
+
+export function parseImageName(name: string): ImageName | null {
+  const [, run, log, index, doublings = 0] = /^([0-9a-f]+)-(\d+)-(\d+)(?:-(\d+))?\.image$/.exec(name) ?? []
+  return run === undefined
+    ? null
+    : { run, doublings: Number(doublings), log: Number(log), index: Number(index) }
 }

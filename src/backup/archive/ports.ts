@@ -11,7 +11,7 @@ export interface ArchiveWriterId {
 /** See node/archive/archives.ts. The calls that name a writer reject with ARCHIVE_TAKEN once it has been replaced. */
 export interface ArchiveSource {
   readonly clusterId: string
-  readonly shardCount: number
+  shardCount(): Promise<number>
   open(request: { readonly id: string; readonly location: string; readonly nonce: number }): Promise<number>
   /** Returns encoded excerpts. */
   read(

@@ -3,7 +3,7 @@ import { StorageError } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
 import type { Header } from './format.ts'
 import { filesIn, parseFileName, parseImageName } from './names.ts'
-import { type Base, firstNeeded } from './ranges.ts'
+import { type Base, firstNeeded, isImageAfter } from './ranges.ts'
 import { readHeaders } from './survey.ts'
 
 /**
@@ -29,8 +29,8 @@ export async function prune(
   const isOld = (name: string) => {
     const image = parseImageName(name)
     if (image === null) return (parseFileName(name)?.last ?? first) < first
-    const start = (kept as (Header | null)[]).find(header => header?.run === image.run)?.positions[image.log]
-    return isIntact && image.index <= (start?.index ?? Number.POSITIVE_INFINITY)
+    const start = (kept as (Header | null)[]).find(header => header?.run === image.run)
+    return isIntact && !(start && isImageAfter(image, start))
   }
   // The oldest go first, so an interruption leaves no hole.
   await storage.remove(listing.objects.flatMap(({ name }) => (isOld(finalNameOf(name)) ? [name] : [])).sort())

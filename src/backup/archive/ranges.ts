@@ -1,7 +1,7 @@
 /** Finds the times that an archive and its backups can restore, and the files that they need. */
-import type { LogPosition } from '../../cluster/shard/archive/excerpts.ts'
+import { inherited, type LogPosition } from '../../cluster/shard/archive/excerpts.ts'
 import type { ArchiveFile, Header } from './format.ts'
-import type { ListedFile } from './names.ts'
+import type { ImageName, ListedFile } from './names.ts'
 
 /** A backup from which an archive can roll forward. */
 export interface Base {
@@ -23,8 +23,17 @@ export interface Range<Backup extends Base> extends Chain {
   readonly base: Backup
 }
 
+/** A parent's entries are all before those of its children. */
 export const isBefore = (some: readonly LogPosition[], others: readonly LogPosition[]) =>
-  some.length === others.length && some.every(({ index }, log) => index <= others[log]!.index)
+  some.length <= others.length &&
+  inherited(some, others.length).every(({ index }, log) => index <= others[log]!.index)
+
+/** Whether the image's entry follows these positions of its run. */
+export function isImageAfter(image: ImageName, start: Pick<Header, 'positions' | 'doublings'>): boolean {
+  const { positions, doublings = 0 } = start
+  if (image.doublings !== doublings) return image.doublings > doublings
+  return image.index > (positions[image.log]?.index ?? Number.POSITIVE_INFINITY)
+}
 
 export const startsBefore = ({ run, positions }: Header, base: Omit<Base, 'latestMs'>) =>
   run === base.run && isBefore(positions, base.positions)

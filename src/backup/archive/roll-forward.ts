@@ -31,7 +31,7 @@ import type { Storage } from '../objects/storage.ts'
 import { Causality, mayDepend } from './causality.ts'
 import { type ArchiveFile, errorIn, readImage } from './format.ts'
 import { corruptFile } from './items.ts'
-import { imageName } from './names.ts'
+import { imageName, type Logs } from './names.ts'
 import { readFiles } from './read-files.ts'
 
 export interface RollForwardOptions {
@@ -157,7 +157,7 @@ export class RollForward {
       signal?.throwIfAborted()
       try {
         for (const excerpt of block.excerpts) this.enqueue(excerpt, position)
-        while (await this.advanceAll(file.header.run));
+        while (await this.advanceAll(file.header));
       } catch (error) {
         throw errorIn(storage, file, error)
       }
@@ -200,13 +200,13 @@ export class RollForward {
   }
 
   /** Returns whether another pass may get further. */
-  private async advanceAll(run: string): Promise<boolean> {
+  private async advanceAll(logs: Logs): Promise<boolean> {
     let [hasApplied, hasWaiting] = [false, false]
     for (const shard of this.shards) {
       if (shard.waiting.length === 0) continue
       const before = shard.applied
       for (let need = this.advance(shard); need !== null; need = this.advance(shard)) {
-        await (need === 'memory' ? this.freeMemory() : this.load(shard, need, run))
+        await (need === 'memory' ? this.freeMemory() : this.load(shard, need, logs))
         this.options.signal?.throwIfAborted()
       }
       hasApplied ||= shard.applied !== before
@@ -243,13 +243,17 @@ export class RollForward {
     return shard.unwrittenBytes > bytesMax ? 'memory' : null
   }
 
-  private async load(shard: Shard, load: AwaitedLoad, run: string): Promise<void> {
+  private async load(shard: Shard, load: AwaitedLoad, logs: Logs): Promise<void> {
     const { storage, images } = this.options
     const { image } = load
     if (images === null) throw new RoundhouseError('NOT_READY', { why: 'it has no disk for images' })
     const { entries, next } = shard.waiting[0]!
     const { index, term } = entries[next]!
-    for await (const { part, position, bytes } of readImage(storage, imageName(run, shard.log, index), image))
+    for await (const { part, position, bytes } of readImage(
+      storage,
+      imageName(logs, shard.log, index),
+      image,
+    ))
       await images.write(image.id, part, position, [bytes])
     await images.seal(image.id)
     if (image.kind === 'partitions') await images.index(image)

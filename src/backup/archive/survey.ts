@@ -1,7 +1,7 @@
 /** Finds the sequences of files in an archive that have no missing entry, and the files that are missing or damaged. */
 import { Malformed } from '../../base/lib/byte-reader.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
-import { entriesOf, imageOf, type LogPosition } from '../../cluster/shard/archive/excerpts.ts'
+import { entriesOf, imageOf, inherited, type LogPosition } from '../../cluster/shard/archive/excerpts.ts'
 import { isUnreadable, MissingKey } from '../objects/encryption.ts'
 import { isLostFile } from '../objects/ports.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
@@ -159,10 +159,11 @@ async function surveyOf(
   return { chains, problems, hasEnd, forksMs }
 }
 
-function continues(start: readonly LogPosition[], end: readonly LogPosition[]): boolean {
+function continues(start: readonly LogPosition[], before: readonly LogPosition[]): boolean {
+  const end = start.length === 2 * before.length - 1 ? inherited(before, start.length) : before
   const differs = ({ index, fingerprint }: LogPosition, log: number) =>
     index === end[log]!.index && fingerprint && end[log]!.fingerprint && fingerprint !== end[log]!.fingerprint
-  return isBefore(start, end) && !start.some(differs)
+  return start.length === end.length && isBefore(start, end) && !start.some(differs)
 }
 
 async function check(
@@ -174,7 +175,7 @@ async function check(
   const end = startOf(file.header)
   try {
     for await (const block of readBlocks(storage, file, chunks)) {
-      if (isThorough) await checkBlock(storage, file.header.run, block, end)
+      if (isThorough) await checkBlock(storage, file.header, block, end)
       advance(end, block)
     }
     return { end, problem: null }
@@ -183,7 +184,7 @@ async function check(
   }
 }
 
-async function checkBlock(storage: Storage, run: string, { excerpts }: Block, { positions }: FileEnd) {
+async function checkBlock(storage: Storage, header: Header, { excerpts }: Block, { positions }: FileEnd) {
   for (const excerpt of excerpts) {
     const [first] = entriesOf(excerpt)
     const expected = positions[excerpt.log]!.index + 1
@@ -191,6 +192,6 @@ async function checkBlock(storage: Storage, run: string, { excerpts }: Block, { 
     // The entry of an image has an excerpt of its own.
     const image = imageOf(first)
     if (image !== null)
-      for await (const _ of readImage(storage, imageName(run, excerpt.log, expected), image));
+      for await (const _ of readImage(storage, imageName(header, excerpt.log, expected), image));
   }
 }

@@ -1,15 +1,15 @@
 /** The end of an archive, to which its writer adds one file per round. */
 import { isError } from '../../base/errors.ts'
-import type { LogPosition } from '../../cluster/shard/archive/excerpts.ts'
+import { inherited, type LogPosition } from '../../cluster/shard/archive/excerpts.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import {
   advance,
-  archiveFormat,
   type Block,
   encodeBlock,
   encodeHeader,
   errorIn,
   type FileEnd,
+  formatFor,
   type Header,
   readBlocks,
   readHeader,
@@ -34,6 +34,8 @@ export class Overtaken extends Error {}
 export class Tail {
   /** The run that the archive ends in. Null if there is none to continue. */
   run: string | null = null
+  /** See `Header.doublings`. */
+  doublings = 0
   /** The number of the last round, or 0. */
   sequence = 0
   /** The writer of the last file, if that is known. */
@@ -65,6 +67,7 @@ export class Tail {
       for (; next.done !== true; next = await blocks.next()) advance(this.end, next.value)
       this.lastBytes = next.value
       this.run = header.run
+      this.doublings = header.doublings ?? 0
     } catch (error) {
       // Only damage ends the run. After a failure of the storage, or for want of a key, the file is read again.
       if (error instanceof MissingObject || !isError(errorIn(storage, file, error), 'CORRUPT')) throw error
@@ -90,16 +93,29 @@ export class Tail {
 
   async startRun(run: string, positions: readonly LogPosition[], forkMs: number | null): Promise<void> {
     const start = { throughMs: 0, positions: [...positions] }
-    await this.store(run, start, { throughMs: 0, excerpts: [] }, forkMs === null ? {} : { fork_ms: forkMs })
+    await this.store(
+      run,
+      0,
+      start,
+      { throughMs: 0, excerpts: [] },
+      forkMs === null ? {} : { fork_ms: forkMs },
+    )
   }
 
   /** Resolves once the block is durable. Throws Overtaken. */
   append(block: Block): Promise<void> {
-    return this.store(this.run!, this.end, block, {})
+    return this.store(this.run!, this.doublings, this.end, block, {})
+  }
+
+  /** Like `append`, but the file has the logs of the children. Every shard's position must be its last entry. */
+  appendDoubled({ throughMs }: Block): Promise<void> {
+    const start = { ...this.end, positions: inherited(this.positions, 2 * this.positions.length - 1) }
+    return this.store(this.run!, this.doublings + 1, start, { throughMs, excerpts: [] }, {})
   }
 
   private async store(
     run: string,
+    doublings: number,
     start: FileEnd,
     block: Block,
     fork: Pick<Header, 'fork_ms'>,
@@ -107,7 +123,7 @@ export class Tail {
     const { storage, compresses, identity, onStored } = this.options
     const sequence = this.sequence + 1
     const header: Header = {
-      format: archiveFormat,
+      format: formatFor(doublings),
       ...identity,
       run,
       sequence,
@@ -117,6 +133,7 @@ export class Tail {
       clocks: start.positions.map(({ clockMs = 0 }) => clockMs),
       fingerprints: start.positions.map(({ fingerprint = 0 }) => fingerprint),
       ...fork,
+      ...(doublings > 0 && { doublings }),
     }
     let bytes = 0
     // This is the fence: of all writers that have seen the same end, only one can add to it.
@@ -132,6 +149,7 @@ export class Tail {
     advance(start, block)
     this.end = start
     this.run = run
+    this.doublings = doublings
     this.sequence = sequence
     this.lastWriter = identity
     this.lastBytes = bytes

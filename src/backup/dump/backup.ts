@@ -50,14 +50,17 @@ import { writeSnapshot } from './write-snapshot.ts'
 /** What a backup needs from the cluster. */
 export interface BackupSource {
   readonly clusterId: string
-  readonly shardCount: number
+  shardCount(): Promise<number>
   /** Holds writes briefly to find one consistent point in all shards. */
   takeBarrier(): Promise<{ readonly shards: readonly ShardBarrier[]; readonly heldMs: number }>
-  /** The copy contains every write acknowledged before the call. With `barrier`, it is the shard as of that barrier. */
-  copy(shard: number, barrier: ShardBarrier | null): Promise<CopyOfShard>
+  /**
+   * The copy contains every write acknowledged before the call. With `barrier`, it is the shard as of that barrier. The call fails
+   * unless the shard is one of `shardCount`, so a backup never mixes the shards from before and after a doubling.
+   */
+  copy(shard: number, barrier: ShardBarrier | null, shardCount: number): Promise<CopyOfShard>
   readonly read: ReadCopy
   /** The revision of the shard's last entry of any kind. It covers every write acknowledged before the call. */
-  revisionOf(shard: number): Promise<number>
+  revisionOf(shard: number, shardCount: number): Promise<number>
   drop(copy: CopyOfShard): Promise<void>
   /** Includes every change that was acknowledged before the call. */
   streams(): Promise<readonly StreamEntry[]>
@@ -92,6 +95,10 @@ export interface BackupRun {
   readonly onProgress: (amounts: Amounts) => void
   /** Called with the name of each finished file, one at a time. The manifest comes last. */
   readonly onFile?: (name: string) => Promise<void>
+}
+
+interface Attempt extends BackupRun {
+  readonly shardCount: number
 }
 
 interface Earlier {
@@ -130,13 +137,13 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
 async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Manifest> {
   if (!run.hasBarrier)
     try {
-      return await writeBackup(source, run)
+      return await writeAtOneCount(source, run)
     } catch (error) {
       if (!(error instanceof SplitTransaction)) throw error
     }
   for (let barriers = 1; ; barriers++)
     try {
-      return await writeBackup(source, { ...run, hasBarrier: true })
+      return await writeAtOneCount(source, { ...run, hasBarrier: true })
     } catch (error) {
       const isLost = hasCode(error, 'NO_SUCH_TRANSFER')
       if (!isLost && !(error instanceof SplitTransaction)) throw error
@@ -150,12 +157,21 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
     }
 }
 
+/** A backup that meets a doubling starts over. That ends, because the count only rises. */
+async function writeAtOneCount(source: BackupSource, run: BackupRun): Promise<Manifest> {
+  const shardCount = await source.shardCount()
+  return await writeBackup(source, { ...run, shardCount }).catch(async (error: unknown) => {
+    if (!hasCode(error) || (await source.shardCount().catch(() => 0)) <= shardCount) throw error
+    return await writeAtOneCount(source, run)
+  })
+}
+
 /**
  * Writes the shards one by one, each as of one committed entry. The stream catalog is read last, so
  * every partition has its stream. The manifest is written last, so a directory that has one is complete.
  */
-async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Promise<Manifest> {
-  const { storage } = run
+async function writeBackup(source: BackupSource, run: Attempt, pass = 1): Promise<Manifest> {
+  const { storage, shardCount: shard_count } = run
   const earlier = run.since === null ? null : await earlierOf(source, run, run.since)
   const restored = (await source.streams()).filter(each => each.restored)
   const { objects, folders } = await storage.list()
@@ -164,12 +180,12 @@ async function writeBackup(source: BackupSource, run: BackupRun, pass = 1): Prom
   // Equal rows do not mean an equal position in the log, which an archive needs.
   const mayReuse = run.archiveRun === undefined && !restoredSince(earlier?.streams ?? [], restored)
   const barrier = run.hasBarrier ? await barrierOf(source, run.signal) : null
-  const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
-  const { clusterId: cluster_id, shardCount: shard_count } = source
+  if (barrier !== null && barrier.shards.length !== shard_count) throw new RoundhouseError('DOUBLING', {})
+  const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source, shard_count))) : null
   const facts = {
     format: run.openState === null ? physicalFormat : linesFormat,
     version: programVersion,
-    cluster_id,
+    cluster_id: source.clusterId,
     shard_count,
     started,
     held_ms: barrier?.heldMs ?? null,
@@ -306,16 +322,17 @@ function restoredSince(before: readonly StreamEntry[], now: readonly StreamEntry
   return now.find(({ id, restored }) => restored && !known.has(id))
 }
 
-function revisionsOf(source: BackupSource): Promise<number[]> {
-  return Promise.all(Array.from({ length: source.shardCount }, (_, shard) => source.revisionOf(shard)))
+function revisionsOf(source: BackupSource, shardCount: number): Promise<number[]> {
+  return Promise.all(Array.from({ length: shardCount }, (_, shard) => source.revisionOf(shard, shardCount)))
 }
 
-const hasSameForm = ({ format }: Manifest, run: BackupRun) => isPhysical(format) === (run.openState === null)
+const hasSameForm = ({ format, shard_count }: Manifest, run: Attempt) =>
+  isPhysical(format) === (run.openState === null) && shard_count === run.shardCount
 
-/** Returns null if only one of the two backups is physical. Throws BACKUP or CORRUPT. */
-async function earlierOf(source: BackupSource, run: BackupRun, storage: Storage): Promise<Earlier | null> {
+/** Returns null if only one of the two backups is physical, or the shards have doubled. Throws BACKUP or CORRUPT. */
+async function earlierOf(source: BackupSource, run: Attempt, storage: Storage): Promise<Earlier | null> {
   const manifest = await finishedManifest(storage)
-  if (manifest.cluster_id !== source.clusterId || manifest.shard_count !== source.shardCount)
+  if (manifest.cluster_id !== source.clusterId)
     throw new RoundhouseError('BACKUP', {
       directory: storage.path,
       why: 'it contains a backup of another cluster',
@@ -346,8 +363,8 @@ async function reuse(from: Storage, old: ShardEntry, { storage, signal }: Backup
 
 /** Accepts a new directory, or one with an interrupted backup of this cluster, which is resumed if it is recent. */
 async function start(
-  { clusterId, shardCount }: BackupSource,
-  run: BackupRun,
+  { clusterId }: BackupSource,
+  run: Attempt,
   names: readonly string[],
   restored: readonly StreamEntry[],
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
@@ -362,7 +379,7 @@ async function start(
       throw reject('it contains other files; choose a new directory')
     return fresh
   }
-  if (unfinished.cluster_id !== clusterId || unfinished.shard_count !== shardCount)
+  if (unfinished.cluster_id !== clusterId)
     throw reject('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.advanced ?? unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
@@ -380,7 +397,7 @@ export const isOurs = (name: string) =>
     finalNameOf(name),
   )
 
-interface ShardRun extends BackupRun {
+interface ShardRun extends Attempt {
   /** Null for a physical backup. */
   readonly puller: Puller | null
   readonly earlier: Earlier | null
@@ -402,7 +419,7 @@ async function backUpShard(
 ): Promise<ShardEntry> {
   const { storage, signal, pace, puller, earlier, mayReuse, tally } = run
   await pace(0)
-  const copy = await source.copy(shard, barrier)
+  const copy = await source.copy(shard, barrier, run.shardCount)
   // Nothing is read while an upload waits for the bucket, and the node would discard the copy.
   const renew = () => void source.read(copy, copy.parts[0]!.name, 0, 1).catch(() => {})
   const renewing =

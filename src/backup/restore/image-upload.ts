@@ -9,9 +9,14 @@ import type { ImageKind } from '../../core/keyspace/rows/image.ts'
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024
 
+export interface Layout {
+  readonly shardCount: number
+  readonly doublings: number
+}
+
 export interface InstallTarget {
-  /** The shard count and the time of the cluster. If that is unknown, it is 0, and sweeps remove the expired keys later. */
-  describe(): Promise<{ readonly shardCount: number; readonly timeMs: number }>
+  /** The shards can double until the restore is recorded. If the time is unknown, it is 0, and sweeps remove the expired keys later. */
+  describe(): Promise<Layout & { readonly timeMs: number }>
   /** Whether the shard could load an image of keys. */
   isVacant(shard: number): Promise<boolean>
   /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */

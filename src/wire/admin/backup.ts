@@ -1,6 +1,6 @@
 /** The calls that `backup` and `restore` make. */
 
-import { invalid } from '../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { dispose } from '../../base/lib/disposable.ts'
 import { metaGroup } from '../../core/metadata/metadata.ts'
 import { checkedPartitioner } from '../../core/metadata/streams.ts'
@@ -45,9 +45,15 @@ export const backupCalls = {
     need: 'admin',
     authorize: readsAll,
     audit: ({ shardId }) => `copy shard ${shardId}`,
-    async run({ shardId, cut: barrier }, node, { authorize, guard }) {
+    async run({ shardId, shardCount, cut: barrier }, node, { authorize, guard }) {
       const at = barrier === undefined ? null : { node: barrier.nodeId, index: Number(barrier.index) }
-      const { node: nodeId, id: copyId, index, term, parts } = await node.copies.create(shardId, at)
+      const {
+        node: nodeId,
+        id: copyId,
+        index,
+        term,
+        parts,
+      } = await node.copies.create(shardId, at, shardCount)
       try {
         // A database stays listed once it was written, so this later check covers every database in the copy.
         for (const database of shardId === metaGroup
@@ -114,7 +120,13 @@ export const backupCalls = {
       const request =
         note === undefined ? null : { note: note || null, holdsClients, replacedStreams, id, continues }
       const current = await node.copies.restore(request, caller.session)
-      return { note: current?.note ?? '', rewind: rewindMessage(current ?? {}) }
+      const response = { note: current?.note ?? '', rewind: rewindMessage(current ?? {}) }
+      if (!note) return response
+      // The restore places its keys by this count, so the local metadata must be at least as new as its record.
+      if (!(await node.streams.catchUp()))
+        throw new RoundhouseError('NOT_READY', { why: 'it cannot read the current shard count' })
+      const { shardCount, doublings } = node.status()
+      return { ...response, shardCount, doublings }
     },
   },
   writeImage: {

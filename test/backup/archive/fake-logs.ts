@@ -1,4 +1,4 @@
-/** A cluster of two shards, reduced to the positions of its three logs. */
+/** A cluster that starts with two shards, reduced to the positions of its logs. */
 import type { Header } from '../../../src/backup/archive/format.ts'
 import type { ArchiveSource } from '../../../src/backup/archive/ports.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
@@ -6,6 +6,7 @@ import type { Clock } from '../../../src/base/lib/clock.ts'
 import {
   type Excerpt,
   encodeExcerpts,
+  inherited,
   packEntries,
   positionAfter,
   type ReadExcerpt,
@@ -47,7 +48,6 @@ export function excerptOf(
 
 export class FakeLogs implements ArchiveSource {
   readonly clusterId = clusterId
-  readonly shardCount = 2
   /** By log: the last entry, and the last one that the nodes have freed. */
   readonly last = [1, 1, 1]
   readonly freed = [0, 0, 0]
@@ -60,6 +60,8 @@ export class FakeLogs implements ArchiveSource {
   /** The timestamp of each entry that `write` has added, by log and index. */
   private stamps = new Map<string, number>()
   private writer = 0
+  /** The logs as they were before the last doubling, until it ends. */
+  parents: FakeLogs | null = null
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -69,28 +71,43 @@ export class FakeLogs implements ArchiveSource {
     this.stamps.set(`${log} ${++this.last[log]!}`, Math.floor(this.clock.wall()))
   }
 
+  double(): void {
+    this.parents = this.clone()
+    const logCount = 2 * this.last.length - 1
+    const origins = inherited([...this.last.keys()], logCount)
+    for (const list of [this.last, this.freed]) list.splice(0, list.length, ...inherited(list, logCount))
+    const stampOf = (log: number) => this.parents!.stamps.get(`${origins[log]} ${this.last[log]}`) ?? 0
+    this.stamps = new Map(this.last.map((last, log) => [`${log} ${last}`, stampOf(log)]))
+  }
+
   /** A cluster that starts from a copy of this one's volumes. */
   clone(): FakeLogs {
     const clone = new FakeLogs(this.clock)
-    clone.last.splice(0, 3, ...this.last)
+    clone.last.splice(0, clone.last.length, ...this.last)
     clone.stamps = new Map(this.stamps)
     clone.writer = this.writer
     return clone
   }
+
+  shardCount = async () => this.last.length - 1
 
   open = async () => ++this.writer
 
   read: ArchiveSource['read'] = async request => {
     if (request.writer !== this.writer) throw new RoundhouseError('ARCHIVE_TAKEN', { id: request.id })
     this.reported = request
+    const { length } = request.positions
+    const logs = length < this.last.length ? (this.parents ?? this) : this
     const excerpts = request.positions.flatMap(({ index, fingerprint }, log): ReadExcerpt[] => {
       if (this.leaderless.has(log)) return []
-      const last = this.last[log]!
-      const stampOf = (at: number) => this.stamps.get(`${log} ${at}`) ?? 0
+      const last = logs.last[log]!
+      const stampOf = (at: number) => logs.stamps.get(`${log} ${at}`) ?? 0
       const none = { ...excerptOf(log, index + 1, index), node: 'node1', throughMs: 0 }
+      if (length < logs.last.length) return index === 0 ? [] : [{ ...none, state: 'lost' }]
       if (index === 0) return [{ ...none, last: { index: last, term: 1 }, state: 'current' }]
       const own = positionAfter(excerptOf(log, index, index, stampOf)).fingerprint
       if (index > last || (fingerprint && fingerprint !== own)) return [{ ...none, state: 'diverged' }]
+      if (logs !== this && log < length - 1 && index === last) return [{ ...none, state: 'split' }]
       if (index < this.freed[log]!) return [{ ...none, state: 'lost' }]
       if (this.missing.has(log)) return [{ ...none, state: 'missing' }]
       return [

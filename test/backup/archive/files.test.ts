@@ -92,7 +92,7 @@ describe('the files of an archive', () => {
 
   it('are deleted with the last backup that needs them', async () => {
     const { store, storage, first, second, periods, names } = await rounds()
-    const images = [imageName(first.run, 0, 3), imageName(first.run, 0, 30), imageName('0f', 0, 99)]
+    const images = [imageName(first, 0, 3), imageName(first, 0, 30), imageName({ run: '0f' }, 0, 99)]
     const unfinished = [`${fileName(7)}.0a.new`, `${images[0]}.0a.part`]
     for (const name of [...images, ...unfinished]) store.objects.set(folder + name, Buffer.alloc(0))
     const [{ throughMs }] = (await periods(false)) as [{ fromMs: number; throughMs: number }]

@@ -34,14 +34,14 @@ const excerpt: ReadExcerpt = {
   throughMs: 0,
   state: 'image',
 }
-const name = imageName('ab', 0, 10)
+const name = imageName({ run: 'ab' }, 0, 10)
 const readChunk: ArchiveSource['readChunk'] = async (_node, _transfer, { part }) =>
   contents[part as keyof typeof contents].slice()
 
 function startCopy(store: MemoryStore, read = readChunk): { copies: ImageCopies; copied: Promise<void> } {
   const { promise, resolve } = deferred<void>()
   const options = { storage: new Storage(store), source: { readChunk: read }, compresses: false }
-  const copies = new ImageCopies(options, 'ab', resolve)
+  const copies = new ImageCopies(options, { run: 'ab' }, resolve)
   assert.equal(copies.request(excerpt), 'pending')
   return { copies, copied: promise }
 }

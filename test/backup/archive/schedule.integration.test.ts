@@ -177,8 +177,8 @@ describe('scheduled backups', () => {
     ]
     const source: typeof reliable = {
       ...reliable,
-      copy: (shard, barrier) =>
-        shard === 1 && failures.length > 0 ? Promise.reject(failures.pop()) : reliable.copy(shard, barrier),
+      copy: (shard, ...rest) =>
+        shard === 1 && failures.length > 0 ? Promise.reject(failures.pop()) : reliable.copy(shard, ...rest),
     }
     const path = join(directory, 'continuous')
     const created: Parameters<ScheduleOptions['note']>[0][] = []

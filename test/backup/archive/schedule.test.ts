@@ -38,7 +38,7 @@ class World {
     const [world, bootMs] = [this, this.trueMs]
     const source: BackupSource = {
       clusterId: 'cluster',
-      shardCount: this.shardCount,
+      shardCount: async () => this.shardCount,
       takeBarrier: () => assert.fail(),
       read: () => assert.fail(),
       copy: async shard => ({ node: 'n1', id: 'copy', index: this.copied.push(shard), term: 1, parts: [] }),

@@ -83,7 +83,7 @@ async function covered(isRemote = false) {
 describe('the upkeep of an archive', () => {
   type World = Awaited<ReturnType<typeof covered>>
   const cut = ({ objects }: MemoryStore, name: string) => objects.set(name, objects.get(name)!.subarray(1))
-  const image = ({ archiver }: World) => folder + imageName(archiver.run!, 0, 9)
+  const image = ({ archiver }: World) => folder + imageName({ run: archiver.run! }, 0, 9)
   const losses: Record<string, [(world: World) => unknown, RegExp]> = {
     'the backup': [
       ({ store, backup }) => store.remove(store.names.filter(name => name.startsWith(backup))),
@@ -121,6 +121,17 @@ describe('the upkeep of an archive', () => {
       await write(41)
       assert.deepEqual([logs.gaps, requested()], [[], 0])
     })
+
+  it('finds the archive intact through a doubling, from a backup of the parents or of the children', async () => {
+    const { write, logs, upkeep, archiver, requested, cover } = await covered()
+    logs.double()
+    await write(21)
+    logs.double()
+    await cover()
+    assert.equal(await upkeep.isRestorable(archiver.run!), true)
+    await write(41)
+    assert.deepEqual([logs.gaps, requested()], [[], 0])
+  })
 
   it('warns of storage that cannot be read, without taking that for a loss', async () => {
     const { store, write, logs, requested, backup } = await covered()

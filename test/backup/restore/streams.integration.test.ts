@@ -109,7 +109,7 @@ describe('a restore of streams', () => {
     saved = linesOf((await run(from, 'export', '--from', directory)).replace('"offset":50', '"offset":11'))
     client = await connect(to.addresses)
     nodes = new Nodes(to.addresses, 20_000, signal)
-    target = streamsTargetOf(nodes, await nodes.connected())
+    target = streamsTargetOf(nodes, await nodes.connected(), () => null)
   })
   after(async () => {
     nodes?.close()

@@ -33,7 +33,7 @@ export async function restoreLists(
   }
   const target: KeyTarget = {
     images: {
-      describe: async () => ({ shardCount: cluster.settings.shardCount, timeMs: 0 }),
+      describe: async () => ({ shardCount: cluster.settings.shardCount, doublings: 0, timeMs: 0 }),
       // A shard that has a key rejects the image, and the restore then merges it.
       isVacant: async () => mayLoad,
       nodeFor: async () => imageService(cluster, client),

@@ -29,6 +29,7 @@ import { soundHeader } from '../../../core/keyspace/rows/sound-header.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import { RowCursor } from '../../format/row-cursor.ts'
 import type { Filter } from '../filter.ts'
+import type { Layout } from '../image-upload.ts'
 import { Collections } from './collections.ts'
 import type { KeyImage } from './key-image.ts'
 
@@ -43,10 +44,9 @@ export interface SourceShard {
   readonly blocks: () => AsyncIterable<Buffer>
 }
 
-export interface Destinations {
+export interface Destinations extends Layout {
   readonly filter: Filter
   readonly skipsDamaged: boolean
-  readonly shardCount: number
   /** The time of the cluster. */
   readonly nowMs: number
   /** By shard. Rows of other shards are passed over. */
@@ -233,14 +233,14 @@ export class SourceRows {
 
   /** Returns the image of a selected key, even if it has expired, and sets `name` if that changes. */
   private imageOf(cursor: RowCursor): KeyImage | undefined {
-    const { filter, images, shardCount, onlyShard } = this.to
+    const { filter, images, shardCount, doublings, onlyShard } = this.to
     const database = filter.databaseFor(cursor.database)
     if (filter.hasAllKeys && database === 0 && onlyShard !== null && filter.hasKeysIn(0))
       return images[onlyShard]
     const name = filter.key(cursor.name, cursor.database)
     if (name === null) return undefined
     if (filter.renamesKeys) this.name = name
-    if (database !== 0) return images[shardOfDatabase(database, shardCount, 0)]
+    if (database !== 0) return images[shardOfDatabase(database, shardCount, doublings)]
     return images[onlyShard ?? shardOfSlot(slotOf(name), shardCount)]
   }
 

@@ -71,6 +71,11 @@ export class ShardCopies {
     )
   }
 
+  /** Whether a backup is reading from this node, and would have to start over after a doubling. */
+  get isInUse(): boolean {
+    return this.held.size + this.making > 0 || this.marked.isInUse
+  }
+
   /** Pauses writes to establish one consistent point across all shards. */
   async takeBarrier(): Promise<ClusterBarrier> {
     for (let attempt = 1; ; attempt++)
@@ -163,8 +168,8 @@ export class ShardCopies {
   }
 
   /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */
-  create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy> {
-    if (shard !== metaGroup) requireShard(shard, requireJoined(this.options.shardCount()))
+  async create(shard: number, barrier: ShardBarrier | null, expectedCount?: number): Promise<ShardCopy> {
+    if (shard !== metaGroup) this.requireShardOf(shard, expectedCount)
     if (barrier !== null) {
       if (barrier.node === this.options.nodeId) return this.createLocally(shard, barrier.index)
       return callNode(this.options, barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
@@ -172,8 +177,17 @@ export class ShardCopies {
     if (this.options.host.group(shard)?.isLeader) return this.createLocally(shard)
     const leader = this.options.leaderOf(shard)
     if (leader === null || leader === this.options.nodeId)
-      return Promise.reject(new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null }))
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null })
     return callNode(this.options, leader, 'copy-shard', { shard }, copyMsMax)
+  }
+
+  /** The node that makes the copy compares its own count with this node's. Only a higher count is worth a retry. */
+  private requireShardOf(shard: number, expectedCount?: number): void {
+    const count = requireJoined(this.options.shardCount())
+    if ((expectedCount ?? count) > count) throw new RoundhouseError('DOUBLING', {})
+    if ((expectedCount ?? count) < count)
+      throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} of ${expectedCount}` })
+    requireShard(shard, count)
   }
 
   /** Throws NO_SUCH_TRANSFER if the copy was dropped. */

@@ -1,6 +1,7 @@
 /**
  * Committed entries on their way from the journal to an archive (archive/archiver.ts), which stores them in the same encoding.
- * A cluster of n shards has the *logs* 0 to n, of which the last is that of the meta shard.
+ * A cluster of n shards has the *logs* 0 to n, of which the last is that of the meta shard. A doubling ends the log of each shard,
+ * and both of its children continue from its last entry.
  *
  * ```
  *  excerpt    varint log · varint last index · varint last term · varint clock · sized entries
@@ -31,6 +32,13 @@ export interface LogPosition {
   readonly clockMs?: number
 }
 
+/** The same positions for a cluster that has doubled until it has `logCount` logs. Each shard has that of its ancestor. */
+export const inherited = <Position>(positions: readonly Position[], logCount: number): Position[] =>
+  Array.from(
+    { length: logCount },
+    (_, log) => positions[Math.floor((log * (positions.length - 1)) / (logCount - 1))]!,
+  )
+
 /** Consecutive entries of one log. */
 export interface Excerpt {
   readonly log: number
@@ -43,9 +51,9 @@ export interface Excerpt {
 /**
  * `current`: the excerpt ends with the last applied entry. `more`: others follow. `image`: its only entry needs an image, which the
  * node has. `missing`: no node that has responded has the next entry. `lost`: no node has it. `diverged`: the log has another
- * history.
+ * history. `split`: the position is the last entry of a shard that has split.
  */
-const states = ['current', 'more', 'image', 'missing', 'lost', 'diverged'] as const
+const states = ['current', 'more', 'image', 'missing', 'lost', 'diverged', 'split'] as const
 
 /** A node's response for one log. */
 export interface ReadExcerpt extends Excerpt {

@@ -22,7 +22,6 @@ const chunkMsMax = 7_000
 export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource & { close(): void }> {
   const status = await fetchStatus(nodes.bound())
   checkedLevel(nodes.address, status)
-  const { clusterId, shards } = status
   const connections = new BulkConnections(nodes)
   const close = () => {
     nodes.signal.removeEventListener('abort', close)
@@ -32,8 +31,8 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
   const read = readerOf(nodes, connections)
   return {
     close,
-    clusterId,
-    shardCount: shards.length,
+    clusterId: status.clusterId,
+    shardCount: async () => (await nodes.admin('map', {})).shardCount,
     streams: async () => entriesOf(await catalogOf(nodes)),
     takeBarrier: async () => {
       const { shards: barriers, heldMs } = await nodes.admin('cut', {}, nodes.timeoutMs)
@@ -42,11 +41,11 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
         shards: barriers.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
       }
     },
-    copy: (shard, barrier) =>
+    copy: (shard, barrier, shardCount) =>
       withRetries(nodes, async () => {
         const at = barrier === null ? {} : { cut: { nodeId: barrier.node, index: BigInt(barrier.index) } }
         // A concurrent second attempt would only slow the node down.
-        const found = await nodes.admin('copyShard', { shardId: shard, ...at }, nodes.timeoutMs)
+        const found = await nodes.admin('copyShard', { shardId: shard, shardCount, ...at }, nodes.timeoutMs)
         return {
           node: found.nodeId,
           id: found.copyId,
@@ -58,9 +57,9 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
     read: isFullSpeed ? read : paced(read),
     databaseLimits: async () => (await nodes.admin('listDatabases', { limitsOnly: true })).databases,
     featureLevel: () => clusterLevelOf(nodes),
-    revisionOf: async shard => {
+    revisionOf: async (shard, shardCount) => {
       // Any key of the shard works, because the response carries the shard's revision.
-      const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`
+      const key = `{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`
       return Number((await nodes.run('GET', [key])).revision)
     },
     drop: async ({ node: nodeId, id: copyId }) => {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { InstallTarget } from '../../../backup/restore/image-upload.ts'
+import type { InstallTarget, Layout } from '../../../backup/restore/image-upload.ts'
 import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { isErrorCode, RemoteError } from '../../../base/errors.ts'
 import {
@@ -20,7 +20,8 @@ const timeAttemptsMax = 15
 /** The protobuf tag of `WriteImageRequest.data`. */
 const dataTag = (4 << 3) | 2
 
-export function installTargetOf(nodes: Nodes): InstallTarget {
+/** `recorded` returns the layout under which the cluster has recorded the restore, once it has. */
+export function installTargetOf(nodes: Nodes, recorded: () => Layout | null): InstallTarget {
   const { timeoutMs, signal } = nodes
   // Each image that is being installed has a call that listens to the signal.
   setMaxListeners(0, signal)
@@ -42,16 +43,16 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
   }
   const connections = new BulkConnections(nodes)
   // The map lists every shard, so reading it for each would take quadratic time.
-  let known: { readonly shardCount: number; readonly timeMs: number; readonly atMs: number } | undefined
+  let known: { readonly layout: Layout; readonly timeMs: number; readonly atMs: number } | undefined
   const describe = async () => {
     for (let attempt = 1; known === undefined; attempt++) {
       // A node that has just started may not know the time yet.
-      const { shardCount, timeMs } = await nodes.admin('map', {})
+      const { shardCount, doublings = 0, timeMs } = await nodes.admin('map', {})
       if (timeMs === 0n && attempt < timeAttemptsMax) await pause(retryMs)
-      else known = { shardCount, timeMs: Number(timeMs), atMs: performance.now() }
+      else known = { layout: { shardCount, doublings }, timeMs: Number(timeMs), atMs: performance.now() }
     }
-    const { shardCount, timeMs, atMs } = known
-    return { shardCount, timeMs: timeMs && timeMs + Math.floor(performance.now() - atMs) }
+    const { layout, timeMs, atMs } = known
+    return { ...(recorded() ?? layout), timeMs: timeMs && timeMs + Math.floor(performance.now() - atMs) }
   }
   return {
     close: () => connections.close(),

@@ -1,7 +1,10 @@
 import { isWritten } from '../../../backup/import/streams/reads.ts'
+import type { Layout } from '../../../backup/restore/image-upload.ts'
 import type { RestoreTarget } from '../../../backup/restore/restore.ts'
+import { hasCode } from '../../../base/errors.ts'
 import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { pause } from '../../../base/lib/clock.ts'
 import type { Client } from '../../../client/client.ts'
 import { compressCopied } from '../../../cluster/node/streams/compress.ts'
 import type { Nodes } from '../core/connection.ts'
@@ -12,16 +15,30 @@ import { streamsTargetOf } from './streams-target.ts'
 import { targetOf } from './write-target.ts'
 
 const keysPerPage = 1_000
+const retryMs = 200
+/** A doubling can wait for an archive before it ends. */
+const doublingMsMax = 120_000
+
+/** A restore cannot start between the hold of a doubling and its end, which can outlast the timeout of a call. */
+export async function afterDoubling<Response>({ signal }: Nodes, start: () => Promise<Response>) {
+  for (const untilMs = performance.now() + doublingMsMax; ; await pause(retryMs, signal))
+    try {
+      return await start()
+    } catch (error) {
+      if (!hasCode(error, 'DOUBLING') || signal.aborted || performance.now() > untilMs) throw error
+    }
+}
 
 export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
   const clientOf = async (database: number) =>
     database === 0 ? client : (await nodes.inDatabase(database)).connected()
   const { run, streams } = targetOf(nodes, client)
+  let layout: Layout | null = null
   return {
     run,
     streams,
-    images: installTargetOf(nodes),
-    staged: streamsTargetOf(nodes, client),
+    images: installTargetOf(nodes, () => layout),
+    staged: streamsTargetOf(nodes, client, () => layout),
     evictionsOf: evictionsIn(nodes),
     compress: compressCopied,
     featureLevel: () => clusterLevelOf(nodes),
@@ -40,7 +57,10 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>): RestoreTa
     isUnwritten: async name => !(await isWritten(nodes, name)),
     readNote: async () => (await nodes.admin('restore', RestoreRequest.create())).note,
     writeNote: async ({ text: note, replaced: replacedStreams, ...rest }) => {
-      await nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams })
+      const { shardCount, doublings = 0 } = await afterDoubling(nodes, () =>
+        nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams }),
+      )
+      if (shardCount !== undefined) layout = { shardCount, doublings }
     },
   }
 }

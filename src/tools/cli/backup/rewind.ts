@@ -26,7 +26,7 @@ import { confirmed } from '../core/confirm.ts'
 import type { Nodes } from '../core/connection.ts'
 import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Input, type Shell } from '../core/shell.ts'
-import { restoreTargetOf } from './restore-target.ts'
+import { afterDoubling, restoreTargetOf } from './restore-target.ts'
 import { checkStreams } from './rewind-checks.ts'
 import { previewJson, previewText, undoJson, undoText } from './rewind-report.ts'
 import { RewindSpace } from './rewind-space.ts'
@@ -38,7 +38,7 @@ function rewindTargetOf(nodes: Nodes, client: Client<Buffer>): RewindTarget {
     ((await client.run(command)) as Buffer[][]).map(pair => pair.map(each => Number(String(each))))
   return {
     ...restoreTargetOf(nodes, client),
-    startRewind: request => nodes.admin('startRewind', request, nodes.timeoutMs),
+    startRewind: request => afterDoubling(nodes, () => nodes.admin('startRewind', request, nodes.timeoutMs)),
     confirmRewind: async request => (await nodes.admin('confirmRewind', request)).rewind!,
     endRewind: async (restoreId, ifUnchanged) => {
       await nodes.admin('endRewind', { restoreId, ifUnchanged }, nodes.timeoutMs)

@@ -1,3 +1,4 @@
+import type { Layout } from '../../../backup/restore/image-upload.ts'
 import type { StreamsTarget } from '../../../backup/restore/streams/ports.ts'
 import { isErrorCode, RemoteError } from '../../../base/errors.ts'
 import type { Client } from '../../../client/client.ts'
@@ -8,9 +9,13 @@ import { installTargetOf } from './install-target.ts'
 const optionalBigInt = (value: number | null | undefined) =>
   typeof value === 'number' ? BigInt(value) : undefined
 
-export function streamsTargetOf(nodes: Nodes, client: Client<Buffer>): StreamsTarget {
+export function streamsTargetOf(
+  nodes: Nodes,
+  client: Client<Buffer>,
+  recorded: () => Layout | null,
+): StreamsTarget {
   return {
-    ...installTargetOf(nodes),
+    ...installTargetOf(nodes, recorded),
     run: (command, args) =>
       client.run(command, ...args).catch((error: unknown) => {
         throw error instanceof CallError && isErrorCode(error.code)

@@ -702,7 +702,11 @@ export interface RecordBackupResponse {
 export interface CopyShardRequest {
   shardId: number;
   /** A position returned by Cut, to copy the shard as of that moment. If absent, the current state is copied. */
-  cut?: ShardCut | undefined;
+  cut?:
+    | ShardCut
+    | undefined;
+  /** The call fails unless the cluster has this many shards, because shard_id means other slots after a doubling. */
+  shardCount?: number | undefined;
 }
 
 export interface CopyShardResponse {
@@ -836,7 +840,15 @@ export interface RestoreResponse {
   /** The recorded progress, or empty if no restore is in progress. */
   note: string;
   /** Present if that restore is a rewind. */
-  rewind?: Rewind | undefined;
+  rewind?:
+    | Rewind
+    | undefined;
+  /** Present if the call has recorded progress. The shards do not double until the restore ends. */
+  shardCount?:
+    | number
+    | undefined;
+  /** As in StatusResponse. */
+  doublings?: number | undefined;
 }
 
 /** A restore that also deletes what its backup lacks, while the shards reject all clients. */
@@ -7105,7 +7117,7 @@ export const RecordBackupResponse: MessageFns<RecordBackupResponse> = {
 };
 
 function createBaseCopyShardRequest(): CopyShardRequest {
-  return { shardId: 0, cut: undefined };
+  return { shardId: 0, cut: undefined, shardCount: undefined };
 }
 
 export const CopyShardRequest: MessageFns<CopyShardRequest> = {
@@ -7115,6 +7127,9 @@ export const CopyShardRequest: MessageFns<CopyShardRequest> = {
     }
     if (message.cut !== undefined) {
       ShardCut.encode(message.cut, writer.uint32(18).fork()).join();
+    }
+    if (message.shardCount !== undefined) {
+      writer.uint32(24).uint32(message.shardCount);
     }
     return writer;
   },
@@ -7148,6 +7163,14 @@ export const CopyShardRequest: MessageFns<CopyShardRequest> = {
             message.cut = ShardCut.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7167,6 +7190,7 @@ export const CopyShardRequest: MessageFns<CopyShardRequest> = {
     const message = createBaseCopyShardRequest();
     message.shardId = object.shardId ?? 0;
     message.cut = (object.cut !== undefined && object.cut !== null) ? ShardCut.fromPartial(object.cut) : undefined;
+    message.shardCount = object.shardCount ?? undefined;
     return message;
   },
 };
@@ -8591,7 +8615,7 @@ export const RestoreRequest: MessageFns<RestoreRequest> = {
 };
 
 function createBaseRestoreResponse(): RestoreResponse {
-  return { note: "", rewind: undefined };
+  return { note: "", rewind: undefined, shardCount: undefined, doublings: undefined };
 }
 
 export const RestoreResponse: MessageFns<RestoreResponse> = {
@@ -8601,6 +8625,12 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
     }
     if (message.rewind !== undefined) {
       Rewind.encode(message.rewind, writer.uint32(18).fork()).join();
+    }
+    if (message.shardCount !== undefined) {
+      writer.uint32(24).uint32(message.shardCount);
+    }
+    if (message.doublings !== undefined) {
+      writer.uint32(32).uint32(message.doublings);
     }
     return writer;
   },
@@ -8634,6 +8664,22 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
             message.rewind = Rewind.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.doublings = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8655,6 +8701,8 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
     message.rewind = (object.rewind !== undefined && object.rewind !== null)
       ? Rewind.fromPartial(object.rewind)
       : undefined;
+    message.shardCount = object.shardCount ?? undefined;
+    message.doublings = object.doublings ?? undefined;
     return message;
   },
 };
