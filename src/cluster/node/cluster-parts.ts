@@ -49,6 +49,8 @@ const requestTimeoutMs = 3_000
 export interface Activity {
   /** Called when a replica of a data shard has made progress. */
   progressed(replica: Replica): void
+  /** Called when a parent has applied its last entry. */
+  split(): void
   hasCalls(): boolean
   operations(): number
   forwarded(): number
@@ -85,6 +87,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks): Clus
   const base = createBaseParts(options, hooks, later)
   const host = createHost(base, hooks, later)
   const context = contextOf(base, host, later)
+  options.peers.doublings = context.doublings
   const parts: ClusterParts = { host, context, ...base, ...createControlParts(base, context, hooks) }
   return parts
 }
@@ -270,6 +273,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
         ? parts.silentLeaders.elected(notice)
         : parts.eventLog.note(replicaEvent(nodeId, notice)),
     onLeader: replica => {
+      if (!later().host.replicas.isCurrent(replica)) return
       leaderWaits.changed(replica.group)
       if (replica.leaderNode === null) leaderWaits.noteUnknown(replica.group)
       later().heartbeats.leaderChanged(replica)
@@ -278,7 +282,8 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
     onProgress: replicas => {
       for (const replica of replicas) {
         if (replica.group === metaGroup) later().controller.refresh()
-        else hooks.activity().progressed(replica)
+        else if (later().host.replicas.isCurrent(replica)) hooks.activity().progressed(replica)
+        if (replica.children !== null) hooks.activity().split()
       }
     },
   })
@@ -301,7 +306,7 @@ function contextOf(parts: BaseParts, host: Host, later: Later): NodeContext {
     writeMebibytes: () => nodes.writeMebibytes,
     metadata: () => later().controller.metadata,
     shardCount: () => later().controller.metadata?.settings.shardCount ?? null,
-    doublings: () => later().controller.metadata?.doublings ?? 0,
+    doublings: () => host.replicas.doublings,
     meta: (command, request) => metaRequests.execute(command, request),
     decide: (session, plan) => metaRequests.decide(session, plan),
     candidates: shard => later().view.candidates(shard),

@@ -12,6 +12,9 @@ import { PlacementChanges } from './control/placement-changes.ts'
 import { Replication } from './control/replication.ts'
 import { StopCheck } from './control/stop-check.ts'
 import { Termination } from './control/termination.ts'
+import { CallPause } from './doubling/call-pause.ts'
+import { Driver } from './doubling/driver.ts'
+import { Splits } from './doubling/splits.ts'
 import { Databases } from './eviction/databases.ts'
 import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
@@ -241,7 +244,24 @@ function createAdminParts(
   })
   const administration = new Administration({ ...cluster, placement, stopCheck })
   const replication = new Replication({ ...context, execute: call => execute(router, call) })
+  const splits = new Splits({
+    ...context,
+    spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,
+    hasCopies: () => copies.held.size > 0,
+    onFatal: error => hooks.fail(error),
+  })
+  const callPause = new CallPause({ ...context, clients: clientHold, gate: router.gate, splits })
+  const doubling = new Driver({
+    ...context,
+    execute: (command, request) => cluster.controller.execute(command, request),
+    shards: router.shards,
+    splits,
+    pause: callPause,
+  })
   return {
+    splits,
+    callPause,
+    doubling,
     termination,
     stopCheck,
     copies,
@@ -267,6 +287,7 @@ export function activityOf(parts: NodeParts): Activity {
       movements.progressed(replica)
       evictor.progressed(replica)
     },
+    split: () => parts.splits.review(),
     hasCalls: () => router.callsInFlight > 0,
     otherUs: () => channels.spentUs + scripts.spentUs,
     forwarded: () => router.counters.forwarded,

@@ -148,6 +148,8 @@ export class Lifecycle {
       parts.reachability.forget(nodeId)
       if (nodeId === parts.nodeId && storeId === parts.options.storeId) this.left()
     }
+    parts.heartbeats.registered()
+    parts.splits.review()
     parts.clientHold.registered()
     parts.streams.registered(metadata)
     parts.evictor.registered(metadata)
@@ -166,7 +168,11 @@ function startPeriodicTasks(parts: NodeParts): void {
     parts.observer.check()
     parts.silentLeaders.check()
   })
-  intervals.every(pollIntervalMs, () => controller.tick())
+  intervals.every(pollIntervalMs, () => {
+    controller.tick()
+    parts.splits.review()
+    parts.doubling.tick()
+  })
   intervals.every(pollIntervalMs, () => {
     parts.router.shards.forwarded.review()
     reviewDeposed(parts)

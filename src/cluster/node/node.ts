@@ -85,6 +85,13 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     // Forwarded calls were admitted by another node.
     if (call.hops === 0) rejectWhileRestoring(controller.metadata, call.command)
     else call.trace = new Trace()
+    // The sender has another shard count. The call's shard could otherwise look invalid, which no sender would retry.
+    if (
+      call.hops > 0 &&
+      (call.shard ?? call.doublings) != null &&
+      (call.doublings ?? 0) !== host.replicas.doublings
+    )
+      throw new RoundhouseError('DOUBLING', {})
     const serve = call.hops > 0 ? fromPeers.get(call.command) : undefined
     if (serve !== undefined)
       return passOutcome(

@@ -13,12 +13,13 @@ import { tryJsonObject } from '../../base/lib/try-json.ts'
 import { isTransfer } from '../../base/transfer/parts.ts'
 import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
 import type { JoinRequest } from '../../core/metadata/commands.ts'
-import type { NodeRecord } from '../../core/metadata/metadata.ts'
+import { metaGroup, type NodeRecord } from '../../core/metadata/metadata.ts'
 import { optional } from '../../core/metadata/rows.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { InstallOutcome, KeySelection, RewindReport, ShardBarrier, ShardCopy } from './backup/ports.ts'
 import type { LoadReport, NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
+import type { DoublingReport } from './doubling/ports.ts'
 import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
@@ -253,6 +254,10 @@ const peerMethods = {
     shard: isCount,
   }),
 
+  // Doubling
+  doubling: method<Empty, DoublingReport>({}),
+  /** Returns once the callee has no call in flight, and starts none until this hold has ended. */
+  'pause-calls': method<{ hold: number }>({ hold: isCount }),
   // Transactions
   /** The caller is still coordinating these transactions. */
   'renew-leases': method<{ ids: readonly string[] }>({ ids: listOf(isName) }),
@@ -345,13 +350,21 @@ export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: stri
 
 /** Calls a method on the node at `address`. Rejects as `Peers.request` does. */
 export async function callPeer<Name extends PeerMethod>(
-  peers: Pick<Peers, 'request'>,
+  peers: Pick<Peers, 'request' | 'doublings'>,
   address: string,
   name: Name,
   request: PeerRequest<Name>,
   timeoutMs: number,
 ): Promise<PeerResponse<Name>> {
-  return JSON.parse(await peers.request(address, name, JSON.stringify(request), timeoutMs))
+  const doublings = namesShard(request) ? (peers.doublings?.() ?? 0) : 0
+  const body = JSON.stringify(doublings === 0 ? request : { doublings, ...request })
+  return JSON.parse(await peers.request(address, name, body, timeoutMs))
+}
+
+/** Such a request means something else under another shard count. */
+export function namesShard(request: object): boolean {
+  const { shard, shards, group } = request as Record<string, unknown>
+  return (shard ?? shards ?? group ?? metaGroup) !== metaGroup
 }
 
 /** Like `callPeer`, by node ID. Rejects with UNREACHABLE if the node's address is not known. */

@@ -8,6 +8,7 @@ import {
   type ClusterResponse,
   isPeerMethod,
   type JoinResponse,
+  namesShard,
   type PeerMethod,
   type PeerRequest,
   type PeerResponse,
@@ -67,6 +68,8 @@ export class PeerRequests {
         oldestMs: parts.router.held.oldestMs,
       }),
 
+      doubling: () => parts.splits.report(),
+      'pause-calls': ({ hold }) => parts.callPause.start(hold),
       'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 
       'kill-scripts': () => ({ killed: parts.scriptKill.killLocally() }),
@@ -134,7 +137,11 @@ export class PeerRequests {
   }
 
   private handle<Name extends PeerMethod>(name: Name, body: string, from: Identity): unknown {
-    return this.handlers[name](parsePeerRequest(name, body), from)
+    const request = parsePeerRequest(name, body)
+    const { doublings = 0 } = request as { doublings?: unknown }
+    if (namesShard(request) && doublings !== this.parts.context.doublings())
+      throw new RoundhouseError('DOUBLING', {})
+    return this.handlers[name](request, from)
   }
 
   private clusterFor(from: Identity): ClusterResponse {

@@ -98,6 +98,8 @@ export interface Call {
   readonly parsed?: ResolvedCall | undefined
   /** The target shard of a forwarded call or of one part of a multi-shard call. Null in calls from clients. */
   readonly shard: number | null
+  /** In a forwarded call, the number of doublings under which `shard` was computed. Absent: 0. */
+  readonly doublings?: number | undefined
   /** Limits a keyless read to these shards, as if the others were empty. */
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
@@ -283,6 +285,8 @@ export function executeAt(
 
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
+  /** The node sets it, and `callPeer` adds its value to the requests that name a shard. */
+  doublings?: () => number
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   /** Only `node` accepts it, or without `node`, any member of this cluster. */

@@ -22,9 +22,10 @@ import {
   type Session,
 } from './ports.ts'
 import { isPatient } from './routing/busy-shards.ts'
+import { CallGate } from './routing/call-gate.ts'
 import { failureOf, mayResend, partlyFailed, stoppedEarly } from './routing/call-outcome.ts'
 import { HeldCalls } from './routing/held-calls.ts'
-import { type LocatedCall, locate, type Part, severalShards } from './routing/located-call.ts'
+import { type LocatedCall, locate, type Part, type Routing, severalShards } from './routing/located-call.ts'
 import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
 import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
 import { ShardCalls } from './routing/shard-calls.ts'
@@ -36,7 +37,7 @@ import { retriedSessionOf, Transactions } from './transactions/transactions.ts'
  * Admits a call and runs it along the route that routing/route.ts decides: to the leaders of its shards
  * (routing/shard-calls.ts), or as a transaction across them (transactions/).
  */
-export interface RouterOptions extends TransactionOptions {
+export interface RouterOptions extends Omit<TransactionOptions, keyof Routing> {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[], session: Session | null) => Promise<CallResult>
   readonly slowLog: Pick<SlowLog, 'end'>
@@ -69,7 +70,8 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
 const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
 
 export class Router implements CallTarget {
-  private readonly options: RouterOptions
+  private readonly options: RouterOptions & Routing
+  readonly gate: CallGate
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
   /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
   restoreCalls = 0
@@ -89,7 +91,9 @@ export class Router implements CallTarget {
   readonly shards: ShardCalls
   readonly transactions: Transactions
 
-  constructor(options: RouterOptions) {
+  constructor(given: RouterOptions) {
+    this.gate = new CallGate(given.doublings)
+    const options = { ...given, routedUnder: () => this.gate.routedUnder() }
     this.options = options
     this.routes = new Routes(options, this.slotCalls)
     this.held = new HeldCalls(options.clock)
@@ -125,6 +129,10 @@ export class Router implements CallTarget {
     run?: () => Promise<CallResult>,
     known?: ResolvedCall,
   ): void {
+    if (this.gate.isClosed && call.hops === 0) {
+      this.gate.park(call, receiver, run !== undefined, () => this.start(call, receiver, run, known))
+      return
+    }
     const parsed = known ?? (run === undefined ? this.parse(call) : null)
     const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
     const isDirect = parsed !== null && this.isDirect(command, call)
@@ -200,6 +208,7 @@ export class Router implements CallTarget {
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
+    if (call.hops === 0) this.gate.enter()
     if (!isBatchOfConnection(call)) this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
@@ -211,6 +220,7 @@ export class Router implements CallTarget {
   }
 
   private release({ command, call, bytes, startedMs, cohort }: LocatedCall, nowMs: number): void {
+    if (call.hops === 0) this.gate.leave()
     this.inFlight--
     this.inFlightBytes -= bytes
     if (cohort !== null) cohort.count--

@@ -122,6 +122,8 @@ export interface ReplicaState extends RowStore {
   readonly storedBytes: number
   /** The part of `storedBytes` that is in files. */
   readonly flushedBytes: number
+  /** The part of `storedBytes` that is stream records. */
+  readonly recordBytes: number
   readonly rowCount: number
   /** Whether calls of this kind have recently needed data that was not in memory, on any replica of the node. */
   isCold(access: 'read' | 'write'): boolean

@@ -191,7 +191,7 @@ export class View {
       if (term > (hints.get(shard)?.term ?? -1)) hints.set(shard, { nodeId, term })
     }
     for (const record of this.records()) {
-      if (!mayHint(record)) continue
+      if (!mayHint(record) || (record.doublings ?? 0) !== (this.own.doublings ?? 0)) continue
       for (const lead of record.leads) offer(record.nodeId, lead)
     }
     return hints
@@ -201,7 +201,11 @@ export class View {
 const mayHint = ({ state }: MemberRecord) => state !== 'dead' && state !== 'left'
 
 function changesHints(before: MemberRecord, after: MemberRecord): boolean {
-  return compareLeads(before.leads, after.leads) !== 0 || mayHint(before) !== mayHint(after)
+  return (
+    before.doublings !== after.doublings ||
+    compareLeads(before.leads, after.leads) !== 0 ||
+    mayHint(before) !== mayHint(after)
+  )
 }
 
 function differences(before: MemberRecord, after: MemberRecord): Change[] {

@@ -18,15 +18,16 @@ export interface Hold {
 const never: Hold = { number: 0, isHeld: false }
 
 /** `rows` are those of the shard, not of one database. */
-export const readHold = (rows: Pick<RowStore, 'get'>): Hold => decodeHold(rows.get(systemRows.hold))
+export const readHold = (rows: Pick<RowStore, 'get'>, row: string = systemRows.hold): Hold =>
+  decodeHold(rows.get(row))
 
 export function decodeHold(bytes: Uint8Array | undefined): Hold {
   return bytes === undefined ? never : { number: readNumber(bytes, 0), isHeld: bytes[8] === 1 }
 }
 
-export function storeHold(rows: RowStore, { number, isHeld }: Hold): void {
+export function storeHold(rows: RowStore, { number, isHeld }: Hold, row: string = systemRows.hold): void {
   const bytes = new Uint8Array(9)
   writeNumber(bytes, 0, number)
   bytes[8] = Number(isHeld)
-  rows.put(systemRows.hold, bytes)
+  rows.put(row, bytes)
 }

@@ -140,6 +140,8 @@ export interface ReportRequest extends Omit<CloseRequest, 'operation'> {
   readonly forcedAt: number
   /** The latest operation of which the group has taken a step. Absent in earlier releases. */
   readonly lastOperation?: number
+  /** Under which the shard has its number. Absent: 0. */
+  readonly doublings?: number
 }
 
 export interface CloseRequest {
@@ -406,7 +408,7 @@ const close = define<CloseRequest>('META.CLOSE', { operation: id, ...configurati
  */
 const report = define<ReportRequest>(
   'META.REPORT',
-  { forcedAt: id, lastOperation: optional(id), ...configuration },
+  { forcedAt: id, lastOperation: optional(id), doublings: optional(id), ...configuration },
   (keyspace, request) => {
     const { forcedAt } = request
     const cluster = loadCluster(keyspace)
@@ -414,6 +416,7 @@ const report = define<ReportRequest>(
     // A forced meta shard may have forgotten operations that the group has seen. The group ignores all with a lower ID.
     const lastOperation = keyspace.level >= featureLevels.latePlans ? (request.lastOperation ?? 0) : 0
     if (record === undefined || (record.forcedAt ?? 0) >= forcedAt) return json({})
+    if (request.group !== metaGroup && request.doublings !== cluster.doublings) return json({})
     const skipsIds = request.group === metaGroup && keyspace.level >= featureLevels.recoveredIds
     // The meta shard takes no step of its operation before this report, so that operation can be dropped.
     if (!skipsIds && record.operation !== null && record.operation.id >= lastOperation) return json({})

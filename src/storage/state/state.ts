@@ -196,6 +196,10 @@ class LayeredState implements ReplicaState {
     return (this.base.bytesOf?.(this.replica) ?? 0) + (this.logs?.fileBytes ?? 0)
   }
 
+  get recordBytes(): number {
+    return (this.logs?.fileBytes ?? 0) + (this.logs?.unwrittenBytes ?? 0)
+  }
+
   get storedBytes(): number {
     const { memtable, frozen, logs } = this
     const isStored = (key: string) => this.isKnownStored(key)

@@ -93,6 +93,7 @@ function nodeOf(record: MemberRecord): Node {
       failures: record.failures?.length ? record.failures : undefined,
       duplicate: record.duplicateAddress || undefined,
       diverged: record.divergedReplicas || undefined,
+      doublings: record.doublings || undefined,
       stuck: record.stuckGroups?.length ? record.stuckGroups : undefined,
       locks: record.overdueLocks?.length
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
@@ -215,6 +216,7 @@ function readHints(text: string): Hints {
     ...(isFailures(hints?.failures) ? { failures: hints.failures } : {}),
     ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
+    ...(isReplicaCount(hints?.doublings) ? { doublings: hints.doublings } : {}),
     ...readBackups(hints?.backups),
     ...readStuck(hints?.stuck),
     ...readLocks(hints?.locks),

@@ -1,5 +1,5 @@
 /**
- * Makes clients wait while the shards are held (docs/internals/rewind.md).
+ * Makes clients wait while the shards are held for a rewind (docs/internals/rewind.md) or a doubling.
  *
  * The protocols start no request of a client while `isOn`, and the shards are held only once the requests in flight have ended. A
  * request therefore runs before the hold or after it, in the order of its connection. While it waits, it takes no part of the node's
@@ -27,6 +27,8 @@ const timerMsMax = 2 ** 31 - 1
 export class ClientHold {
   /** Whether new requests must wait. */
   isOn = false
+  private pauses = 0
+  private isRewinding = false
   private readonly options: ClientHoldOptions
   /** In the order of arrival. */
   private readonly waiting = new Set<() => void>()
@@ -37,9 +39,20 @@ export class ClientHold {
 
   /** Called when the local metadata has changed. */
   registered(): void {
-    if (this.isOn || !this.isProgressing) return
+    if (this.isRewinding || !this.isProgressing) return
+    this.isRewinding = true
+    void this.releaseAtEnd(this.pause())
+  }
+
+  /** Turns the hold on. The returned function must be called once to end it. */
+  pause(): () => void {
+    this.pauses++
     this.isOn = true
-    void this.releaseAtEnd()
+    return () => {
+      if (--this.pauses > 0) return
+      this.isOn = false
+      for (const end of this.waiting) end()
+    }
   }
 
   /** Calls `resume` once the hold is off or `withinMs` has passed, unless the returned function is called first. The hold must be on. */
@@ -89,7 +102,7 @@ export class ClientHold {
     return rewind !== undefined && !isInterrupted(rewind.seenMs, timeMs()) && !isStopping()
   }
 
-  private async releaseAtEnd(): Promise<void> {
+  private async releaseAtEnd(release: () => void): Promise<void> {
     const { clock, host, metadata, isStopping } = this.options
     // A follower that still has the hold would reject stale reads.
     const isBehind = () =>
@@ -101,7 +114,7 @@ export class ClientHold {
       if (this.isProgressing) progressedMs = clock.now()
       else if (clock.now() - progressedMs > releaseLagMsMax || !isBehind()) break
     }
-    this.isOn = false
-    for (const end of this.waiting) end()
+    this.isRewinding = false
+    release()
   }
 }

@@ -85,7 +85,7 @@ export class Controller {
   readonly slowStart: SlowStart
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
-  /** Whether that metadata has an open operation, or a node that is joining or leaving. */
+  /** Whether that metadata has a doubling, an open operation, or a node that is joining or leaving. */
   hasOpenWork = false
   private hasLearners = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
@@ -159,7 +159,10 @@ export class Controller {
     }
     if (metadata === null || metadata === this.known) return
     this.known = metadata
+    // The count and the replicas switch together, so that a shard's number always finds the replica with its slots.
+    this.options.host.replicas.setDoublings(metadata.doublings ?? 0)
     this.hasOpenWork =
+      metadata.doubling !== undefined ||
       metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
       [...metadata.shards.values()].some(record => record.operation !== null)
     this.hasLearners = [...metadata.shards.values()].some(record => record.learners.length > 0)
@@ -200,10 +203,11 @@ export class Controller {
     // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
     // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
     if ((this.hasOpenWork || this.hasLearners) && host.group(metaGroup)?.isFresh === true)
-      for (const [group, record] of metadata.shards) this.createMissing(group, record)
-    for (const [id, { group }] of host.replicas.unreadable)
-      if (group !== null) this.destroyIfOut(metadata, group, id)
+      for (const [group, record] of metadata.shards) this.createMissing(metadata, group, record)
+    for (const [id, each] of host.replicas.unreadable)
+      if (each.group !== null && host.replicas.isCurrent(each)) this.destroyIfOut(metadata, each.group, id)
     for (const [id, unfit] of host.replicas.quarantined) {
+      if (!host.replicas.isCurrent(unfit)) continue
       // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) {
@@ -214,23 +218,31 @@ export class Controller {
       this.reportUnfit(metadata, group, id)
       if (host.replica(id) === undefined) this.destroyIfOut(metadata, group, id)
     }
-    for (const replica of host.all()) {
+    for (const replica of host.replicas.all()) {
       if (replica.isDiverged) this.saveDiverged(metadata, replica)
+      else if (!host.replicas.isCurrent(replica)) continue
       // A removed replica does not lead, so its copy starts at once (backup/barrier-copies.ts).
       else if (!replica.awaitsCopy) this.destroyIfOut(metadata, replica.group, replica.id)
     }
   }
 
-  private createMissing(group: number, { operation, learners, unfit, birth }: ShardRecord): void {
+  private createMissing(
+    metadata: ClusterMetadata,
+    group: number,
+    { operation, learners, unfit, birth }: ShardRecord,
+  ): void {
     const { host, nodeId, log } = this.options
     // An operation closes without a learner whose node is down, so that node may never see the operation.
     const wanted = operation === null ? learners : [...operation.voters, ...operation.learners]
+    const doublings = group === metaGroup ? 0 : metadata.doublings
+    // The parent is about to start these replicas (doubling/splits.ts).
+    if (wanted.length > 0 && group !== metaGroup && host.replicas.hasAncestor(group)) return
     for (const { node, replica } of wanted) {
       // An operation can still name a replica that was lost with this node's directory. An empty one with its ID would
       // vote for a candidate that lacks the entries which the lost one has acknowledged.
       if (node !== nodeId || host.replicas.has(replica) || unfit.includes(replica)) continue
       this.once(`create ${replica}`, async () => {
-        await host.replicas.create(group, replica, birth)
+        await host.replicas.create(group, replica, birth, doublings)
         log.debug('replica created', { group, replica })
       })
     }
@@ -242,6 +254,8 @@ export class Controller {
 
   private destroy(group: number | null, id: number): void {
     const { host, log } = this.options
+    // A parent would start a destroyed child again, without its votes (doubling/splits.ts).
+    if (group !== metaGroup && host.replicas.hasAncestor(group)) return
     // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
     this.once(`destroy ${id}`, async () => {
       await host.destroy(id)
@@ -388,6 +402,7 @@ export class Controller {
       await this.execute('META.REPORT', {
         forcedAt: forced.at,
         lastOperation: replica.configuration.operation,
+        ...(replica.doublings > 0 && { doublings: replica.doublings }),
         ...currentConfiguration(replica),
       } satisfies ReportRequest)
       this.options.log.warn('the configuration was forced', { group: replica.group, replica: replica.id })

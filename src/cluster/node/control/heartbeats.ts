@@ -213,6 +213,15 @@ export class Heartbeats {
     this.sendTo(nodes.others.filter(each => reachability.isQuiet(each)))
   }
 
+  /** Called when the local metadata has changed. The leaders that gossip names under another shard count stop counting at once. */
+  registered(): void {
+    const { host, detector, nodes } = this.options
+    const { doublings } = host.replicas
+    if (doublings === (detector.view.self.doublings ?? 0)) return
+    nodes.logChanges(detector.update({ doublings, leads: this.leads(), lags: [], overdueLocks: [] }))
+    if (this.leads().length > 0) this.announceLeads()
+  }
+
   private announceLeads(): void {
     const { host, detector, nodes, reachability } = this.options
     this.isAnnouncementDue = false

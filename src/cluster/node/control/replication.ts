@@ -88,7 +88,13 @@ export class Replication {
         const replica = host.group(shard)
         if (replica?.isLeader !== true) return []
         // A linearizable read proves that this replica still leads and has applied every acknowledged write.
-        await execute({ ...plainCall('DBSIZE', [], timeoutMs), shard, forward: false, hops: 1 })
+        await execute({
+          ...plainCall('DBSIZE', [], timeoutMs),
+          shard,
+          doublings: this.options.doublings(),
+          forward: false,
+          hops: 1,
+        })
         const matches = replica.configuration.members
           // A follower that has gone silent does not count, even if it had everything.
           .filter(({ replica: id }) => id !== replica.id && replica.isCaughtUp(id, Number.POSITIVE_INFINITY))

@@ -65,7 +65,15 @@ export function mayResend(failure: Failure, isRepeatable: boolean): boolean {
   if (failure.status !== 'notSent') return failure.status === 'unknown' && isRepeatable
   return (
     isWithoutLeader(failure) ||
-    hasCode(failure.error, 'NO_LEADER', 'NOT_READY', 'SHUTTING_DOWN', 'QUARANTINED', 'STORAGE_FAILED')
+    hasCode(
+      failure.error,
+      'NO_LEADER',
+      'NOT_READY',
+      'SHUTTING_DOWN',
+      'QUARANTINED',
+      'STORAGE_FAILED',
+      'DOUBLING',
+    )
   )
 }
 

@@ -28,6 +28,8 @@ export const severalShards = -1
 export interface LocatedCall extends Part {
   args: readonly Bytes[]
   readonly call: Call
+  /** The number of doublings under which `shard` was computed. */
+  readonly doublings: number
   readonly timeoutMs: number
   /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
   deadline: number
@@ -63,10 +65,15 @@ export interface LocatedCall extends Part {
   result: CallResult | Error | null
 }
 
+export interface Routing {
+  /** See `CallGate`. */
+  readonly routedUnder: () => number
+}
+
 export function locate(
   { shard, command, args, request = null }: Part,
   call: Call,
-  { clock, timeoutMsMax }: Pick<ShardContext, 'clock' | 'timeoutMsMax'>,
+  { clock, timeoutMsMax, routedUnder }: Pick<ShardContext, 'clock' | 'timeoutMsMax'> & Routing,
 ): LocatedCall {
   const timeoutMs = Math.min(call.timeoutMs, timeoutMsMax)
   const { trace } = call
@@ -78,6 +85,7 @@ export function locate(
     args,
     request,
     call,
+    doublings: call.hops > 0 ? (call.doublings ?? 0) : routedUnder(),
     timeoutMs,
     deadline: startedMs + timeoutMs,
     startLeftMs: startLimitOf(call, clock),

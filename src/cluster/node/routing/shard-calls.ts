@@ -10,7 +10,7 @@ import { slowDiskError } from '../../shard/loop/prefetcher.ts'
 import type { StaleRead } from '../../shard/reads/stale-reads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Pauses } from '../pauses.ts'
-import type { Call, CallResult } from '../ports.ts'
+import { type Call, type CallResult, changedCall } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { isOnStream, LockGate, needsGate } from '../transactions/lock-gate.ts'
 import { bundleLimits, bundleOf, isBundle, isRead, mayBeBundled, returnsData } from './bundle.ts'
@@ -30,7 +30,7 @@ import {
 } from './call-outcome.ts'
 import { ForwardedCalls, type ForwardedCallsOptions, type Leader } from './forwarded-calls.ts'
 import type { LeaderWaits } from './leader-waits.ts'
-import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
+import { type LocatedCall, locate, noteUnknown, type Part, type Routing } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
 import { endReadSession, ReadSessions, type ReadSessionsOptions } from './read-sessions.ts'
 import { neededBy, ReplicaCalls, type ReplicaCallsOptions } from './replica-calls.ts'
@@ -41,7 +41,11 @@ import { ReplyBudget, replyLimits } from './reply-budget.ts'
  * read tries the local follower first. An attempt that was not sent is retried until the call's deadline. An unknown outcome
  * is retried only for a read, or if a session makes the retry safe. The caller gets one outcome for all attempts.
  */
-export interface ShardCallsOptions extends ForwardedCallsOptions, ReplicaCallsOptions, ReadSessionsOptions {
+export interface ShardCallsOptions
+  extends ForwardedCallsOptions,
+    ReplicaCallsOptions,
+    ReadSessionsOptions,
+    Routing {
   readonly pauses?: Pick<Pauses, 'isWaking'>
   /** Whether enough of the shard's voters can be reached from here. */
   readonly hasQuorum: (shard: number) => boolean
@@ -121,7 +125,7 @@ export class ShardCalls {
   /** Like `call`. `done` may be called at once, or while a replica applies entries. */
   start(located: LocatedCall, done: (outcome: CallOutcome) => void): void {
     const { shard, command, call } = located
-    const replica = this.options.host.group(shard)
+    const replica = this.isOutdated(located) ? undefined : this.options.host.group(shard)
     const isLeader = replica?.isLeader === true
     const isReading = command.access === 'read'
     const isAtFollower = !isLeader && this.readsAtFollower(located)
@@ -162,6 +166,11 @@ export class ShardCalls {
       settle,
       isBehindWrites ? { isWithdrawn: ticket.withdrawal() } : undefined,
     )
+  }
+
+  /** Whether the call's shard has another meaning here than where it was computed. No replica may see such a call. */
+  private isOutdated({ doublings }: LocatedCall): boolean {
+    return doublings !== this.options.doublings()
   }
 
   /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
@@ -306,6 +315,7 @@ export class ShardCalls {
       if (command.access === 'write' && last.status === 'unknown') noteUnknown(located, last)
       if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located))
         return endWith(located, failure)
+      if (this.isOutdated(located)) return endWith(located, failure)
       if (!call.forward && !this.leadsLocally(shard)) return endWith(located, failure)
       if (this.isPartitioned(shard))
         return endWith(
@@ -448,6 +458,7 @@ export class ShardCalls {
   ): Promise<CallOutcome> | CallOutcome {
     const { shard, command, args, call } = located
     const { host } = this.options
+    if (this.isOutdated(located)) throw new RoundhouseError('DOUBLING', {})
     const isStale = command.access === 'read' && call.read === 'stale'
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
@@ -572,6 +583,7 @@ export class ShardCalls {
       forward: false,
       hops: 1,
       shard,
+      doublings: located.doublings,
       timeoutMs,
       startWithinMs: located.startLeftMs?.(),
     }
@@ -592,7 +604,7 @@ export class ShardCalls {
         false,
         each.database,
       )
-      return locate({ shard, command, args }, each, this.options)
+      return locate({ shard, command, args }, changedCall(each, { doublings: call.doublings }), this.options)
     })
     // The writes get one response, so they wait for the same.
     for (const each of bundle) each.trace = call.trace

@@ -7,6 +7,7 @@ import { CatchUp } from '../catch-up/catch-up.ts'
 import { Images } from '../catch-up/images.ts'
 import { SnapshotReceiver } from '../catch-up/snapshot-receiver.ts'
 import { Snapshotter } from '../catch-up/snapshotter.ts'
+import { Children } from '../doubling/children.ts'
 import type { PeerMessage, RoundFrame } from '../ports.ts'
 import { ReadRounds } from '../reads/read-rounds.ts'
 import { Applier } from '../replica/applier.ts'
@@ -193,8 +194,18 @@ export class Host implements Loop {
     return this.group(group)?.reads.mayFollow === true && this.rounds.isAvailable
   }
 
+  /** The replicas under the node's shard count. */
   all(): Iterable<Replica> {
-    return this.replicas.all()
+    return this.replicas.current()
+  }
+
+  childrenOf(parent: Replica, firstId: number, onFilled: () => void): Children {
+    const { replicas, background, checkpointer } = this
+    return new Children(
+      { ...this.options, loop: this, replicas, background, checkpointer, onFilled },
+      parent,
+      firstId,
+    )
   }
 
   destroy(id: number): Promise<void> {
@@ -222,7 +233,7 @@ export class Host implements Loop {
   /** The latest timestamp applied on this node, in Unix milliseconds, or 0. */
   get stampedMs(): number {
     let latestMs = 0
-    for (const { logClockMs } of this.all()) latestMs = Math.max(latestMs, logClockMs)
+    for (const { logClockMs } of this.replicas.all()) latestMs = Math.max(latestMs, logClockMs)
     return latestMs
   }
 
@@ -266,7 +277,7 @@ export class Host implements Loop {
   /** Accounts for ticks that the ticker has left out. */
   skipTicks(count: number): void {
     this.ticks += count
-    for (const replica of this.all()) if (replica.halted === null) replica.raft.raft.skipTicks(count)
+    for (const replica of this.replicas.all()) if (replica.halted === null) replica.raft.raft.skipTicks(count)
   }
 
   touch(replica: Replica): void {
@@ -285,7 +296,7 @@ export class Host implements Loop {
 
   private announceCommits(): void {
     this.isAnnouncementDue = false
-    for (const replica of this.all()) {
+    for (const replica of this.replicas.all()) {
       if (!replica.raft.raft.hasUnannouncedCommit || replica.halted !== null) continue
       replica.raft.raft.announceCommits()
       this.touch(replica)
@@ -317,13 +328,14 @@ export class Host implements Loop {
 
   /** Makes every leader sweep until nothing is due. Called once per cleanup_interval. */
   sweep(): void {
-    for (const replica of this.all()) if (replica.isLeader) this.sweeps.request(replica)
+    for (const replica of this.replicas.all()) if (replica.isLeader) this.sweeps.request(replica)
   }
 
   /** The longest time that a row has been waiting for a sweep, in the shards that this node leads. */
   sweepBacklogMs(): number {
     let longestMs = 0
-    for (const replica of this.all()) longestMs = Math.max(longestMs, replica.sweeps.backlogMs() ?? 0)
+    for (const replica of this.replicas.all())
+      longestMs = Math.max(longestMs, replica.sweeps.backlogMs() ?? 0)
     return longestMs
   }
 
@@ -331,7 +343,7 @@ export class Host implements Loop {
   async stop(): Promise<void> {
     this.isStopped = true
     const error = new RoundhouseError('SHUTTING_DOWN', {})
-    for (const replica of this.all()) replica.close(error)
+    for (const replica of this.replicas.all()) replica.close(error)
     this.background.stop()
     this.budget.setWaiting('shards', false)
     this.budget.setWaiting('background', false)
@@ -448,7 +460,7 @@ export class Host implements Loop {
     if (this.isScheduled || !this.elections.isIdle || !this.transfers.isIdle) return 0
     const { heartbeatTicks } = this.options.raft
     let ticks = heartbeatTicks - 1 - (this.ticks % heartbeatTicks)
-    for (const replica of this.all()) {
+    for (const replica of this.replicas.all()) {
       if (replica.halted !== null) continue
       if (!this.isIdle(replica)) return 0
       ticks = Math.min(ticks, replica.raft.raft.quietTicks)
@@ -489,7 +501,7 @@ export class Host implements Loop {
   private countUncommitted(): void {
     let bytesLeft = this.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
     if (this.uncommitted.bytesLeft > (bytesLeft * 63) / 64) return
-    for (const replica of this.all()) bytesLeft -= replica.raft.uncommittedBytes
+    for (const replica of this.replicas.all()) bytesLeft -= replica.raft.uncommittedBytes
     this.uncommitted.bytesLeft = bytesLeft
   }
 
@@ -558,7 +570,7 @@ export class Host implements Loop {
     this.rounds.tick()
     const nowMs = this.options.clock.now()
     const { mayCampaign } = this.elections
-    for (const replica of this.all()) {
+    for (const replica of this.replicas.all()) {
       if (replica.halted !== null) continue
       if ((mayCampaign || replica.isLeader) && replica.raft.tick()) this.takeNow(replica)
       if (!this.isIdle(replica)) this.tickActive(replica, nowMs)
@@ -593,7 +605,7 @@ export class Host implements Loop {
   }
 
   private alignHeartbeats(elapsedTicks: number): void {
-    for (const replica of this.all()) if (replica.isLeader) replica.raft.alignHeartbeat(elapsedTicks)
+    for (const replica of this.replicas.all()) if (replica.isLeader) replica.raft.alignHeartbeat(elapsedTicks)
   }
 
   private noticeLeadership(replica: Replica): void {

@@ -102,8 +102,8 @@ export class Recovery {
     const { log, clock } = this.options
     const isWaiting = () => !this.loop.isStopped && this.replicas.unreadable.has(id)
     log.error('a replica cannot be read; retrying', { replica: id, why })
-    const group = configuration === null ? null : decodeConfiguration(configuration).group
-    this.replicas.unreadable.set(id, { group, recovery, why })
+    const { group = null, doublings = 0 } = configuration === null ? {} : decodeConfiguration(configuration)
+    this.replicas.unreadable.set(id, { group, doublings, recovery, why })
     const retry = () => {
       if (!isWaiting()) return
       this.guard(recovery, () => {

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
+import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import { localLongRunner } from '../jobs/local-long-runner.ts'
 import type { ReplicaRecovery } from '../ports.ts'
@@ -22,11 +23,16 @@ export type StartingPoint = Pick<ReplicaOptions<Replica>, 'id' | 'configuration'
 /** A replica that must never participate again. `group` is null if its configuration is lost. */
 export interface Quarantined {
   readonly group: number | null
+  readonly doublings: number
   readonly reason: string
 }
 
+/** A replica, in any state, of a shard that has been doubled. */
+export type Parent = Pick<Replica, 'id' | 'group' | 'doublings'>
+
 export interface Unreadable {
   readonly group: number | null
+  readonly doublings: number
   readonly recovery: ReplicaRecovery
   readonly why: string
 }
@@ -46,7 +52,11 @@ export class Replicas {
   private readonly options: ReplicasOptions
   private readonly backlog: Backlog
   private readonly byId = new Map<number, Replica>()
+  /** The replicas that `isCurrent`, and the newest of them in each group. */
+  private readonly currentById = new Map<number, Replica>()
   private readonly byGroup = new Map<number, Replica>()
+  /** The number of doublings that the node's metadata shows. */
+  doublings = 0
   readonly quarantined = new Map<number, Quarantined>()
   /** Replicas whose files were unreadable at startup. They are retried (recovery.ts). */
   readonly unreadable = new Map<number, Unreadable>()
@@ -63,8 +73,52 @@ export class Replicas {
   }
 
   /** This node's replica of a group, the newest if there are two. */
-  ofGroup(group: number): Replica | undefined {
-    return this.byGroup.get(group)
+  ofGroup(group: number, doublings = this.doublings): Replica | undefined {
+    if (doublings === this.doublings) return this.byGroup.get(group)
+    return [...this.all()].findLast(each => each.group === group && each.doublings === doublings)
+  }
+
+  /** Whether a replica's group number has the meaning that it has in the node's metadata. */
+  isCurrent({ group, doublings }: Pick<Quarantined, 'group' | 'doublings'>): boolean {
+    return doublings === this.doublings || group === null || group === metaGroup
+  }
+
+  /** The replicas that serve calls. The others are parents, or children of a doubling of which the metadata knows nothing yet. */
+  current(): Iterable<Replica> {
+    return this.currentById.values()
+  }
+
+  parents(): Parent[] {
+    if (this.doublings === 0) return []
+    const unopened = [...this.quarantined, ...this.unreadable].flatMap(([id, { group, doublings }]) =>
+      group === null || this.byId.has(id) ? [] : [{ id, group, doublings }],
+    )
+    return [...this.all(), ...unopened].filter(
+      each => each.doublings < this.doublings && !this.isCurrent(each),
+    )
+  }
+
+  /** Whether a parent on this node has the slots of the shard. Null stands for any shard. */
+  hasAncestor(shard: number | null): boolean {
+    return this.parents().some(
+      each => shard === null || shard >> (this.doublings - each.doublings) === each.group,
+    )
+  }
+
+  /** Makes the replicas of that shard count the current ones. */
+  setDoublings(doublings: number): void {
+    if (doublings === this.doublings) return
+    this.doublings = doublings
+    this.currentById.clear()
+    this.byGroup.clear()
+    for (const replica of this.all()) this.index(replica)
+  }
+
+  private index(replica: Replica): void {
+    if (!this.isCurrent(replica)) return
+    this.currentById.set(replica.id, replica)
+    const sibling = this.byGroup.get(replica.group)
+    if (sibling === undefined || sibling.id < replica.id) this.byGroup.set(replica.group, replica)
   }
 
   get size(): number {
@@ -82,8 +136,8 @@ export class Replicas {
 
   /** Creates the only voter of a new group. Resolves when it is durable. */
   async found(group: number, id: number): Promise<void> {
-    const member = { replica: id, node: this.options.host.nodeId }
-    const replica = await this.persist(id, initialConfiguration(group, member))
+    const configuration = initialConfiguration(group, { replica: id, node: this.options.host.nodeId })
+    const replica = await this.start(id, configuration, initialPosition(configuration))
     replica.raft.campaign()
     this.options.loop.touch(replica)
   }
@@ -92,13 +146,18 @@ export class Replicas {
    * Creates a replica that waits for its group's leader. Given the group's `first` replica, it starts from the initial
    * configuration. It then needs no snapshot if the group's log is still uncompacted, as in a new cluster.
    */
-  async create(group: number, id: number, first: Member | null = null): Promise<void> {
+  async create(group: number, id: number, first: Member | null = null, doublings = 0): Promise<void> {
     if (this.has(id)) return
-    await this.persist(id, first === null ? blankConfiguration(group) : initialConfiguration(group, first))
+    // The log of a child starts at its parent's last entry, so it always needs a snapshot.
+    const configuration =
+      first === null || doublings > 0
+        ? blankConfiguration(group, doublings)
+        : initialConfiguration(group, first)
+    await this.start(id, configuration, initialPosition(configuration))
   }
 
-  private async persist(id: number, configuration: Configuration): Promise<Replica> {
-    const applied = initialPosition(configuration)
+  /** Records a new replica whose log starts after `applied`, and opens it. A checkpoint must have any rows that it starts with. */
+  async start(id: number, configuration: Configuration, applied: StartingPoint['applied']): Promise<Replica> {
     const hardState = { term: applied.term, vote: 0, commit: applied.index }
     const reset = applied.index > 0 ? { reset: applied } : {}
     const bytes = encodeConfiguration(configuration)
@@ -150,8 +209,7 @@ export class Replicas {
         : {}),
     })
     this.byId.set(id, replica)
-    const sibling = this.byGroup.get(replica.group)
-    if (sibling === undefined || sibling.id < id) this.byGroup.set(replica.group, replica)
+    this.index(replica)
     loop.touch(replica)
     return replica
   }
@@ -161,7 +219,7 @@ export class Replicas {
     const group = configuration?.group ?? null
     this.reportQuarantine(group, id, reason)
     this.unreadable.delete(id)
-    this.quarantined.set(id, { group, reason })
+    this.quarantined.set(id, { group, doublings: configuration?.doublings ?? 0, reason })
     if (configuration === null || configuration.quarantined !== undefined) return
     const bytes = encodeConfiguration({ ...configuration, quarantined: reason })
     this.options.journal.add({ replica: id, hardState: null, entries: [], configuration: bytes })
@@ -194,15 +252,21 @@ export class Replicas {
     if (replica !== undefined) {
       replica.close(new RoundhouseError('NOT_LEADER', { shard: replica.group, leader: null, address: null }))
       this.byId.delete(id)
+      this.currentById.delete(id)
       if (this.byGroup.get(replica.group) === replica) this.byGroup.delete(replica.group)
     }
+    await this.markDestroyed(id, known.group ?? 0)
+    await this.erase(id)
+  }
+
+  /** Until `start` replaces this mark, a restart deletes whatever is stored under the ID. */
+  markDestroyed(id: number, group: number): Promise<void> {
     const configuration = encodeConfiguration({
-      ...blankConfiguration(known.group ?? 0),
+      ...blankConfiguration(group),
       quarantined: 'it was being destroyed',
       isDestroyed: true,
     })
-    await this.options.journal.persist({ replica: id, hardState: null, entries: [], configuration })
-    await this.erase(id)
+    return this.options.journal.persist({ replica: id, hardState: null, entries: [], configuration })
   }
 
   /** Deletes a replica that is marked as destroyed. The tombstone comes last, because it also removes the mark. */

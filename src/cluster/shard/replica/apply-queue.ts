@@ -147,7 +147,7 @@ export class ApplyQueue {
           continue
         }
         committed.next++
-        if (replica.halted !== null || replica.marks.pausedAt !== null) return true
+        if (replica.rules.apply === 'reject' || replica.marks.pausedAt !== null) return true
       }
       this.queue.shift()
       for (const response of committed.responses) replica.raft.step(response)

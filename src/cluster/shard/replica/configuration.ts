@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
-import type { Member } from '../../../core/raft/member.ts'
+import { isMembers, type Member } from '../../../core/raft/member.ts'
 import type { ConfState } from '../../../core/raft/types.ts'
 import type { CheckpointMeta } from '../ports.ts'
 
@@ -11,6 +11,8 @@ import type { CheckpointMeta } from '../ports.ts'
  */
 export interface Configuration {
   readonly group: number
+  /** The number of doublings under which the shard has that number. Absent: 0, and always for the meta shard. */
+  readonly doublings?: number | undefined
   /** The index of the entry that created it. A change applies only if it expects this index. */
   readonly index: number
   /**
@@ -53,8 +55,15 @@ export const noConfState: ConfState = {
 }
 
 /** The configuration of a new learner that has received no message yet. */
-export function blankConfiguration(group: number): Configuration {
-  return { group, index: 0, operation: 0, members: [], confState: noConfState }
+export function blankConfiguration(group: number, doublings = 0): Configuration {
+  return {
+    group,
+    ...(doublings > 0 && { doublings }),
+    index: 0,
+    operation: 0,
+    members: [],
+    confState: noConfState,
+  }
 }
 
 /** Builds the configuration after a change, with the existing and added members that `confState` lists. */
@@ -76,7 +85,14 @@ export function nextConfiguration(
   const members = [...named].sort((a, b) => a - b).map(replica => known.get(replica) ?? { replica, node: '' })
   const operation = Math.max(current.operation, context?.operation ?? 0)
   const forced = current.forced === undefined ? {} : { forced: current.forced }
-  return { group: current.group, index, operation, members, confState, ...forced }
+  return {
+    ...blankConfiguration(current.group, current.doublings),
+    index,
+    operation,
+    members,
+    confState,
+    ...forced,
+  }
 }
 
 /**
@@ -163,11 +179,21 @@ function parse(bytes: Bytes, where: string): unknown {
 
 function isConfiguration(value: unknown): value is Configuration {
   if (typeof value !== 'object' || value === null) return false
-  const { group, index, operation, members, confState, forced, quarantined } = value as Configuration
+  const {
+    group,
+    doublings = 0,
+    index,
+    operation,
+    members,
+    confState,
+    forced,
+    quarantined,
+  } = value as Configuration
   return (
     (forced === undefined || isForced(forced)) &&
     (quarantined === undefined || typeof quarantined === 'string') &&
     Number.isSafeInteger(group) &&
+    Number.isSafeInteger(doublings) &&
     Number.isSafeInteger(index) &&
     Number.isSafeInteger(operation) &&
     isMembers(members) &&
@@ -182,13 +208,6 @@ function isForced(value: unknown): boolean {
   const { at, applied } = value as Partial<NonNullable<Configuration['forced']>>
   return (
     Number.isSafeInteger(at) && Number.isSafeInteger(applied?.index) && Number.isSafeInteger(applied?.term)
-  )
-}
-
-function isMembers(value: unknown): value is Member[] {
-  return (
-    Array.isArray(value) &&
-    value.every(member => Number.isSafeInteger(member?.replica) && typeof member?.node === 'string')
   )
 }
 

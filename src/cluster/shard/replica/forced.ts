@@ -13,7 +13,14 @@ import { RawNode } from '../../../core/raft/raw-node.ts'
 import type { HardState } from '../../../core/raft/types.ts'
 import { RaftStorage } from '../loop/raft-storage.ts'
 import type { Journal } from '../ports.ts'
-import { type Configuration, decodeChange, isJoint, nextConfiguration, noConfState } from './configuration.ts'
+import {
+  blankConfiguration,
+  type Configuration,
+  decodeChange,
+  isJoint,
+  nextConfiguration,
+  noConfState,
+} from './configuration.ts'
 
 export interface Survivor {
   readonly replica: number
@@ -105,7 +112,7 @@ export function forceConfiguration(
       .map(nodeOf)
       .sort(),
     configuration: {
-      group: configuration.group,
+      ...blankConfiguration(configuration.group, configuration.doublings),
       // No configuration entry in the log expects an index past its end, so none of them will apply.
       index: lastIndex + 1,
       operation: configuration.operation,

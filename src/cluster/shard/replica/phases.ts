@@ -9,7 +9,7 @@
  *                        ┌── running ──┐  ┌── sending ── committing ──┐
  *  open ── waiting ── open ────────────┴──┴── confirming ─────────────┴── open
  *
- *  any of these ── partlyApplied ── the same again        open ── installing ── open        any ── halted
+ *  any of these ── partlyApplied ── the same again        open ── installing ── open        open ── split        any ── halted
  * ```
  *
  * Invariant: from the start of a series until its last entry is in the log, nothing enters the log that a job could read.
@@ -52,6 +52,8 @@ export type Phase =
   | { readonly kind: 'partlyApplied'; readonly interrupted: SeriesPhase }
   /** A snapshot is replacing the rows. */
   | { readonly kind: 'installing' }
+  /** A parent has applied its last entry. Raft goes on, so that the other replicas learn of that entry. */
+  | { readonly kind: 'split' }
   | { readonly kind: 'halted'; readonly reason: string }
 
 export type SeriesEvent =
@@ -72,6 +74,7 @@ export type Event =
   | { readonly kind: 'applyCompleted' }
   | { readonly kind: 'installStarted' }
   | { readonly kind: 'installCompleted' }
+  | { readonly kind: 'split' }
   | { readonly kind: 'halted'; readonly reason: string }
 
 export const open: SeriesPhase = { kind: 'open' }
@@ -86,9 +89,11 @@ export function nextPhase(phase: Phase, event: Event): Phase {
 }
 
 function afterEvent(phase: Exclude<Phase, { kind: 'halted' }>, event: Event): Phase | null {
+  if (event.kind === 'halted') return { kind: 'halted', reason: event.reason }
+  if (phase.kind === 'split') return event.kind === 'ended' ? phase : null
   switch (event.kind) {
-    case 'halted':
-      return { kind: 'halted', reason: event.reason }
+    case 'split':
+      return phase.kind === 'open' ? { kind: 'split' } : null
     case 'applyPaused':
       if (phase.kind === 'installing') return null
       return phase.kind === 'partlyApplied' ? phase : { kind: 'partlyApplied', interrupted: phase }
@@ -138,7 +143,7 @@ function afterSeriesEvent(phase: SeriesPhase, event: SeriesEvent): SeriesPhase |
 /** How far the leader's series has come, also while an entry is partly applied. */
 export function seriesPhaseOf(phase: Phase): SeriesPhase {
   if (phase.kind === 'partlyApplied') return phase.interrupted
-  return phase.kind === 'installing' || phase.kind === 'halted' ? open : phase
+  return phase.kind === 'installing' || phase.kind === 'split' || phase.kind === 'halted' ? open : phase
 }
 
 /** Whether a series has read the rows and has no result yet. */
@@ -191,5 +196,6 @@ export const rules: Readonly<Record<Phase['kind'], Rules>> = {
   confirming:    row('wait',   'wait',   'wait',   'go',     'go',     'go',     'go',     'go'),
   partlyApplied: row('wait',   'yield',  'wait',   'go',     'wait',   'wait',   'wait',   'finish'),
   installing:    row('reject', 'reject', 'reject', 'reject', 'reject', 'reject', 'wait',   'wait'),
+  split:         row('reject', 'reject', 'reject', 'reject', 'reject', 'reject', 'go',     'reject'),
   halted:        row('reject', 'reject', 'reject', 'reject', 'reject', 'reject', 'reject', 'reject'),
 }

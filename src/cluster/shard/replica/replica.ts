@@ -8,6 +8,7 @@ import {
   StateMachine,
   verifyEnvelope,
 } from '../../../core/commands/machine/machine.ts'
+import type { ChildMembers } from '../../../core/keyspace/doubling/steps.ts'
 import type { DatabaseSizes } from '../../../core/keyspace/eviction/size.ts'
 import { MovementRing } from '../../../core/keyspace/geo/movements.ts'
 import type { SessionUsage } from '../../../core/keyspace/sessions.ts'
@@ -71,6 +72,8 @@ const divergedReason = 'the leader contradicts entries that were committed here'
 export class Replica {
   readonly id: number
   readonly group: number
+  /** See `Configuration`. */
+  readonly doublings: number
   readonly state: ReplicaState
   /** Recent changes of keys, as of `revision`. */
   readonly changes = new ChangeRing()
@@ -139,6 +142,7 @@ export class Replica {
     this.options = options
     this.id = options.id
     this.group = options.configuration.group
+    this.doublings = options.configuration.doublings ?? 0
     this.state = options.state
     this.checkpointedAtMs = options.clock.now()
     this.configuration = options.configuration
@@ -200,6 +204,7 @@ export class Replica {
       electionMs: options.raft.electionTicks * options.tickMs,
       lastAtStart: { index: lastIndex, term: storage.term(lastIndex) ?? options.applied.term },
     })
+    this.noticeSplit()
   }
 
   advance(event: Event): void {
@@ -243,6 +248,24 @@ export class Replica {
       if (error.code === 'CORRUPT') this.halt(error.message)
       return true
     }
+  }
+
+  /** The hold of a doubling that keeps new transactions out, or null. */
+  get closedBy(): number | null {
+    return this.machine.closedBy
+  }
+
+  /** Null unless it is a parent that has applied its last entry. */
+  get children(): ChildMembers | null {
+    return this.machine.children
+  }
+
+  /** The children get these rows, so a write or a read that came after this point would miss them or their later writes. */
+  private noticeSplit(): void {
+    if (this.machine.children === null) return
+    this.close(new RoundhouseError('DOUBLING', {}))
+    this.machine.flush()
+    this.advance({ kind: 'split' })
   }
 
   get sizes(): DatabaseSizes {
@@ -406,7 +429,7 @@ export class Replica {
 
   private resumeAppends(): void {
     // The journal may no longer have the log of a replica that is closed.
-    if (this.closed !== null) return
+    if (this.closed !== null && this.phase.kind !== 'split') return
     this.raft.raft.resumeAppends()
     this.options.touch(this)
   }
@@ -573,6 +596,7 @@ export class Replica {
     this.sweeps.applied(entry.index, results)
     if (isNewTerm) this.writes.rejectOvertaken(entry)
     this.writes.applied(entry, results)
+    this.noticeSplit()
   }
 
   private applyChange(entry: Entry): void {
@@ -656,6 +680,7 @@ export class Replica {
     // The snapshot covers these entries but does not reveal the outcome of their writes. It may have the first writes
     // of one more, whose callers would otherwise get the results of the others.
     this.writes.abandonUpTo(meta.index + Number(this.isSplit), 'a snapshot replaced the entry')
+    this.noticeSplit()
   }
 
   /** Whether it has applied anything that its last checkpoint lacks. That may be only the start of a batch. */

@@ -278,7 +278,7 @@ export class Checkpointer {
   }
 
   /** Resolves when the entry is in a durable checkpoint. */
-  async cover(replica: Replica, index: number): Promise<void> {
+  async cover(replica: Replica, index: number, pollMs = coverPollMs): Promise<void> {
     const { clock } = this.options
     const startedMs = clock.now()
     const untilMs = startedMs + coverMsMax
@@ -293,7 +293,7 @@ export class Checkpointer {
         throw new RoundhouseError('NOT_READY', {
           why: `shard ${replica.group} did not complete a checkpoint`,
         })
-      await sleep(clock, coverPollMs)
+      await sleep(clock, pollMs)
     }
   }
 

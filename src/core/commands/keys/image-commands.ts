@@ -18,6 +18,7 @@ import {
 import { addToDigest, rowsBesideHeader } from '../../keyspace/rows/image.ts'
 import { emptyRow, generationBytes, hasRows, prefixes, systemRows } from '../../keyspace/rows/rows.ts'
 import { type Reply, read, write } from '../command.ts'
+import { doublingCommands } from '../doubling/steps.ts'
 import type { Rights } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
@@ -132,7 +133,7 @@ const existing = read({
   },
 })
 
-export const imageCommands = [open, merge, imagePrune, close, existing, ...holdCommands]
+export const imageCommands = [open, merge, imagePrune, close, existing, ...holdCommands, ...doublingCommands]
 
 function requireOpen({ rows, nowMs }: Keyspace, revisionText: Bytes): OpenImage {
   return requireOpenImage(rows, nowMs, amountOf(revisionText, 'revision'))

@@ -32,6 +32,7 @@ export interface CallFields {
   readonly shard: number | null
   readonly database?: number | undefined
   readonly startWithinMs?: number | undefined
+  readonly doublings?: number | undefined
 }
 
 export type Outcome =
@@ -67,15 +68,17 @@ const flagShard = 2
 const flagStale = 4
 const flagDatabase = 8
 const flagStartWithin = 16
+const flagDoublings = 32
 
 export function writeCall(writer: ByteWriter, call: CallFields): void {
-  const { command, args, session, read, shard, database = 0, startWithinMs } = call
+  const { command, args, session, read, shard, database = 0, startWithinMs, doublings = 0 } = call
   writer.byte(
     (session === null ? 0 : flagSession) |
       (shard === null ? 0 : flagShard) |
       (read === 'stale' ? flagStale : 0) |
       (database === 0 ? 0 : flagDatabase) |
-      (startWithinMs === undefined ? 0 : flagStartWithin),
+      (startWithinMs === undefined ? 0 : flagStartWithin) |
+      (doublings === 0 ? 0 : flagDoublings),
   )
   if (session !== null) {
     writer.raw(session.id)
@@ -85,6 +88,7 @@ export function writeCall(writer: ByteWriter, call: CallFields): void {
   if (shard !== null) writer.varint(shard)
   if (database !== 0) writer.byte(database)
   if (startWithinMs !== undefined) writer.varint(startWithinMs)
+  if (doublings !== 0) writer.byte(doublings)
   writer.sizedLatin1(command)
   writer.varint(args.length)
   for (const arg of args) writer.sized(arg)
@@ -96,7 +100,7 @@ export function readCall(
   timeoutMs: number,
 ): CallFields & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
   const flags = reader.byte()
-  if (flags > (flagSession | flagShard | flagStale | flagDatabase | flagStartWithin))
+  if (flags > (flagSession | flagShard | flagStale | flagDatabase | flagStartWithin | flagDoublings))
     throw new Malformed(`flags ${flags}`)
   const session =
     (flags & flagSession) === 0
@@ -106,6 +110,7 @@ export function readCall(
   const shard = (flags & flagShard) === 0 ? null : reader.varint()
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const startWithinMs = (flags & flagStartWithin) === 0 ? undefined : reader.varint()
+  const doublings = (flags & flagDoublings) === 0 ? 0 : reader.byte()
   const command = reader.name()
   const count = reader.varint()
   if (count > commandLimits.framedArgumentsMax) throw new Malformed(`${count} arguments`)
@@ -113,6 +118,7 @@ export function readCall(
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
   const call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs } as const
+  if (doublings !== 0) return extended(call, { database, startWithinMs, doublings })
   if (startWithinMs !== undefined) return extended(call, { database, startWithinMs })
   return database === 0 ? call : extended(call, { database })
 }

@@ -4,6 +4,7 @@ import { assert, BrokenInvariant } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { indexIn } from '../../../base/lib/short-list.ts'
+import { type ChildMembers, decodeChildMembers, readChildMembers } from '../../keyspace/doubling/steps.ts'
 import { DatabaseSizes } from '../../keyspace/eviction/size.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
@@ -107,6 +108,8 @@ const none: Progress = { kind: 'none' }
  */
 export class StateMachine {
   readonly sizes: DatabaseSizes
+  /** Set by the last entry of a parent. The caller must apply no further one. */
+  children: ChildMembers | null = null
   private readonly base: RowStore
   private readonly rows: Overlay
   /** Records key changes for watches, if not null. */
@@ -188,6 +191,7 @@ export class StateMachine {
     this.sizes.reload()
     this.participant.reload(this.revision)
     this.operations.gate.reload(this.rows)
+    this.children = readChildMembers(this.rows)
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
   }
@@ -199,6 +203,11 @@ export class StateMachine {
 
   get locks(): Locks {
     return this.participant.locks
+  }
+
+  /** See `HoldGate`. */
+  get closedBy(): number | null {
+    return this.operations.gate.closedBy
   }
 
   /** The live table of `Removals`. */
@@ -627,6 +636,8 @@ export class StateMachine {
       this.knownExpiry = undefined
     }
     if (row === systemRows.hold) this.operations.gate.note(value!)
+    if (row === systemRows.closed) this.operations.gate.noteClosed(value!)
+    if (row === systemRows.children) this.children = decodeChildMembers(bytesOf(given!, false))
     this.participant.noteWrite(row, value)
   }
 

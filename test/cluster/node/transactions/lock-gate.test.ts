@@ -37,7 +37,7 @@ function overdue(words: readonly string[], changed: Partial<Call> = {}) {
   const gate = new LockGate(clock, commands)
   const outcomes: CallOutcome[] = []
   gate.enter(replica as unknown as Replica, {
-    located: locate(part, call, { clock, timeoutMsMax: timeoutMs }),
+    located: locate(part, call, { clock, timeoutMsMax: timeoutMs, routedUnder: () => 0 }),
     orderKey: undefined,
     submit: settle => settle(applied({ reply: { kind: 'nil' }, revision: 2, lagMs: 0 })),
     done: outcome => outcomes.push(outcome),
@@ -95,7 +95,11 @@ describe('a read that has waited for a lock and moves to a thread', () => {
     const enter = (name: string, args: readonly Bytes[]) => {
       const part = { shard: 0, command: commands.get(name)!, args }
       gate.enter(replica as unknown as Replica, {
-        located: locate(part, plainCall(name, args, timeoutMs), { clock, timeoutMsMax: timeoutMs }),
+        located: locate(part, plainCall(name, args, timeoutMs), {
+          clock,
+          timeoutMsMax: timeoutMs,
+          routedUnder: () => 0,
+        }),
         orderKey: undefined,
         submit(settle, claim) {
           events.push(name)
@@ -153,7 +157,11 @@ describe('a packed write that has met a lock', () => {
     const enter = (name: string, args: readonly Bytes[]) => {
       const part = { shard: 0, command: commands.get(name)!, args }
       gate.enter(replica as unknown as Replica, {
-        located: locate(part, plainCall(name, args, timeoutMs), { clock, timeoutMsMax: timeoutMs }),
+        located: locate(part, plainCall(name, args, timeoutMs), {
+          clock,
+          timeoutMsMax: timeoutMs,
+          routedUnder: () => 0,
+        }),
         orderKey: undefined,
         submit: settle => submitted.push({ name, settle }),
         done: () => {},

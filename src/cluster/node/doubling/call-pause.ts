@@ -1,0 +1,77 @@
+/**
+ * The pause that a node's clients see during a doubling (docs/internals/doubling.md). Safety does not depend on it: it only spares them
+ * the error that a call gets if the count changes while it is in flight.
+ */
+import { RoundhouseError } from '../../../base/errors.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { holdMsMax } from '../../../core/metadata/doubling.ts'
+import type { ClientHold } from '../backup/client-hold.ts'
+import type { CallGate } from '../routing/call-gate.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Splits } from './splits.ts'
+
+export interface CallPauseOptions
+  extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
+  readonly clients: Pick<ClientHold, 'pause'>
+  readonly gate: CallGate
+  readonly splits: Pick<Splits, 'isSwitching'>
+}
+
+/** A longer call makes the doubling try again later. */
+export const drainMsMax = 0.6 * holdMsMax
+/** If the meta shard neither decides nor releases, or a child gets no leader, the node serves what it can after this long. */
+const pauseMsMax = 3 * holdMsMax
+const pollMs = 2
+
+export class CallPause {
+  private readonly options: CallPauseOptions
+  /** The number of the latest hold. */
+  private hold = 0
+  private endPause: (() => void) | null = null
+
+  constructor(options: CallPauseOptions) {
+    this.options = options
+  }
+
+  /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */
+  async start(hold: number): Promise<void> {
+    const { clients, gate, clock } = this.options
+    if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
+    this.hold = hold
+    this.endPause ??= clients.pause()
+    void this.endAfter(hold)
+    const untilMs = clock.now() + drainMsMax
+    // A request of several steps has no call in flight between them, so one quiet moment proves little.
+    for (let quietPolls = 0; quietPolls < 2; quietPolls = gate.calls === 0 ? quietPolls + 1 : 0) {
+      await sleep(clock, pollMs)
+      if (clock.now() > untilMs) this.end(hold)
+      if (this.hold !== hold || this.endPause === null)
+        throw new RoundhouseError('NOT_READY', { why: 'a call is still running' })
+    }
+    gate.close()
+  }
+
+  private async endAfter(hold: number): Promise<void> {
+    const { clock, host, log, metadata, doublings, splits } = this.options
+    const [startedMs, before] = [clock.now(), doublings()]
+    const isOver = () => {
+      if (doublings() !== before) return !splits.isSwitching
+      const { lastHold = 0, doubling } = metadata() ?? {}
+      return lastHold > hold || (lastHold === hold && doubling?.phase !== 'holding')
+    }
+    while (!isOver() && !host.isStopped && clock.now() < startedMs + pauseMsMax) await sleep(clock, pollMs)
+    const ms = Math.round(clock.now() - startedMs)
+    if (this.end(hold))
+      log.info('calls were paused for a doubling', { ms, hasDoubled: doublings() !== before })
+  }
+
+  private end(hold: number): boolean {
+    const { endPause } = this
+    if (this.hold !== hold || endPause === null) return false
+    this.endPause = null
+    // The parked calls are older than those that the clients still hold.
+    this.options.gate.open()
+    endPause()
+    return true
+  }
+}

@@ -1,0 +1,223 @@
+/**
+ * Drives a doubling through its phases, on the meta leader (docs/internals/doubling.md). Each round starts from the metadata and from
+ * the nodes' reports, so a new leader continues where it finds them.
+ */
+import { hasCode } from '../../../base/errors.ts'
+import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import { sleep } from '../../../base/lib/clock.ts'
+import { bytesText } from '../../../base/lib/units.ts'
+import { shardClose } from '../../../core/commands/doubling/steps.ts'
+import { type HoldStep, holdMsMax } from '../../../core/metadata/doubling.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  type ShardRecord,
+} from '../../../core/metadata/metadata.ts'
+import type { Member } from '../../../core/raft/member.ts'
+import { callNode } from '../peer-methods.ts'
+import { plainCall } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { ShardCalls } from '../routing/shard-calls.ts'
+import type { CallPause } from './call-pause.ts'
+import type { DoublingReport } from './ports.ts'
+import type { Splits } from './splits.ts'
+
+export interface DriverOptions extends NodeContext {
+  readonly execute: <Response>(command: string, request: unknown) => Promise<Response>
+  readonly shards: Pick<ShardCalls, 'call'>
+  readonly splits: Pick<Splits, 'report'>
+  readonly pause: Pick<CallPause, 'start'>
+}
+
+const roundMs = 100
+const reportMsMax = 1_000
+/** Progress is recorded at most this often, because each record makes every node read the metadata again. */
+const recordMs = 1_000
+/** Each hold pauses the clients, so one that has failed is repeated after a growing delay. */
+const retryMs = { min: 1_000, max: 60_000 }
+/** How long the parents are retained for running nodes that have not split yet. Those then need snapshots. */
+const stragglersMsMax = 10_000
+const closePollMs = 5
+
+/** The reports by node. A node that has not responded under the current count has none. */
+type Reports = ReadonlyMap<string, DoublingReport>
+
+export class Driver {
+  private readonly options: DriverOptions
+  private isRunning = false
+  private nextRoundMs = Number.NEGATIVE_INFINITY
+  private recordedMs = Number.NEGATIVE_INFINITY
+  /** The last hold that has failed. */
+  private failure: { readonly why: string; readonly delayMs: number; readonly untilMs: number } | null = null
+  private quorumsSinceMs: number | null = null
+
+  constructor(options: DriverOptions) {
+    this.options = options
+  }
+
+  tick(): void {
+    const { host, clock, log } = this.options
+    const metadata = this.options.metadata()
+    if (metadata?.doubling === undefined) this.failure = this.quorumsSinceMs = null
+    if (metadata?.doubling === undefined || host.group(metaGroup)?.isLeader !== true) return
+    if (this.isRunning || clock.now() < this.nextRoundMs) return
+    this.isRunning = true
+    this.round(metadata)
+      .catch((error: Error) => log.debug('a round of the doubling was interrupted', { error: error.message }))
+      .finally(() => {
+        this.isRunning = false
+        this.nextRoundMs = clock.now() + roundMs
+      })
+  }
+
+  private async round(metadata: ClusterMetadata): Promise<void> {
+    switch (metadata.doubling!.phase) {
+      case 'preparing':
+        return await this.prepare(metadata, await this.survey(metadata))
+      case 'holding':
+        // The round that has started this hold is over, here or at a former leader.
+        return await this.release(metadata.lastHold!, 'another attempt to pause the clients')
+      case 'splitting':
+        return await this.finish(metadata, await this.survey(metadata))
+    }
+  }
+
+  private running({ nodes }: ClusterMetadata): string[] {
+    const { isDown } = this.options
+    return nodes.flatMap(({ nodeId, state }) => (state === 'left' || isDown(nodeId) ? [] : [nodeId]))
+  }
+
+  private async survey(metadata: ClusterMetadata): Promise<Reports> {
+    const { nodeId, splits } = this.options
+    const reports = new Map<string, DoublingReport>()
+    const query = async (node: string) => {
+      const report =
+        node === nodeId ? splits.report() : await callNode(this.options, node, 'doubling', {}, reportMsMax)
+      if (report.doublings === (metadata.doublings ?? 0)) reports.set(node, report)
+    }
+    await Promise.allSettled(this.running(metadata).map(query))
+    return reports
+  }
+
+  private async prepare(metadata: ClusterMetadata, reports: Reports): Promise<void> {
+    const { clock, isDown } = this.options
+    const members = dataShards(metadata).flatMap(([, record]) =>
+      membersOf(record).filter(({ node, replica }) => !isDown(node) && !record.unfit.includes(replica)),
+    )
+    const shares = new Map([...reports.values()].flatMap(each => each.progress))
+    const ready = new Set([...reports.values()].flatMap(each => each.ready))
+    const done = members.reduce((sum, { replica }) => sum + (shares.get(replica) ?? 0), 0)
+    const isRetryDue = clock.now() >= (this.failure?.untilMs ?? 0)
+    const obstacle = this.obstacle(metadata, reports) ?? (isRetryDue ? undefined : this.failure?.why)
+    if (obstacle === undefined && members.every(({ replica }) => ready.has(replica)))
+      return await this.hold(metadata)
+    const lacksIds = members.some(({ replica }) => metadata.children?.[replica] === undefined)
+    await this.record(metadata, Math.floor((100 * done) / Math.max(1, members.length)), obstacle, lacksIds)
+  }
+
+  /** What keeps the shards from being held, apart from the copying. It continues the words "it waits for". */
+  private obstacle(metadata: ClusterMetadata, reports: Reports): string | undefined {
+    const { isDown, leaderOf } = this.options
+    if (metadata.isPaused) return 'the rebalancing to be resumed'
+    if (metadata.restore !== undefined) return 'a restore to finish'
+    for (const [shard, record] of dataShards(metadata)) {
+      const isUsable = ({ node, replica }: Member) => !isDown(node) && !record.unfit.includes(replica)
+      if (!hasMajority(record, isUsable) || leaderOf(shard) === null) return `a quorum of shard ${shard}`
+    }
+    for (const node of this.running(metadata)) {
+      const report = reports.get(node)
+      if (report === undefined) return `a response from ${node}`
+      if (report.lackingBytes > 0) return `${bytesText(report.lackingBytes)} of disk space on ${node}`
+      if (report.hasCopies) return 'a backup to finish'
+    }
+    const [moving] = dataShards(metadata).find(([, record]) => record.operation !== null) ?? []
+    return moving === undefined ? undefined : `the move of shard ${moving}`
+  }
+
+  private async record(metadata: ClusterMetadata, percent: number, waitsFor?: string, isDue = false) {
+    const { clock, execute } = this.options
+    const { doubling, doublings = 0 } = metadata
+    const isNew = percent !== doubling!.percent || waitsFor !== doubling!.waitsFor
+    // Operations come and go during a rebalancing, so missing IDs can wait as long as progress does.
+    if (!(isNew || isDue) || clock.now() < this.recordedMs + recordMs) return
+    this.recordedMs = clock.now()
+    await execute('META.DOUBLING.REPORT', { doublings, percent, waitsFor })
+  }
+
+  private async hold(metadata: ClusterMetadata): Promise<void> {
+    const { clock, execute } = this.options
+    const untilMs = clock.now() + holdMsMax
+    const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', { doublings: metadata.doublings ?? 0 })
+    if (hold === 0) return
+    // The nodes come first, so that their transactions finish instead of meeting a closed shard.
+    const why = (await this.pauseNodes(metadata, hold)) ?? (await this.closeShards(metadata, hold, untilMs))
+    if (
+      why === undefined &&
+      (await execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold })).isDecided
+    )
+      this.failure = this.quorumsSinceMs = null
+    else await this.release(hold, why ?? 'a moment in which the cluster responds quickly')
+  }
+
+  private async release(hold: number, why: string): Promise<void> {
+    const { clock, execute } = this.options
+    const delayMs = Math.min(retryMs.max, 2 * (this.failure?.delayMs ?? retryMs.min / 2))
+    this.failure = { why, delayMs, untilMs: clock.now() + delayMs }
+    await execute('META.DOUBLING.RELEASE', { hold, waitsFor: why })
+  }
+
+  /** Returns what the doubling waits for, unless every running node has paused. */
+  private async pauseNodes(metadata: ClusterMetadata, hold: number): Promise<string | undefined> {
+    const { nodeId, pause } = this.options
+    const nodes = this.running(metadata)
+    const results = await Promise.allSettled(
+      nodes.map(node =>
+        node === nodeId
+          ? pause.start(hold)
+          : callNode(this.options, node, 'pause-calls', { hold }, holdMsMax),
+      ),
+    )
+    const at = results.findIndex(each => each.status === 'rejected')
+    if (at === -1) return undefined
+    const isBusy = hasCode((results[at] as PromiseRejectedResult).reason, 'NOT_READY')
+    return isBusy ? `long calls at ${nodes[at]} to finish` : `a response from ${nodes[at]}`
+  }
+
+  /** Returns what the doubling waits for, unless every shard is closed by this hold and has no piece. */
+  private async closeShards(metadata: ClusterMetadata, hold: number, untilMs: number) {
+    const { clock, shards } = this.options
+    const args = [fromUtf8(String(hold))]
+    const close = async (shard: number): Promise<string | undefined> => {
+      for (; clock.now() < untilMs; await sleep(clock, closePollMs)) {
+        const call = plainCall(shardClose.name, args, untilMs - clock.now())
+        const outcome = await shards.call({ shard, command: shardClose, args }, call)
+        if (outcome.status !== 'applied') return `a response from shard ${shard}`
+        const { reply } = outcome.result
+        if (reply.kind === 'success' && reply.success) return undefined
+      }
+      return `the transactions in shard ${shard} to finish`
+    }
+    return (await Promise.all(dataShards(metadata).map(([shard]) => close(shard)))).find(Boolean)
+  }
+
+  private async finish(metadata: ClusterMetadata, reports: Reports): Promise<void> {
+    const { clock, execute, isDown } = this.options
+    const started = new Set([...reports.values()].flatMap(each => each.started))
+    const hasStarted = ({ replica }: Member) => started.has(replica)
+    // Until a majority of a child has its rows, the parents may be the only replicas that have them.
+    const [weak] = dataShards(metadata).find(([, record]) => !hasMajority(record, hasStarted)) ?? []
+    if (weak !== undefined) return await this.record(metadata, 100, `a quorum of shard ${weak}`)
+    this.quorumsSinceMs ??= clock.now()
+    const hasStragglers = dataShards(metadata).some(([, { voters, unfit }]) =>
+      voters.some(each => !hasStarted(each) && !isDown(each.node) && !unfit.includes(each.replica)),
+    )
+    if (hasStragglers && clock.now() < this.quorumsSinceMs + stragglersMsMax) return
+    await execute('META.DOUBLING.FINISH', { doublings: metadata.doublings })
+  }
+}
+
+const dataShards = ({ shards }: ClusterMetadata) => [...shards].filter(([group]) => group !== metaGroup)
+
+const hasMajority = ({ voters }: ShardRecord, counts: (voter: Member) => boolean) =>
+  2 * voters.filter(counts).length > voters.length

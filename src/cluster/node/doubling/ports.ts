@@ -1,0 +1,14 @@
+/** What a node tells the meta leader during a doubling. Its lists have the IDs of the replicas under the node's shard count. */
+export interface DoublingReport {
+  readonly doublings: number
+  /** The share of each replica's rows that its children have, from 0 to 1. */
+  readonly progress: readonly (readonly [replica: number, share: number])[]
+  /** The replicas whose children are up to date. */
+  readonly ready: readonly number[]
+  /** The replicas that have rows, unlike one that waits for its first snapshot. */
+  readonly started: readonly number[]
+  /** The disk space that the node lacks for the children, or 0. */
+  readonly lackingBytes: number
+  /** A backup is reading from the node. */
+  readonly hasCopies: boolean
+}

@@ -1,0 +1,217 @@
+/**
+ * A node's part in a doubling (docs/internals/doubling.md): it has the children of its replicas built, proposes the entries of the shards
+ * that it leads, and destroys the parents. Each round starts from the metadata and the replicas, so a crash loses only work.
+ *
+ * Invariant: a node destroys no descendant of a parent that it still has (control/controller.ts). A descendant that the node
+ * lacks has therefore never existed, and can be started without the risk of a second vote.
+ */
+import { hasCode } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
+import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import { shardOpen, shardSplit } from '../../../core/commands/doubling/steps.ts'
+import type { ChildMembers } from '../../../core/keyspace/doubling/steps.ts'
+import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
+import { type Children, firstIdAt } from '../../shard/doubling/children.ts'
+import type { Parent } from '../../shard/loop/replicas.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { DoublingReport } from './ports.ts'
+
+export interface SplitsOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'clock' | 'log' | 'metadata'> {
+  /** What can be written before the disk is nearly full. */
+  readonly spareBytes: () => number
+  readonly hasCopies: () => boolean
+  readonly onFatal: (error: Error) => void
+}
+
+/** Children take this many times the size of their rows, because pages are not full. */
+const spaceFactor = 1.5
+/** The delay before children that have failed are built again. */
+const retryMs = 2_000
+
+export class Splits {
+  private readonly options: SplitsOptions
+  /** By the parent's ID. An item stays until its children run, or until nothing is left of them. */
+  private readonly building = new Map<number, Children>()
+  private readonly retiring = new Set<number>()
+  /** The term in which a leader has last proposed a step, and that step. */
+  private readonly proposed = new WeakMap<Replica, string>()
+  private lackingBytes = 0
+  private retryAtMs = Number.NEGATIVE_INFINITY
+
+  constructor(options: SplitsOptions) {
+    this.options = options
+  }
+
+  /** Whether this node has yet to start a child, or to learn of its leader. */
+  get isSwitching(): boolean {
+    const { host } = this.options
+    return (
+      this.building.size > 0 || [...host.all()].some(each => !each.hasKnownLeader && each.halted === null)
+    )
+  }
+
+  report(): DoublingReport {
+    const { host, hasCopies } = this.options
+    const replicas = [...host.all()].filter(each => each.group !== metaGroup && each.halted === null)
+    const all = [...this.building.values()]
+    return {
+      doublings: host.replicas.doublings,
+      progress: replicas.map(({ id }) => [id, this.building.get(id)?.progress ?? 0]),
+      ready: all.filter(each => each.isReady).map(each => each.parent.id),
+      started: replicas.filter(each => each.appliedIndex > 0).map(each => each.id),
+      lackingBytes: this.lackingBytes,
+      hasCopies: hasCopies(),
+    }
+  }
+
+  /** Runs when the metadata has changed, when a parent has applied its last entry, and periodically. */
+  review(): void {
+    const { host } = this.options
+    const metadata = this.options.metadata()
+    if (metadata === null || host.isStopped) return
+    if (metadata.doubling === undefined && metadata.lastHold === undefined && this.building.size === 0) return
+    const wanted = new Map<Replica, number>()
+    for (const replica of host.replicas.all()) {
+      if (replica.group === metaGroup || replica.halted !== null) continue
+      this.propose(metadata, replica)
+      const firstId = this.firstChildOf(metadata, replica)
+      if (firstId !== undefined) wanted.set(replica, firstId)
+    }
+    this.build(metadata, wanted)
+    for (const parent of host.replicas.parents()) this.retire(metadata, parent)
+  }
+
+  // --- A shard's leader ---------------------------------------------------------------------------------------------
+
+  private propose(metadata: ClusterMetadata, replica: Replica): void {
+    const { doublings = 0, doubling, lastHold = 0, settings, shards } = metadata
+    const { closedBy } = replica
+    // A follower would otherwise gather its entries for a while.
+    if (doubling !== undefined && doubling.phase !== 'preparing') this.options.host.applier.catchUp(replica)
+    if (!replica.isLeader || replica.children !== null) return
+    if (doubling?.phase === 'splitting' && replica.doublings === doublings - 1) {
+      // The records change only after a child has had a leader, and so after an earlier copy of this entry was committed.
+      const { voters, learners } = shards.get(2 * replica.group)!
+      const shardCount = settings.shardCount / 2
+      const children: ChildMembers = { shardCount, doublings: replica.doublings, voters, learners }
+      this.proposeOnce(replica, shardSplit.name, JSON.stringify(children))
+    } else if (closedBy !== null && replica.doublings === doublings) {
+      // The hold has ended, and this copy of the metadata would have another count if it had ended in a decision.
+      const isReleased = closedBy < lastHold || (closedBy === lastHold && doubling?.phase !== 'holding')
+      const isForgotten = closedBy > lastHold && closedBy < (shards.get(metaGroup)?.forcedAt ?? 0)
+      if (isReleased || isForgotten) this.proposeOnce(replica, shardOpen.name, String(closedBy))
+    }
+  }
+
+  private proposeOnce(replica: Replica, command: string, argument: string): void {
+    const step = `${replica.raft.term} ${argument}`
+    // Like a sweep, the entry would outdate a series in progress.
+    const timestampMs = replica.rules.upkeep === 'go' ? replica.stampMs() : null
+    if (timestampMs === null || this.proposed.get(replica) === step) return
+    const operations = [{ command, args: [fromUtf8(argument)] }]
+    const level = featureLevels.doubling
+    if (replica.writes.proposeOwn({ timestampMs, session: null, operations, level }) === null) return
+    this.proposed.set(replica, step)
+    this.options.host.touch(replica)
+  }
+
+  // --- Every replica ------------------------------------------------------------------------------------------------
+
+  /** The ID of the first child that the replica should have in the making, if any. */
+  private firstChildOf(metadata: ClusterMetadata, replica: Replica): number | undefined {
+    const { doublings = 0, doubling, children, restore } = metadata
+    if (replica.doublings < doublings - 1 || this.retiring.has(replica.id)) return undefined
+    let firstId = children?.[replica.id]
+    if (replica.children !== null) firstId = firstIdAt(replica.children, this.options.nodeId)
+    // A restore replaces the rows, and a snapshot is about to fill those of a new replica.
+    else if (restore !== undefined || replica.appliedIndex === 0) return undefined
+    else if (metadata.isPaused && doubling?.phase === 'preparing') return undefined
+    if (firstId === undefined) return undefined
+    if (this.building.get(replica.id)?.firstId === firstId) return firstId
+    // A child that has run before may have voted, so it must not start a second time.
+    const { replicas } = this.options.host
+    return replicas.has(firstId) || replicas.has(firstId + 1) ? undefined : firstId
+  }
+
+  private build(metadata: ClusterMetadata, wanted: ReadonlyMap<Replica, number>): void {
+    const { clock, spareBytes } = this.options
+    let neededBytes = 0
+    for (const { id, state } of wanted.keys())
+      neededBytes +=
+        spaceFactor * (state.storedBytes - state.recordBytes) * (1 - (this.building.get(id)?.progress ?? 0))
+    // Clients need the space more than a doubling that can still wait.
+    const isPreparing = metadata.doubling?.phase === 'preparing'
+    this.lackingBytes =
+      isPreparing && wanted.size > 0 ? Math.max(0, Math.floor(neededBytes - spareBytes()) + 1) : 0
+    for (const children of this.building.values()) {
+      const isShort = this.lackingBytes > 0 && children.parent.children === null
+      if (wanted.get(children.parent) !== children.firstId || isShort) children.drop()
+      else if (children.parent.children !== null) children.hurry()
+    }
+    if (this.lackingBytes > 0) this.retryAtMs = clock.now() + retryMs
+    if (clock.now() < this.retryAtMs) return
+    // Only one pair is filled at a time, which bounds their memory.
+    if ([...this.building.values()].some(each => !each.isFilled)) return
+    const next = [...wanted].find(([parent]) => !this.building.has(parent.id))
+    if (next !== undefined) void this.start(metadata, ...next)
+  }
+
+  private async start(metadata: ClusterMetadata, parent: Replica, firstId: number): Promise<void> {
+    const { host, clock, log, onFatal } = this.options
+    const children = host.childrenOf(parent, firstId, () => this.review())
+    const { shardCount } = metadata.settings
+    this.building.set(parent.id, children)
+    try {
+      await Promise.all(host.recovery.erasures)
+      await children.build(
+        parent.children?.shardCount ?? shardCount >> ((metadata.doublings ?? 0) - parent.doublings),
+      )
+    } catch (error) {
+      if (host.isStopped) return
+      if (hasCode(error, 'CORRUPT')) parent.halt(error.message)
+      else if (hasCode(error, 'NO_SPACE')) {
+        log.warn('the children of a shard do not fit on the disk', { group: parent.group })
+        this.retryAtMs = clock.now() + retryMs
+      } else if (!hasCode(error, 'DOUBLING', 'NOT_READY')) onFatal(error as Error)
+    } finally {
+      this.building.delete(parent.id)
+    }
+    this.review()
+  }
+
+  /** Destroys a parent that no other node needs. If it has not split here, empty replicas take its place and get snapshots. */
+  private retire(metadata: ClusterMetadata, { id, group, doublings }: Parent): void {
+    const { host, nodeId, clock, log } = this.options
+    const steps = (metadata.doublings ?? 0) - doublings
+    if (steps === 1 && metadata.doubling?.phase === 'splitting') return
+    if (this.building.has(id) || this.retiring.has(id)) return
+    const parent = host.replica(id)
+    if (parent?.awaitsCopy === true || parent?.isDiverged === true) return
+    // It waits for its turn to split, unless the children do not fit beside it.
+    const isDue = parent?.halted === null && this.firstChildOf(metadata, parent) !== undefined
+    if (isDue && clock.now() >= this.retryAtMs) return
+    const isChild = (other: Parent) =>
+      other.doublings > doublings && other.group >> (other.doublings - doublings) === group
+    // A child that is a parent itself takes care of its own descendants.
+    const count = host.replicas.parents().some(isChild) ? 0 : 2 ** steps
+    const missing = Array.from({ length: count }, (_, i) => group * count + i).flatMap(shard => {
+      const record = metadata.shards.get(shard)!
+      return membersOf(record)
+        .filter(({ node, replica }) => node === nodeId && !record.unfit.includes(replica))
+        .map(({ replica }) => ({ shard, replica }))
+    })
+    this.retiring.add(id)
+    const work = async () => {
+      await Promise.all(host.recovery.erasures)
+      await Promise.all(
+        missing.map(({ shard, replica }) => host.replicas.create(shard, replica, null, metadata.doublings)),
+      )
+      await host.destroy(id)
+      log.info('parent removed', { group, replica: id })
+    }
+    work()
+      .catch((error: Error) => log.warn(`destroy ${id} failed`, { error: error.message }))
+      .finally(() => this.retiring.delete(id))
+  }
+}

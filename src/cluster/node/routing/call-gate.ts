@@ -1,0 +1,74 @@
+/**
+ * Keeps each call that enters a node under one shard count (docs/internals/doubling.md).
+ *
+ * A call of several steps computes the numbers of its shards once, and may use them much later. Normally a doubling closes this gate
+ * while no call is in flight, and the new ones wait here, unrouted. On a node that has missed that, `routedUnder` stays behind until
+ * the calls in flight have ended. None of them can reach a shard meanwhile (shard-calls.ts), so they end quickly.
+ */
+import { RoundhouseError } from '../../../base/errors.ts'
+import type { Call, CallReceiver } from '../ports.ts'
+
+interface Parked {
+  readonly start: () => void
+  readonly receiver: CallReceiver
+  /** Whether its caller has already chosen shards. */
+  readonly isRouted: boolean
+}
+
+export class CallGate {
+  /** The calls in flight that have entered the cluster at this node. */
+  calls = 0
+  private readonly doublings: () => number
+  private routed = 0
+  /** Null while the gate is open. Its callers are background tasks and waiting clients with one call each, so it stays short. */
+  private parked: Parked[] | null = null
+  private closedUnder = 0
+
+  constructor(doublings: () => number) {
+    this.doublings = doublings
+  }
+
+  /** The number of doublings under which the calls in flight were routed. */
+  routedUnder(): number {
+    if (this.calls === 0) this.routed = this.doublings()
+    return this.routed
+  }
+
+  get isClosed(): boolean {
+    return this.parked !== null
+  }
+
+  /** Counts a call until `leave`. Throws DOUBLING while those of the former count are still ending. */
+  enter(): void {
+    if (this.routedUnder() !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+    this.calls++
+  }
+
+  leave(): void {
+    this.calls--
+  }
+
+  /** No call may be in flight, because it might need another one to finish. */
+  close(): void {
+    if (this.parked === null) this.closedUnder = this.doublings()
+    this.parked ??= []
+  }
+
+  park({ shard, shards, batch }: Call, receiver: CallReceiver, hasPlan: boolean, start: () => void): void {
+    const isRouted = hasPlan || shard !== null || shards !== undefined || batch !== undefined
+    this.parked!.push({ start, receiver, isRouted })
+  }
+
+  /** Starts the calls that have waited, in order. */
+  open(): void {
+    const parked = this.parked ?? []
+    this.parked = null
+    for (const { start, receiver, isRouted } of parked)
+      try {
+        if (isRouted && this.closedUnder !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+        start()
+      } catch (error) {
+        receiver.receive(error as Error)
+      }
+  }
+}

@@ -1,0 +1,41 @@
+/**
+ * The rows in which a shard records its steps of a doubling (docs/internals/doubling.md). Neither goes to a child.
+ *
+ * ```
+ *  'c' closed      hold(8) is closed(1)
+ *  'c' children    JSON
+ * ```
+ *
+ * The first outlasts the hold, so that a late request cannot close the shard again.
+ */
+
+import { invalid } from '../../../base/errors.ts'
+import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { tryJsonObject } from '../../../base/lib/try-json.ts'
+import { isMembers, type Member } from '../../raft/member.ts'
+import type { RowStore } from '../rows/row-store.ts'
+import { systemRows } from '../rows/rows.ts'
+
+/** What a parent's last entry says about its children. */
+export interface ChildMembers {
+  /** The count and the number of doublings under which the parent has its number. */
+  readonly shardCount: number
+  readonly doublings: number
+  /** The members of the first child. Those of the second have the next IDs. */
+  readonly voters: readonly Member[]
+  readonly learners: readonly Member[]
+}
+
+/** Returns null unless the shard has applied its last entry. */
+export function readChildMembers(rows: Pick<RowStore, 'get'>): ChildMembers | null {
+  const bytes = rows.get(systemRows.children)
+  return bytes === undefined ? null : decodeChildMembers(bytes)
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function decodeChildMembers(bytes: Bytes): ChildMembers {
+  const { shardCount, doublings, voters, learners } = tryJsonObject(toUtf8(bytes)) ?? {}
+  if (![shardCount, doublings].every(Number.isSafeInteger) || !isMembers(voters) || !isMembers(learners))
+    throw invalid('children', 'a JSON object with shardCount, doublings, voters and learners')
+  return { shardCount: shardCount as number, doublings: doublings as number, voters, learners }
+}
