@@ -13,7 +13,7 @@ import type { RowStore } from '../rows/row-store.ts'
 import { elementPrefixes, endOf, prefixes } from '../rows/rows.ts'
 import { type Children, generationsOf, isMark, mayOwn, Owners } from './owners.ts'
 import { type Divider, dividerOf, neither, type Parent, type Sides, sidesOf } from './rules.ts'
-import { Totals } from './totals.ts'
+import { isCounter, Totals } from './totals.ts'
 
 /** The ranges in the order of the scan. The first three have the owners. */
 const sections: readonly (readonly [from: string, to: string])[] = [
@@ -174,7 +174,7 @@ export class Halves {
 
   /** Returns its cost. */
   private renew(row: string): number {
-    if (isMark(row)) return 1
+    if (isMark(row) || isCounter(row)) return 1
     const value = this.parent.get(row)
     const sides = value === undefined ? neither : sidesOf(this.divider, row, value)
     let cost = costOf(value)

@@ -17,6 +17,10 @@ import {
 } from '../rows/rows.ts'
 import { namespaceEnd } from './rules.ts'
 
+/** Whether `Totals.write` maintains this row in the children. */
+export const isCounter = (row: string) =>
+  row[0] === prefixes.objects || row === systemRows.groups || row === producerKeys.count
+
 export class Totals {
   private readonly child: RowStore
   /** Headers with a lower revision do not count. Once that flush has ended, the parent has no such header. */
