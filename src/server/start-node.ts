@@ -205,6 +205,7 @@ function nodeOptionsOf(
       replicationFactor: settings.replicationFactor,
       vNodeCount: settings.vNodeCount,
     },
+    isShardCountAuto: !settings.given.has('shardCount'),
     expected: expectedOf(settings),
     raft: {
       electionTicks: settings.raftElectionTicks,

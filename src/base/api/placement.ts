@@ -30,7 +30,24 @@ export function parseNewNode(text: string): NewNode {
   return { nodeId, zone: zone.join(':') }
 }
 
+export interface DoublingStatus {
+  /** The count before this doubling. */
+  readonly shardCount: number
+  /** Further doublings follow until the cluster has this many shards. */
+  readonly targetShardCount: number
+  /** `due`, `preparing`, `holding` or `splitting`. */
+  readonly phase: string
+  /** The share of the rows that the replicas have copied. */
+  readonly percent: number
+  /** Why it makes no progress. It continues the words "it waits for". */
+  readonly waitsFor?: string | undefined
+  readonly cause: string
+}
+
 export interface RebalancePlan {
+  /** The counts differ if the shards would double. The moves then name the new shards. */
+  readonly shardCountBefore?: number | undefined
+  readonly shardCountAfter?: number | undefined
   /** The placement rules that the change would break. */
   readonly brokenRules: readonly BrokenRule[]
   /** Without `from`, the shard gains a replica. Without `to`, it loses one. */
@@ -49,6 +66,8 @@ export interface RebalancePlan {
     /** The estimated load in percent of a core. */
     readonly loadPercentBefore?: number | undefined
     readonly loadPercentAfter?: number | undefined
+    /** The extra disk space that it needs while the shards double. Absent if they would not. */
+    readonly doublingBytes?: number | undefined
   }[]
   /** The total size of the replicas to copy. */
   readonly bytes: number

@@ -1,13 +1,14 @@
 /** `client.placement`: previews and changes where replicas and leaders are. Changes need admin rights. */
 import {
   type BrokenRule,
+  type DoublingStatus,
   type PinRole,
   type PinState,
   parseNewNode,
   type RebalancePlan,
   replicationFactorMax,
 } from '../../base/api/placement.ts'
-import { shardCountMax } from '../../base/api/slot.ts'
+import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
 import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'
 
@@ -16,6 +17,7 @@ export interface PlanOptions {
   readonly add?: readonly string[] | undefined
   readonly remove?: readonly string[] | undefined
   readonly replicationFactor?: number | undefined
+  readonly shardCount?: number | undefined
 }
 
 export interface FactorOptions {
@@ -41,6 +43,11 @@ export interface MoveOptions {
 
 export interface PlacementInfo {
   readonly replicationFactor: number
+  readonly shardCount: number
+  /** Whether the cluster doubles its shards by itself. */
+  readonly isShardCountAuto: boolean
+  /** The doubling that is due or in progress. */
+  readonly doubling: DoublingStatus | null
   readonly pins: readonly {
     readonly shard: number
     readonly nodeId: string
@@ -51,6 +58,10 @@ export interface PlacementInfo {
 
 const factors = integer(1, replicationFactorMax)
 const shards = integer(0, shardCountMax - 1)
+const counts: Kind<number> = {
+  accepted: `a power of two from 1 to ${shardCountMax}`,
+  read: value => (typeof value === 'number' && isShardCount(value) ? value : undefined),
+}
 const names: Kind<string[]> = {
   accepted: 'an array of strings',
   read: value => (Array.isArray(value) && value.every(each => typeof each === 'string') ? value : undefined),
@@ -65,10 +76,13 @@ export class Placement {
   }
 
   async describe(): Promise<PlacementInfo> {
-    const { replicationFactor = 0, pins } = await this.admin('PLACEMENT').status({ current: true })
+    const status = await this.admin('PLACEMENT').status({ current: true })
     return {
-      replicationFactor,
-      pins: pins.map(({ shardId, nodeId, role, state }) => ({
+      replicationFactor: status.replicationFactor ?? 0,
+      shardCount: status.shards.length,
+      isShardCountAuto: status.shardCountAuto === true,
+      doubling: status.rebalance?.doubling ?? null,
+      pins: status.pins.map(({ shardId, nodeId, role, state }) => ({
         shard: shardId,
         nodeId,
         role: role as PinRole,
@@ -80,9 +94,9 @@ export class Placement {
   /** Returns what the change would move, without making it. */
   async plan(options?: PlanOptions): Promise<RebalancePlan> {
     const name = 'REBALANCE PLAN'
-    const known = { add: names, remove: names, replicationFactor: factors }
-    const { add = [], remove = [], replicationFactor } = optionsOf(options, known, name)
-    const request = { add: add.map(parseNewNode), remove, replicationFactor }
+    const known = { add: names, remove: names, replicationFactor: factors, shardCount: counts }
+    const { add = [], remove = [], replicationFactor, shardCount } = optionsOf(options, known, name)
+    const request = { add: add.map(parseNewNode), remove, replicationFactor, shardCount }
     const plan = await this.admin(name).planRebalance(request)
     return {
       ...plan,
@@ -94,8 +108,9 @@ export class Placement {
         to: toNodeId || null,
         bytes: Number(bytes),
       })),
-      nodes: plan.nodes.map(node => ({
+      nodes: plan.nodes.map(({ doublingBytes, ...node }) => ({
         ...node,
+        ...(doublingBytes !== undefined && { doublingBytes: Number(doublingBytes) }),
         bytesBefore: Number(node.bytesBefore),
         bytesAfter: Number(node.bytesAfter),
       })),
@@ -116,6 +131,13 @@ export class Placement {
       allowUnderReplicated,
       force,
     })
+  }
+
+  /** Doubles the shards until there are `count`. The current count cancels a doubling, and `auto` lets the cluster choose. */
+  async setShardCount(count: number | 'auto'): Promise<void> {
+    const name = 'SHARD COUNT'
+    const shardCount = count === 'auto' ? undefined : argument(name, 'count', counts, count)
+    await this.admin(name).setShardCount({ shardCount, auto: count === 'auto' })
   }
 
   /** Moves the node's replicas to the others, and then removes it from the cluster. */

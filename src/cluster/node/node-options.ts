@@ -64,6 +64,8 @@ export interface NodeOptions {
   readonly discoverSeeds?: () => Promise<readonly string[]>
   /** The settings to use if this node bootstraps a cluster. A joining node adopts the cluster's. */
   readonly cluster: ClusterSettings
+  /** Whether a cluster that this node bootstraps doubles its shards by itself. */
+  readonly isShardCountAuto?: boolean
   /** The settings that the operator gave explicitly. The node does not start if the cluster's differ. */
   readonly expected?: Partial<ClusterSettings>
   readonly raft: RaftSettings

@@ -146,6 +146,10 @@ export interface SizeReport {
   /** The size of its replicas plus the space into which they can grow. Null if unknown. */
   readonly capacityBytes: number | null
   readonly load?: LoadReport
+  /** The size of its replicas without their stream records. Absent before release 0.15. */
+  readonly rowBytes?: number
+  /** The numbers of its shards hold only under this many doublings. Absent: 0. */
+  readonly doublings?: number
 }
 
 type Check = (value: unknown) => boolean

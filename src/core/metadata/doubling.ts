@@ -59,17 +59,20 @@ export interface HoldStep {
 /** Clients stop waiting for a hold soon after this time, so a later decision would fail their calls. */
 export const holdMsMax = 700
 
+export function checkShardCount(count: number, current: number): void {
+  if (!isShardCount(count)) throw invalid(`shard count ${count}`, `a power of two from 1 to ${shardCountMax}`)
+  if (count < current)
+    throw rejection(`lower the shard count from ${current} to ${count}`, 'shards never merge')
+}
+
 const setCount = define<ShardCountRequest>(
   'META.SHARD_COUNT',
   { count: value => value === 'auto' || id(value), cause: text },
   (keyspace, { count, cause }) => {
     const { isShardCountAuto: _, ...cluster } = loadCluster(keyspace)
     const { doubling, settings } = cluster
+    if (count !== 'auto') checkShardCount(count, settings.shardCount)
     if (count === 'auto') storeCluster(keyspace, { ...cluster, isShardCountAuto: true })
-    else if (!isShardCount(count))
-      throw invalid(`shard count ${count}`, `a power of two from 1 to ${shardCountMax}`)
-    else if (count < settings.shardCount)
-      throw rejection(`lower the shard count from ${settings.shardCount} to ${count}`, 'shards never merge')
     else if (doubling === undefined)
       storeCluster(keyspace, count > settings.shardCount ? started(keyspace, cluster, count, cause) : cluster)
     else if (count > settings.shardCount || doubling.phase === 'splitting')
@@ -225,7 +228,7 @@ function doublePlacement(keyspace: Keyspace): void {
   if (pins !== undefined) store(keyspace, pinsKey, pins)
   const sizes = load<SizesRecord>(keyspace, sizesKey)
   const shardBytes = sizes?.shardBytes.flatMap(bytes => [Math.ceil(bytes / 2), Math.ceil(bytes / 2)])
-  if (sizes !== undefined) store(keyspace, sizesKey, { ...sizes, shardBytes })
+  if (sizes !== undefined) store(keyspace, sizesKey, { ...sizes, shardBytes, isAssumed: true })
   keyspace.deleteKey(loadsKey)
   keyspace.deleteKey(targetKey)
 }

@@ -44,7 +44,7 @@ export function differencesOf(
     if (value === undefined || value === actual[name]) continue
     if (name === 'replicationFactor' && hasFactorChanged) continue
     if (name === 'shardCount' && doublings !== undefined) continue
-    const hint = name === 'replicationFactor' ? ' ("roundhouse replication-factor" changes it)' : ''
+    const hint = name === 'vNodeCount' ? '' : ` ("roundhouse ${text.replace('_', '-')}" changes it)`
     found.push(`${text} is ${value} here and ${actual[name]} in the cluster${hint}`)
   }
   return found.length === 0 ? null : found.join('; ')
@@ -222,6 +222,8 @@ export interface SizesRecord {
   readonly shardBytes: readonly number[]
   /** The space that each node has for replicas, used or not. */
   readonly capacities: readonly { readonly nodeId: string; readonly bytes: number }[]
+  /** Present from a doubling, which gives each child half of its parent's size, until the children have been measured. */
+  readonly isAssumed?: true
 }
 
 /** The latest result of balancing by size and load (node/control/sized-target.ts). It stays after its moves are complete. */

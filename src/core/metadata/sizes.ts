@@ -34,6 +34,7 @@ export interface SizesRequest {
 const isSizes = fits<SizesRecord>({
   shardBytes: list(id, shardCountMax),
   capacities: list(fits<SizesRecord['capacities'][number]>({ nodeId: text, bytes: id })),
+  isAssumed: optional(flag),
 })
 
 const recordSizes = define<SizesRequest>(

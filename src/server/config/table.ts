@@ -253,7 +253,7 @@ export const table = {
     'shard_count',
     powerOfTwo(1, 4096),
     64,
-    'Number of shards. Fixed when the cluster is created.',
+    'Number of shards of a new cluster. Unless it is set, the cluster doubles its shards as it grows. `roundhouse shard-count` raises it.',
   ),
   replicationFactor: setting(
     'replication_factor',

@@ -4,6 +4,7 @@ import { planJson } from '../../base/api/json/plan.ts'
 import { pinJson } from '../../base/api/json/status.ts'
 import type { RebalancePlan } from '../../base/api/placement.ts'
 import { parseNewNode, pinRoles, replicationFactorMax } from '../../base/api/placement.ts'
+import { shardCountMax } from '../../base/api/slot.ts'
 import { invalid } from '../../base/errors.ts'
 import type { PlanRebalanceResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
@@ -13,6 +14,7 @@ import { flag, integer, list, nodeId, required, shard, text } from './parameters
 import { statusMessage } from './status-messages.ts'
 
 const factor = integer(1, replicationFactorMax)
+const count = integer(1, shardCountMax)
 const pinsJson = (_response: unknown, _request: unknown, status: () => ClusterStatus) =>
   statusMessage(status()).pins.map(pinJson)
 
@@ -29,12 +31,13 @@ export const placementCalls = {
           add: list('add', 'Comma-separated nodes to add, each as ID or ID:ZONE', parseNewNode),
           remove: list('remove', 'Comma-separated nodes to remove', String),
           replicationFactor: factor('replication_factor', 'A new replication factor'),
+          shardCount: count('shard_count', 'A new shard count'),
         },
         json: planJson,
       },
     ],
-    run: ({ add, remove, replicationFactor = null }, { placement }) =>
-      placement.preview({ add, remove, replicationFactor }).then(planMessage),
+    run: ({ add, remove, replicationFactor = null, shardCount }, { placement }) =>
+      placement.preview({ add, remove, replicationFactor, shardCount }).then(planMessage),
   },
   setReplicationFactor: {
     need: 'admin',
@@ -73,6 +76,28 @@ export const placementCalls = {
         },
         session,
       )
+      return {}
+    },
+  },
+  setShardCount: {
+    need: 'admin',
+    audit: ({ shardCount = 'auto' }) => `shard-count ${shardCount}`,
+    event: ({ shardCount = 'auto' }) => adminChange(`the shard count was set to ${shardCount}`),
+    routes: [
+      {
+        method: 'POST',
+        path: '/shard-count',
+        summary: 'Doubles the shards until there are this many, or lets the cluster choose the count',
+        parameters: {
+          shardCount: count('count', 'A power of two. The current count cancels a doubling'),
+          auto: flag('auto', 'true, in place of a count, lets the cluster double its shards as it grows'),
+        },
+        json: (_, { shardCount = null, auto }) => ({ shard_count: shardCount, auto }),
+      },
+    ],
+    async run({ shardCount, auto }, { placement }, { session }) {
+      if (auto === (shardCount !== undefined)) throw invalid('shard count', 'either a count or auto')
+      await placement.setShardCount(shardCount ?? 'auto', session)
       return {}
     },
   },
@@ -151,6 +176,7 @@ function planMessage({ moves, nodes, bytes, brokenRules, ...plain }: RebalancePl
       ...node,
       bytesBefore: BigInt(node.bytesBefore),
       bytesAfter: BigInt(node.bytesAfter),
+      doublingBytes: node.doublingBytes === undefined ? undefined : BigInt(node.doublingBytes),
     })),
   }
 }

@@ -56,6 +56,8 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     awaitsRestore: status.awaitsRestore || undefined,
     timeMs: BigInt(status.timeMs),
     replicationFactor: status.replicationFactor,
+    shardCountAuto: status.isShardCountAuto,
+    shardCountAdvice: status.shardCountAdvice,
     backups: status.backups.map(({ startedMs, finishedMs, keys, records, bytes, ...backup }) => ({
       ...backup,
       startedMs: BigInt(startedMs),
@@ -136,5 +138,6 @@ export function rebalanceMessage(status: RebalanceStatus): ProtoRebalance {
     limitedBy: status.limitedBy,
     leadersToMove: status.leadersToMove ?? 0,
     fullSpeed: status.isFullSpeed,
+    doubling: status.doubling,
   }
 }

@@ -361,7 +361,7 @@ describe('cluster settings', () => {
     assert.equal(other.code, 'SETTINGS_DIFFER')
     assert.match(
       other.message!,
-      /shard_count is 8 here and 2 in the cluster; v_node_count is 64 here and 32 in/,
+      /shard_count is 8 here and 2 in the cluster \(.*\); v_node_count is 64 here and 32 in/,
     )
     assert.equal(stateOf(created.machines[0]!, 'node2'), undefined)
     const same = created.add()

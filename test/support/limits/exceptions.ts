@@ -103,6 +103,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
   'It is an estimate or a policy, and no size of anything.': [
     '(controller:lagEntriesMax|elections:successorLagMax|move-pace:limitingPercentMax)',
     'restore-keys:ratioMax',
+    'doubling/due:*',
     'progress:samplesMax',
     'disk-space:reusableFactorMax',
     '(retained-rows:freeShareMax|snapshot-maker:copiesShareMax|segmented-log:segmentLimits.trimmedShare)',

@@ -211,6 +211,7 @@ describe('a real node with users and rules', () => {
     const { placement } = as('alice')
     await assert.rejects(placement.plan(), isDenied)
     await assert.rejects(placement.setReplicationFactor(1, { allowLowering: true }), isDenied)
+    await assert.rejects(placement.setShardCount('auto'), isDenied)
     await assert.rejects(placement.moveLeader(0, 'node1'), isDenied)
     await assert.rejects(placement.unpin('all'), isDenied)
     await as('ops').placement.moveLeader(0, 'node1')

@@ -118,6 +118,7 @@ export class FakeService implements NodeService {
     catchUp: async () => {},
     preview: () => Promise.reject(new RoundhouseError('UNKNOWN_NODE', { node: 'n9', known: 'n1' })),
     setFactor: async ({ factor }) => void this.actions.push(`factor ${factor}`),
+    setShardCount: async count => void this.actions.push(`shard count ${count}`),
     move: async ({ shard, to }) => void this.actions.push(`move ${shard} ${to}`),
     unpin: async shard => void this.actions.push(`unpin ${shard}`),
   }

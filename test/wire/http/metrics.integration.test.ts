@@ -67,6 +67,7 @@ describe('GET /metrics', () => {
       'roundhouse_shard_written_bytes_per_second{shard="1"} 30',
       'roundhouse_cluster_shards_without_leader 1',
       'roundhouse_cluster_replicas_to_move 3',
+      'roundhouse_cluster_shards_to_add 0',
     ])
       assert.ok(lines.has(line), line)
     assert.match(text, /^process_resident_memory_bytes \d+$/m)

@@ -315,7 +315,12 @@ describe('access rules', () => {
     assert.equal(await http('/login', null), 401)
     assert.equal(await isRejected('/login', 'rita'), false)
     assert.equal(await http('/page/events', 'rita'), 403)
-    for (const path of ['/rebalance/pause', '/replication-factor?factor=5', '/pins/0?to=n1']) {
+    for (const path of [
+      '/rebalance/pause',
+      '/replication-factor?factor=5',
+      '/shard-count?count=16',
+      '/pins/0?to=n1',
+    ]) {
       assert.equal(await http(path, 'rita', 'POST'), 403, path)
       assert.equal(await isRejected(path, 'ops', 'POST'), false, path)
     }

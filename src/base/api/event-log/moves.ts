@@ -14,12 +14,15 @@ export interface Move {
   readonly to: readonly string[]
   readonly startedMs: number
   readonly finishedMs: number
+  /** For a doubling, which changes no nodes: the shard count before it. */
+  readonly doubledFrom?: number
 }
 
 type Event = Pick<ClusterEvent, 'kind' | 'message' | 'timeMs'>
 
-/** The kinds of events that `latestMoves` needs. Those other than `move` can start a rebalancing. */
-export const rebalancingKinds = ['move', 'node_joined', 'admin']
+/** The kinds of events that `latestMoves` needs. */
+export const rebalancingKinds = ['move', 'doubling', 'node_joined', 'admin']
+const startingKinds = ['node_joined', 'admin']
 /** A longer time without any move in progress separates two rebalancings. */
 const gapMsMax = 10_000
 /** A message rounds a duration of this length or more up to a multiple of it. */
@@ -42,6 +45,14 @@ export function moveOf({ kind, message, timeMs }: Event): Move | null {
   }
 }
 
+function doublingOf({ kind, message, timeMs }: Event): Move | null {
+  const match = kind === 'doubling' ? /^the shards doubled from (\d+) to \d+ in (\w+)$/.exec(message) : null
+  if (match === null) return null
+  const finishedMs = Number(timeMs)
+  const startedMs = finishedMs - (parseDuration(match[2]!) ?? 0)
+  return { shard: 0, from: [], to: [], startedMs, finishedMs, doubledFrom: Number(match[1]) }
+}
+
 /**
  * Returns the moves of the latest rebalancing, and any others that finished after `sinceMs`. Both `events` and the result are
  * oldest first. A join or an administrative change starts a new rebalancing unless a move was in progress.
@@ -55,11 +66,11 @@ export function latestMoves(events: readonly Event[], sinceMs: number): Move[] {
   for (const event of events.toReversed()) {
     const atMs = Number(event.timeMs)
     if (moves.length > 0 && atMs < sinceMs && (hasFoundStart || atMs < startedMs - gapMsMax)) break
-    if (moves.length > 0 && event.kind !== 'move' && atMs <= runningMs) {
+    if (moves.length > 0 && startingKinds.includes(event.kind) && atMs <= runningMs) {
       moves = moves.map(move => ({ ...move, startedMs: Math.max(move.startedMs, atMs) }))
       hasFoundStart = true
     }
-    const move = moveOf(event)
+    const move = moveOf(event) ?? doublingOf(event)
     if (move === null) continue
     moves.push(move)
     hasFoundStart = false

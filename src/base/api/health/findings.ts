@@ -9,7 +9,6 @@ import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhou
 import { groupBy } from '../../lib/lists.ts'
 import { amount, listText } from '../../lib/plural.ts'
 import { missingVoters } from '../cluster-readiness.ts'
-import { shardCountMax } from '../slot.ts'
 import { archiveLagMsMax } from './archives.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
 import { clockJump } from './clocks.ts'
@@ -67,14 +66,12 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   backupSettings,
   backupRetention,
   archives,
-  shardsPerNode,
+  fewShards,
 ]
 
 const clockOffsetSecondsMax = 5
 /** A part of what a node's main thread has for all of its shards: one core, or a lower CPU quota. */
 const hotShardShareMin = 0.7
-/** With fewer, one more leader means over a quarter more load for a node. */
-const shardsPerNodeMin = 4
 /** The node's log and the shipped alert rule start to warn at the same time. */
 const certificateWarningMs = 14 * 86_400_000
 
@@ -494,11 +491,15 @@ function rebalancing({ rebalance }: StatusResponse): Finding[] {
     ]
   if (rebalance?.state !== 'paused') return []
   const left = rebalance.movesTotal - rebalance.movesDone
+  const work = [
+    ...(left > 0 ? [`${amount(left, 'replica')} to move`] : []),
+    ...(rebalance.doubling ? ['the shards to double'] : []),
+  ]
   return [
     {
       code: 'rebalance_paused',
       severity: 'warning',
-      message: `rebalancing is paused${left > 0 ? ` with ${amount(left, 'replica')} to move` : ''}`,
+      message: `rebalancing is paused${work.length > 0 ? ` with ${work.join(' and ')}` : ''}`,
       actions: [{ text: 'To resume it, run:', command: ['rebalance', 'resume'] }],
     },
   ]
@@ -626,20 +627,16 @@ function hotShards(status: StatusResponse): Finding[] {
   }))
 }
 
-function shardsPerNode({ nodes, shards }: StatusResponse): Finding[] {
-  const count = nodes.filter(({ state }) => state !== 'leaving' && state !== 'left').length
-  const enough = 2 ** Math.ceil(Math.log2(count * shardsPerNodeMin))
-  if (shards.length >= count * shardsPerNodeMin || enough > shardCountMax) return []
+function fewShards({ shardCountAdvice }: StatusResponse): Finding[] {
+  if (shardCountAdvice === undefined) return []
   return [
     {
       code: 'few_shards',
       severity: 'warning',
-      message: `the cluster has ${amount(shards.length, 'shard')} for ${amount(count, 'node')}; with fewer than ${shardsPerNodeMin} per node, the load is uneven`,
+      message: shardCountAdvice.cause,
       actions: [
-        {
-          text: `The shard count is fixed. To raise it, start a new cluster with --shard-count ${enough} or more, and copy this one into it with import --follow:`,
-          command: ['import', '--help'],
-        },
+        { text: 'To double the shards, run:', command: ['shard-count', String(shardCountAdvice.shardCount)] },
+        { text: 'To let the cluster double them as it grows, run:', command: ['shard-count', 'auto'] },
       ],
     },
   ]

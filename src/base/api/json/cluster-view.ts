@@ -2,10 +2,12 @@
  * The messages of `/page/events`, one per second. A reader first receives all parts, then only those that have changed.
  * `src/wire/http/web-ui` writes them and `src/tools/web` reads them.
  */
+
 import type { Job } from '../byte-progress.ts'
 import type { ShardState } from '../health/availability.ts'
 import type { NodeLag } from '../health/lag.ts'
 import type { Verdict } from '../health/verdict.ts'
+import type { DoublingStatus } from '../placement.ts'
 
 export interface Overview {
   readonly cluster: ClusterPart
@@ -45,6 +47,7 @@ export interface ClusterPart {
     readonly blockedBy: string | null
     readonly limitedBy?: string
     readonly isFullSpeed?: boolean
+    readonly doubling?: DoublingStatus
   }
   /** The nodes with replicas that are not in sync. */
   readonly lagging: readonly NodeLag[]

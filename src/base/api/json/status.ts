@@ -20,6 +20,7 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     feature_level: status.featureLevel,
     doublings: status.doublings,
     replication_factor: status.replicationFactor ?? null,
+    ...(status.shardCountAuto ? { shard_count_auto: true } : {}),
     nodes: status.nodes.map(nodeJson),
     shards: status.shards.map(shardJson),
     meta: status.meta === undefined ? null : shardJson(status.meta),

@@ -12,6 +12,7 @@ export const adminAccess = {
   rebalance: 'write',
   planRebalance: 'read',
   setReplicationFactor: 'write',
+  setShardCount: 'write',
   moveShard: 'write',
   unpinShard: 'write',
   listDatabases: 'read',

@@ -24,6 +24,7 @@ import {
 import { encodeChange } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
+import { automaticDoubling } from '../doubling/due.ts'
 import { causeOfMove, causeOfRelief } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import { callNode, callPeer } from '../peer-methods.ts'
@@ -427,6 +428,9 @@ export class Controller {
       const { lastPlan } = this
       if (lastPlan?.metadata !== metadata || lastPlan.plan.target.unrecorded === undefined)
         this.spreadLeaders(metadata)
+      const due = automaticDoubling(metadata)
+      if (due !== null)
+        await this.execute('META.DOUBLING.START', { doublings: metadata.doublings ?? 0, cause: due.cause })
     } catch (error) {
       this.options.log.debug('planning interrupted', { error: (error as Error).message })
     } finally {

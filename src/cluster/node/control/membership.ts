@@ -313,6 +313,7 @@ export class Membership {
       settings: options.cluster,
       firstReplica: firstShardReplica,
       ...(awaitsRestore && { awaitsRestore }),
+      ...(options.isShardCountAuto === true && { isShardCountAuto: true }),
       node: { ...this.self(), metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))

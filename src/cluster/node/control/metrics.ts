@@ -112,8 +112,9 @@ export class MetricsSampler {
       .map(({ nodeId }) => nodeId)
       .sort()
     const members = nodes.join('\0')
-    if (this.layout?.members === members && this.layout.replicationFactor === replicationFactor)
-      return this.layout
+    const { layout } = this
+    const isSame = layout?.replicationFactor === replicationFactor && layout.points.length === shardCount
+    if (isSame && layout.members === members) return layout
     const isDrawn = nodes.length > 0 && nodes.length <= ringNodesMax
     const ring = new Ring(
       nodes.map(nodeId => ({ nodeId, weight: 1 })),

@@ -57,7 +57,8 @@ export function nextSizes(
     sum(measured.shardBytes.filter((_, shard) => shards[shard]!.replicas.includes(nodeId))),
   )
   if (Math.max(...heldBytes) < (recorded === undefined ? bytesMin : bytesMin / 2)) return undefined
-  if (recorded === undefined || isJoin || hasDrifted(recorded, measured, driftMax)) return measured
+  if (recorded === undefined || recorded.isAssumed || isJoin || hasDrifted(recorded, measured, driftMax))
+    return measured
 
   const cluster = {
     members: placementMembers(metadata, isLost),
@@ -101,6 +102,7 @@ function measuredSizes({ settings, nodes, sizes }: ClusterMetadata, reports: Sur
         reports.get(nodeId)?.capacityBytes ?? sizes?.capacities.find(each => each.nodeId === nodeId)?.bytes
       return bytes === undefined || state === 'left' ? [] : [{ nodeId, bytes: coarse(bytes) }]
     }),
+    ...(sizes?.isAssumed && largest.size < settings.shardCount && { isAssumed: true }),
   }
 }
 

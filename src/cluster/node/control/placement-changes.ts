@@ -2,6 +2,7 @@
 import type { RebalancePlan } from '../../../base/api/placement.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
+import type { ShardCountRequest } from '../../../core/metadata/doubling.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import {
   checkFactor,
@@ -12,6 +13,7 @@ import {
   pinsOf,
   rejection,
 } from '../../../core/metadata/placement.ts'
+import { previewDoubling } from '../doubling/preview.ts'
 import type { Session } from '../ports.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -41,7 +43,7 @@ export class PlacementChanges {
   /** Changes nothing. */
   async preview(change: ClusterChange): Promise<RebalancePlan> {
     await this.catchUp()
-    return previewChange(await this.measured(), change)
+    return previewDoubling(await this.measured(), change)
   }
 
   private async measured(): Promise<PreviewInput> {
@@ -80,6 +82,15 @@ export class PlacementChanges {
     })
     if (!isRepeated && factor !== from)
       this.options.log.info('replication factor changed', { from, to: factor })
+  }
+
+  /** A doubling that lacks space or nodes waits for them, so no placement rule rejects it. */
+  async setShardCount(count: number | 'auto', session: Session | null = null): Promise<void> {
+    await this.change(session, async () => {
+      await this.current()
+      const request: ShardCountRequest = { count, cause: `an operator set the shard count to ${count}` }
+      return { command: 'META.SHARD_COUNT', request }
+    })
   }
 
   async move(request: MoveRequest, session: Session | null = null): Promise<void> {

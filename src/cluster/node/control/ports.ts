@@ -1,7 +1,7 @@
 /** The cluster as operators see and change it: its status, metrics and placement. */
 
 import type { Job } from '../../../base/api/byte-progress.ts'
-import type { NewNode, PinRole, PinState } from '../../../base/api/placement.ts'
+import type { DoublingStatus, NewNode, PinRole, PinState } from '../../../base/api/placement.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../../../core/gossip/member.ts'
 import type { BackupRecord, PinRecord, RestoreRecord } from '../../../core/metadata/metadata.ts'
 import type { ReplicaState, RowsDigest } from '../../shard/ports.ts'
@@ -62,6 +62,9 @@ export interface ClusterStatus {
   readonly shardCount: number
   /** How often the shards have doubled. Absent: 0. */
   readonly doublings?: number | undefined
+  readonly isShardCountAuto?: true | undefined
+  /** Present if the count changes only on request, and should be raised. */
+  readonly shardCountAdvice?: { readonly shardCount: number; readonly cause: string } | undefined
   readonly replicationFactor?: number
   readonly nodes: readonly NodeStatus[]
   readonly shards: readonly ShardStatus[]
@@ -216,6 +219,8 @@ export interface RebalanceStatus {
   readonly limitedBy?: string
   /** Whether an operator has stopped moves from yielding to clients. */
   readonly isFullSpeed?: boolean
+  /** Present while a doubling of the shards is due or in progress. */
+  readonly doubling?: DoublingStatus
 }
 
 /** Keeps the data of diverged replicas for the operator. */
@@ -273,6 +278,7 @@ export interface ClusterChange {
   readonly remove: readonly string[]
   /** Null keeps the current one. */
   readonly replicationFactor: number | null
+  readonly shardCount?: number | undefined
 }
 
 /** One password of a user, and its use at a node. */

@@ -60,6 +60,8 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
     })
   const { bytesPerSecond, busyBytesPerSecond } = copySpeeds(input.bytesPerSecondMax)
   return {
+    shardCountBefore: before.length,
+    shardCountAfter: after.length,
     brokenRules: brokenRules({
       ...input,
       before: input.metadata,
@@ -124,7 +126,7 @@ export function rulesBrokenByMove(input: PreviewInput, shard: number, node: stri
 }
 
 /** The metadata once the change has been requested and all joining nodes are admitted. */
-function withChange(metadata: ClusterMetadata, change: ClusterChange): ClusterMetadata {
+export function withChange(metadata: ClusterMetadata, change: ClusterChange): ClusterMetadata {
   const { add, remove } = change
   const replicationFactor = change.replicationFactor ?? metadata.settings.replicationFactor
   checkFactor(replicationFactor)

@@ -99,6 +99,8 @@ export class SizeSurvey {
     return {
       shards,
       load: this.options.loadMeter.report(),
+      rowBytes: this.states().reduce((sum, [, state]) => sum + state.storedBytes - state.recordBytes, 0),
+      doublings: this.options.doublings(),
       capacityBytes: spareBytes === null ? null : shards.reduce((sum, [, bytes]) => sum + bytes, spareBytes),
     }
   }
@@ -129,6 +131,8 @@ export class SizeSurvey {
         else reports.set(nodeId, await callNode(this.options, nodeId, 'sizes', {}, requestTimeoutMs))
       }),
     )
+    for (const [node, { doublings = 0 }] of reports)
+      if (doublings !== this.options.doublings()) reports.delete(node)
     return {
       reports,
       bytesMin: this.needsSizes ? bytesMin : Number.POSITIVE_INFINITY,

@@ -15,6 +15,7 @@ import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
+import { shardCountAdvice, withDoubling } from '../doubling/status.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { MovePace } from './move-pace.ts'
@@ -155,12 +156,14 @@ export class ClusterView {
       level: metadata?.level ?? 0,
       shardCount,
       doublings: metadata?.doublings,
+      isShardCountAuto: metadata?.isShardCountAuto,
+      shardCountAdvice: shardCountAdvice(metadata),
       replicationFactor: metadata?.settings.replicationFactor ?? 0,
       nodes: this.nodes(metadata, shards),
       shards,
       meta,
       lagging,
-      rebalance: this.rebalance(lagging),
+      rebalance: withDoubling(this.rebalance(lagging), metadata),
       pins: (metadata?.pins ?? []).map(pin =>
         pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
       ),

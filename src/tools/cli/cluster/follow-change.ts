@@ -9,8 +9,8 @@ import { pollMs } from './waiting.ts'
 
 export interface Change {
   readonly label: string
-  /** What `progressOf` counts. */
-  readonly unit: string
+  /** What `progressOf` counts. Null if it only sets the length of the bar. */
+  readonly unit: string | null
   /** Returns null if the status does not include the change. */
   progressOf(status: StatusResponse): { readonly done: number; readonly total: number } | null
 }
@@ -41,7 +41,8 @@ export async function followChange(
       const { rebalance } = status
       const isDone = progress.done === progress.total
       if (!isDone && rebalance?.state === 'paused') return paused
-      if (!isJson(input)) bar.show({ ...progress, detail: isDone || !rebalance ? '' : detailOf(rebalance) })
+      if (!isJson(input))
+        bar.show({ ...progress, detail: isDone ? (unit === null ? 'done' : '') : detailOf(rebalance!) })
       if (isDone) return null
     }
     return 'the change continues; "roundhouse status" shows the progress'

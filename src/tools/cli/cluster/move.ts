@@ -33,15 +33,20 @@ export const moveSubcommand: Subcommand = {
   notes: 'Balancing works around a pin until "unpin". Ctrl-C stops the progress display; the move continues.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
-      const [shardId, toNodeId] = [shardOf(input.positionals[0]!), input.positionals[1]!]
+      const [givenId, toNodeId] = [shardOf(input.positionals[0]!), input.positionals[1]!]
       const role = input.options.leader === true ? 'leader' : 'replica'
       const fromNodeId = String(input.options.from ?? '')
-      await nodes.admin('moveShard', { shardId, role, toNodeId, fromNodeId })
+      await nodes.admin('moveShard', { shardId: givenId, role, toNodeId, fromNodeId })
       let pins: Record<string, unknown>[] = []
+      let shardId = givenId
+      let count: number | null = null
       const unfinished = await followChange(nodes, input, shell, {
         label: `shard ${shardId} to ${toNodeId}`,
         unit: role,
         progressOf(status) {
+          // After a doubling, the children have the pin. This follows the first of them.
+          count ??= status.shards.length
+          shardId = givenId * Math.max(1, status.shards.length / count)
           const ofShard = status.pins.filter(pin => pin.shardId === shardId)
           const pin = ofShard.find(each => each.nodeId === toNodeId && each.role === role)
           pins = ofShard.map(pinJson)

@@ -11,12 +11,14 @@ import { printResult } from '../core/print.ts'
 import type { Input, OptionSpec, Shell } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf } from '../streams/streams.ts'
+import { shardCountOf } from './shard-count.ts'
 import { loadText } from './status-view.ts'
 
 export const planOptions = {
   add: { kind: 'list', describe: 'With plan: a node to add, as ID or ID:ZONE' },
   remove: { kind: 'list', describe: 'With plan: a node to remove' },
   'replication-factor': { kind: 'text', describe: 'With plan: a new replication factor' },
+  'shard-count': { kind: 'text', describe: 'With plan: a new shard count' },
   shards: { kind: 'boolean', describe: 'With plan: list every move' },
 } as const satisfies Record<string, OptionSpec>
 
@@ -24,16 +26,19 @@ export const planOptions = {
 const attemptMs = 5_000
 
 export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promise<void> {
-  const { add, remove, shards, 'replication-factor': factor } = input.options
+  const { add, remove, shards, 'replication-factor': factor, 'shard-count': count } = input.options
   const request = {
     add: listOf(add).map(parseNewNode),
     remove: listOf(remove),
     replicationFactor:
       factor === undefined ? undefined : integerOf(factor, '--replication-factor', 1, replicationFactorMax),
+    shardCount: count === undefined ? undefined : shardCountOf(count, '--shard-count'),
   }
   const plan = await nodes.admin('planRebalance', request, attemptMs)
+  if (count !== undefined && plan.shardCountAfter === undefined)
+    throw new Error('the node runs an older release, which cannot double its shards')
   const colors = colorsFor(shell.stdout, shell.env)
-  const parts = [planSummary(plan), nodesTable(colors, plan)]
+  const parts = [[...doublingSummary(plan), planSummary(plan)].join('\n'), nodesTable(colors, plan)]
   const broken = plan.brokenRules.map(
     ({ rule, message }) => `${colors.red(`breaks the rule ${rule}`)}: ${message}`,
   )
@@ -44,6 +49,14 @@ export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promis
 
 function listOf(option: unknown): string[] {
   return [option ?? []].flat().flatMap(text => String(text).split(','))
+}
+
+function doublingSummary({ shardCountBefore, shardCountAfter, nodes }: PlanRebalanceResponse): string[] {
+  if (shardCountBefore === shardCountAfter) return []
+  const bytes = bytesText(Math.max(...nodes.map(({ doublingBytes = 0n }) => Number(doublingBytes))))
+  return [
+    `the shards would double from ${shardCountBefore} to ${shardCountAfter}, with up to ${bytes} of extra disk space per node meanwhile`,
+  ]
 }
 
 function planSummary(plan: PlanRebalanceResponse): string {

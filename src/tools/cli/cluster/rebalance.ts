@@ -18,7 +18,7 @@ import { isJson, printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
-import { fetchRecentMoves, recentMovesJson, recentMovesText, routesTable } from './recent-moves.ts'
+import { fetchRecentMoves, recentMovesJson, recentSummary } from './recent-moves.ts'
 import { fullSpeedText, nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 
@@ -101,7 +101,7 @@ export async function watchRebalance(
     return exitCodes.done
   }
   const colors = colorsFor(shell.stdout, shell.env)
-  if (recent !== null) shell.stdout.write(`${recentMovesText(recent)}\n\n${routesTable(colors, recent)}\n\n`)
+  if (recent !== null) shell.stdout.write(`${recentSummary(colors, recent)}\n\n`)
   const verdict = verdictOf(status)
   const paused = status.rebalance?.state === 'paused' ? ' (and moves are paused)' : ''
   const blockedBy = status.rebalance?.state === 'blocked' ? status.rebalance.blockedBy : null
@@ -138,7 +138,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
     moved === 0
       ? 'nothing left to move'
       : `${amount(moved, 'replica')} moved in ${secondsText(watchedMs / 1_000)} of watching`
-  const outcome = recent === null ? watched : `${recentMovesText(recent)}\n\n${routesTable(colors, recent)}`
+  const outcome = recent === null ? watched : recentSummary(colors, recent)
   printResult(
     input,
     shell,
@@ -162,11 +162,18 @@ async function follow(
   isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<StatusResponse | null> {
   const progress = new ProgressBar(shell.stdout, 'rebalance')
+  const doubled = new ProgressBar(shell.stdout, 'rebalance', null)
   const notes = new WaitingNotes(shell)
   let idleSince: number | null = null
   let total = 0
   let last = ''
   const limit = new SteadyLimit()
+  /** The last moves finish between two polls; do not leave the bar short of its end. */
+  const end = () => {
+    if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
+    progress.stop()
+    total = 0
+  }
   try {
     while (!shell.signal.aborted) {
       const status = await fetch()
@@ -176,15 +183,20 @@ async function follow(
       if (isJson && line !== last) shell.stdout.write(`${line}\n`)
       last = line
       if (isEnough(status)) return status
-      const hasNothing = state.state === 'idle' || (state.state === 'paused' && state.movesTotal === 0)
+      const { doubling, movesTotal } = state
+      const hasNothing = state.state === 'idle' || (state.state === 'paused' && movesTotal === 0 && !doubling)
       const obstacle = seesMajority(status)
         ? (missingVoters(status) ?? movingLeadersReason(status))
         : 'the node reaches no majority of the cluster'
       if (hasNothing && obstacle !== null) notes.show(obstacle)
       const isIdle = isReady(status) && hasNothing && isMembershipStable(status) && obstacle === null
       idleSince = isIdle ? (idleSince ?? performance.now()) : null
-      if (!isJson && !hasNothing) {
-        total = state.movesTotal
+      if (!isJson && doubling && movesTotal === 0) {
+        end()
+        doubled.show({ done: doubling.percent, total: 100, detail: detailOf(state) })
+      } else if (!isJson && !hasNothing) {
+        doubled.stop()
+        total = movesTotal
         // A terminal cuts off the end of the bar's line, so the limit also gets a line of its own.
         if (shell.stdout.isTerminal && limit.isNew(state.limitedBy)) {
           progress.stop()
@@ -195,9 +207,8 @@ async function follow(
       // A restarted node is up before the leaders report that it is catching up.
       const isSettled = isEven(status) && status.lagging.length === 0 && !status.nodes.some(awaitsSize)
       if (idleSince !== null && (isSettled || performance.now() - idleSince >= settledMs)) {
-        // The last moves finish between two polls; do not leave the bar short of its end.
-        if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
-        progress.stop()
+        end()
+        doubled.stop()
         if (state.fullSpeed) shell.stderr.write(`${fullSpeedText}\n`)
         return status
       }
@@ -206,6 +217,7 @@ async function follow(
     return null
   } finally {
     progress.stop()
+    doubled.stop()
   }
 }
 
@@ -228,9 +240,10 @@ class SteadyLimit {
 /** Counts the replicas that are on a new node, including those that were still being copied in `before`. */
 function replicasAdded(before: StatusResponse, after: StatusResponse): number {
   if (before.shards.length === 0) return 0
-  return after.shards.flatMap(({ voters }, i) =>
-    voters.filter(node => !before.shards[i]?.voters.includes(node)),
-  ).length
+  const ancestorOf = (shard: number) =>
+    before.shards[Math.floor((shard * before.shards.length) / after.shards.length)]!
+  return after.shards.flatMap(({ voters }, i) => voters.filter(node => !ancestorOf(i).voters.includes(node)))
+    .length
 }
 
 /** The size of a new node's first replicas arrives a heartbeat or two after them. */

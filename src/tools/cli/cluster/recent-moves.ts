@@ -18,7 +18,10 @@ interface Route {
 }
 
 export interface RecentMoves {
+  /** A shard has the number that it had during its move. */
   readonly routes: readonly Route[]
+  /** The shard count before each doubling. */
+  readonly doublings: readonly number[]
   readonly startedMs: number
   readonly finishedMs: number
   readonly ageMs: number
@@ -44,7 +47,8 @@ export async function fetchRecentMoves(
   const finishedMs = moves.at(-1)?.finishedMs
   if (finishedMs === undefined || finishedMs < nowMs - watchedMs - ageMsMax) return null
   const startedMs = Math.min(...moves.map(move => move.startedMs))
-  return { routes: routesOf(moves), startedMs, finishedMs, ageMs: Math.max(0, nowMs - finishedMs) }
+  const doublings = moves.flatMap(({ doubledFrom }) => doubledFrom ?? [])
+  return { routes: routesOf(moves), doublings, startedMs, finishedMs, ageMs: Math.max(0, nowMs - finishedMs) }
 }
 
 function routesOf(moves: readonly Move[]): Route[] {
@@ -72,16 +76,22 @@ function verbOf({ from, to }: Route): string {
   return from === to ? 'rebuilt' : 'moved'
 }
 
+export function recentSummary(colors: Colors, recent: RecentMoves): string {
+  const text = recentMovesText(recent)
+  return recent.routes.length === 0 ? text : `${text}\n\n${routesTable(colors, recent)}`
+}
+
 /** `48 replicas moved in 3s, finished 12s ago` */
-export function recentMovesText({ routes, startedMs, finishedMs, ageMs }: RecentMoves): string {
+function recentMovesText({ routes, doublings, startedMs, finishedMs, ageMs }: RecentMoves): string {
   const counts = [...groupBy(routes, verbOf)].map(
     ([verb, some]) => `${amount(replicasOf(some), 'replica')} ${verb}`,
   )
+  if (doublings.length > 0) counts.push(`the shards doubled from ${doublings[0]} to ${2 * doublings.at(-1)!}`)
   const seconds = (ms: number) => secondsText(Math.max(1, ms / 1_000))
   return `${counts.join(', ')} in ${seconds(finishedMs - startedMs)}, finished ${seconds(ageMs)} ago`
 }
 
-export function routesTable(colors: Colors, { routes }: RecentMoves): string {
+function routesTable(colors: Colors, { routes }: RecentMoves): string {
   return table(
     colors,
     ['FROM', 'TO', 'REPLICAS', 'SHARDS'],
@@ -94,11 +104,12 @@ export function routesTable(colors: Colors, { routes }: RecentMoves): string {
   )
 }
 
-export function recentMovesJson({ routes, startedMs, finishedMs }: RecentMoves) {
+export function recentMovesJson({ routes, doublings, startedMs, finishedMs }: RecentMoves) {
   return {
     replicas: replicasOf(routes),
     started: new Date(startedMs).toISOString(),
     finished: new Date(finishedMs).toISOString(),
     routes,
+    ...(doublings.length > 0 && { doubled: { from: doublings[0], to: 2 * doublings.at(-1)! } }),
   }
 }

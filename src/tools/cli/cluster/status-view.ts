@@ -7,6 +7,7 @@ import {
   shardState,
   stateWord,
 } from '../../../base/api/health/availability.ts'
+import { doublingText } from '../../../base/api/health/doubling.ts'
 import { lagByNode, lagText, progressText } from '../../../base/api/health/lag.ts'
 import { type Verdict, verdictOf } from '../../../base/api/health/verdict.ts'
 import type {
@@ -202,7 +203,7 @@ function shardsText(colors: Colors, status: StatusResponse): string {
   const learners = shards.reduce((sum, shard) => sum + shard.learners.length, 0)
   const degraded = shards.filter(shard => shard.voters.some(node => down.has(node))).length
   return [
-    `${shards.length}: ${leaders}`,
+    `${shards.length}${status.shardCountAuto ? ' (auto)' : ''}: ${leaders}`,
     voters.join(', '),
     ...(degraded > 0 ? [colors.red(`${degraded} with a voter down`)] : []),
     ...(learners > 0 ? [amount(learners, 'learner')] : []),
@@ -224,11 +225,12 @@ export const fullSpeedText = 'moves run at full speed until "roundhouse rebalanc
 
 /** One line: `running: 12 of 48 replicas moved, 3.1 of 12.0 MiB, 1.2 MiB/s, 8s left`. */
 export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): string {
-  const { state, movesDone, movesTotal } = rebalance
+  const { state, movesDone, movesTotal, doubling } = rebalance
   if (state === 'idle') return `idle: nothing to move${rebalance.fullSpeed ? `; ${fullSpeedText}` : ''}`
-  const moved = `${movesDone} of ${movesTotal} replicas moved`
+  const moved = movesTotal === 0 && doubling ? '' : `${movesDone} of ${movesTotal} replicas moved`
   if (state === 'paused') {
-    const description = movesTotal === 0 ? 'nothing to move now' : moved
+    const work = [movesTotal > 0 && moved, doubling && doublingText(doubling)].filter(Boolean)
+    const description = work.join('; ') || 'nothing to move now'
     return `${colors.yellow(state)}: ${description}; "roundhouse rebalance resume" resumes it`
   }
   return `${state === 'running' ? state : colors.yellow(state)}: ${[moved, detailOf(rebalance)].filter(Boolean).join(', ')}`

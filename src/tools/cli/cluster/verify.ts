@@ -60,6 +60,12 @@ export const verifySubcommand: Subcommand = {
       if (isJson) printJson(shell.stdout, found.map(jsonOf))
       else shell.stdout.write(textOf(found, shell) + damageText(found, shell))
       if (found.some(each => each.verdict === 'differs' || each.damaged.length > 0)) return exitCodes.failed
+      if ((await fetchStatus(nodes)).shards.length !== shards.length) {
+        shell.stderr.write(
+          'the shards have doubled meanwhile, so some keys were not verified; run it again\n',
+        )
+        return exitCodes.tryAgain
+      }
       return found.some(each => each.verdict !== 'equal' || isTransient(each.unchecked))
         ? exitCodes.tryAgain
         : exitCodes.done

@@ -1,5 +1,6 @@
 /** Shows progress as a bar in a terminal, or as one line per change in a pipe. */
 import { SingleBar } from 'cli-progress'
+import { doublingText } from '../../../base/api/health/doubling.ts'
 import type { RebalanceStatus } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { bytesText, secondsText } from '../../../base/lib/units.ts'
 import type { Output } from './shell.ts'
@@ -58,10 +59,20 @@ export class ProgressBar {
   }
 }
 
-/** Summarizes the moves in progress, most important first: bytes, rate, time left and any blocker. */
+/** Summarizes the doubling and the moves in progress. */
 export function detailOf(rebalance: RebalanceStatus): string {
+  const { doubling, movesTotal, state } = rebalance
+  if (doubling === undefined) return movesDetailOf(rebalance)
+  const moves = movesTotal > 0 ? movesDetailOf(rebalance) : state === 'paused' ? pausedText : ''
+  return [moves, doublingText(doubling)].filter(part => part !== '').join('; ')
+}
+
+const pausedText = 'paused (run "roundhouse rebalance resume")'
+
+/** The most important comes first: bytes, rate, time left and any blocker. */
+function movesDetailOf(rebalance: RebalanceStatus): string {
   const bytes = `${bytesText(Number(rebalance.bytesDone))} of ${bytesText(Number(rebalance.bytesTotal))}`
-  if (rebalance.state === 'paused') return `paused (run "roundhouse rebalance resume"), ${bytes}`
+  if (rebalance.state === 'paused') return `${pausedText}, ${bytes}`
   const hasBytes = rebalance.bytesTotal > 0n
   const parts = hasBytes ? [bytes] : []
   if (rebalance.state === 'running') {

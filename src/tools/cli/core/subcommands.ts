@@ -52,6 +52,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   'replication-factor': async () => [
     (await import('../cluster/replication-factor.ts')).replicationFactorSubcommand,
   ],
+  'shard-count': async () => [(await import('../cluster/shard-count.ts')).shardCountSubcommand],
   database: async () => (await import('../eviction/database.ts')).databaseSubcommands,
   'can-stop': async () => [(await import('../cluster/can-stop.ts')).canStopSubcommand],
   leave: async () => [(await import('../cluster/leave.ts')).leaveSubcommand],

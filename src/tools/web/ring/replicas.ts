@@ -24,6 +24,7 @@ const staggerMsMax = 700
 
 export class Replicas {
   readonly dots = new Map<string, Dot>()
+  private shardCount = 0
 
   /** With `prefersReducedMotion`, dots move to their targets without animation. */
   update(
@@ -36,6 +37,9 @@ export class Replicas {
       for (const node of voters) held[node]?.push({ shard, role: node === leader ? 'leader' : 'voter' })
       for (const node of learners) held[node]?.push({ shard, role: 'learner' })
     })
+    // After a doubling, the old dots stand for other shards, and no replica has moved.
+    if (shards.length !== this.shardCount) this.dots.clear()
+    this.shardCount = shards.length
     const isFirst = this.dots.size === 0
     const present = new Set<Dot>()
     // Dots have the same size in all hubs, so a node with few replicas looks emptier.

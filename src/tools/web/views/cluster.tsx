@@ -3,6 +3,7 @@
 import { useState } from 'preact/hooks'
 import { byteProgressText } from '../../../base/api/byte-progress.ts'
 import { stateWord } from '../../../base/api/health/availability.ts'
+import { doublingText } from '../../../base/api/health/doubling.ts'
 import type { Action } from '../../../base/api/health/findings.ts'
 import { progressText } from '../../../base/api/health/lag.ts'
 import type { Overview, Size } from '../../../base/api/json/cluster-view.ts'
@@ -218,7 +219,7 @@ function Lagging({ overview: { cluster } }: { readonly overview: Overview }) {
 function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
     cluster.rebalance
-  const { isFullSpeed, limitedBy } = cluster.rebalance
+  const { isFullSpeed, limitedBy, doubling } = cluster.rebalance
   const isPaused = state === 'paused'
   const { start: turn, problem } = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
@@ -237,19 +238,25 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
     paused:
       movesTotal > movesDone
         ? `Paused with ${amount(movesTotal - movesDone, 'replica')} to move.`
-        : 'Paused, with nothing to move.',
+        : `Paused${doubling ? '' : ', with nothing to move'}.`,
     blocked: `Blocked: ${blockedBy ?? ''}.`,
   }[state]
   return (
     <div class={`moves ${state}`}>
       <h2>Rebalancing</h2>
-      <p>{description}</p>
+      {(doubling === undefined || isPaused || movesTotal > 0) && <p>{description}</p>}
       <progress
         max={bytesTotal || Math.max(1, movesTotal)}
         value={bytesTotal > 0 ? bytesDone : movesDone}
         aria-label="Replicas moved"
         hidden={movesTotal === 0}
       />
+      {doubling !== undefined && (
+        <>
+          <p>The cluster is {doublingText(doubling)}.</p>
+          <progress max={100} value={doubling.percent} aria-label="Rows copied for the doubling" />
+        </>
+      )}
       {(isPaused || state === 'running') && <Button onClick={turn}>{isPaused ? 'Resume' : 'Pause'}</Button>}
       {problem !== null && <ErrorMessage problem={problem} />}
     </div>

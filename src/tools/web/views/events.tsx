@@ -15,7 +15,7 @@ const topics = {
   'All kinds': '',
   'Nodes and quorum': 'node,quorum,shards',
   Disks: 'disk',
-  'Moves and snapshots': 'move,snapshot,writes',
+  'Moves and snapshots': 'move,doubling,snapshot,writes',
   Quarantines: 'quarantine,recovery',
   'Backups and restores': 'backup,archive,restore',
   Upgrades: 'upgrade',

@@ -477,6 +477,21 @@ export const families: readonly Family[] = [
       labels: { state },
     }))
   }),
+  ofCluster('shards', 'Shards in the cluster.', ({ status }) => status.shardCount),
+  ofCluster(
+    'shards_to_add',
+    'Shards that the doublings in progress still have to add.',
+    ({
+      status: {
+        rebalance: { doubling },
+      },
+    }) => (doubling ? doubling.targetShardCount - doubling.shardCount : 0),
+  ),
+  ofCluster(
+    'doubling_copied_ratio',
+    'The share of the rows that the doubling in progress has copied, from 0 to 1.',
+    ({ status }) => (status.rebalance.doubling?.percent ?? 0) / 100,
+  ),
   ofCluster(
     'shards_without_leader',
     'Shards without a leader, whose keys cannot be read or written.',

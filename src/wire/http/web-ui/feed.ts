@@ -60,6 +60,8 @@ export class Feed {
   private readonly requested = new Set<string>()
   /** The last known leader of each shard. */
   private readonly leaders = new Map<number, string>()
+  /** The count under which `leaders` is numbered. */
+  private shardCount = 0
   /** The parts as last sent. */
   private parts = new Map<Part, string>()
   private updatedMs = Number.NEGATIVE_INFINITY
@@ -258,6 +260,8 @@ export class Feed {
     const indexes = new Map(status.nodes.map(({ nodeId }, i) => [nodeId, i]))
     const indexesOf = (ids: readonly string[]) =>
       ids.flatMap(id => indexes.get(id) ?? []).sort((a, b) => a - b)
+    if (status.shards.length !== this.shardCount) this.leaders.clear()
+    this.shardCount = status.shards.length
     return status.shards.map(shard => {
       const state = shardState(shard, down)
       if (state !== 'electing') this.leaders.set(shard.shardId, state === 'serving' ? shard.leader : '')

@@ -25,13 +25,11 @@ function verdict(
     { n1: '', n2: '', n3: '' },
     { timeMs: BigInt(nowMs), replicationFactor: 3, ...more },
   )
-  const all = verdictOf({
+  const found = verdictOf({
     ...status,
     nodes: status.nodes.map((node, i) => ({ ...node, ...nodes[i] })),
     shards: status.shards.map((shard, i) => ({ ...shard, ...shards[i] })),
   })
-  // Two shards are always too few.
-  const found = { ...all, findings: all.findings.filter(({ code }) => code !== 'few_shards') }
   return { ...found, brief: [found.state, ...found.findings.map(({ message }) => message)] }
 }
 
@@ -63,22 +61,13 @@ describe('the verdict', () => {
     assert.deepEqual(verdict([loaded(45, 40), loaded(45, 40, 50), loaded(30, 30, 50)]).brief, brief)
   })
 
-  it('warns of fewer than four shards per node, and names a shard count that is enough', () => {
-    const status = statusOf({ n1: '' }, { replicationFactor: 1 })
-    const findings = (shardCount: number, states: readonly string[]) =>
-      verdictOf({
-        ...status,
-        nodes: states.map((state, i) => ({ ...status.nodes[0]!, nodeId: `n${i + 1}`, state })),
-        shards: Array.from({ length: shardCount }, () => status.shards[0]!),
-      }).findings
-    const sixteen = Array.from({ length: 16 }, () => 'alive')
-    assert.deepEqual(findings(64, sixteen), [])
-    assert.deepEqual(findings(64, [...sixteen, 'leaving']), [])
-    const [warning] = findings(64, [...sixteen, 'joining'])
-    assert.deepEqual([warning!.code, warning!.severity], ['few_shards', 'warning'])
-    assert.match(warning!.message, /64 shards for 17 nodes/)
-    assert.match(warning!.actions[0]!.text, /--shard-count 128 or more, .* import --follow/)
-    assert.deepEqual(warning!.actions[0]!.command, ['import', '--help'])
+  it('warns when a cluster with a fixed count should double its shards, and names the commands', () => {
+    const { brief, findings } = verdict([], [], { shardCountAdvice: { shardCount: 16, cause: 'too few' } })
+    assert.deepEqual([brief, findings[0]!.code], [['healthy', 'too few'], 'few_shards'])
+    assert.deepEqual(
+      findings[0]!.actions.map(({ command }) => command!.join(' ')),
+      ['shard-count 16', 'shard-count auto'],
+    )
   })
 
   it('reports the voters of live nodes that are not in sync, and slowed writes', () => {

@@ -57,7 +57,7 @@ describe('a change of the replication factor', () => {
     cluster.setFactor(1)
     assert.throws(
       () => join({ replicationFactor: 3, shardCount: 2 }),
-      /: shard_count is 2 here and 16 in the cluster$/,
+      /: shard_count is 2 here and 16 in the cluster \("roundhouse shard-count" changes it\)$/,
     )
     assert.equal(join({ replicationFactor: 3 }).state, 'joining')
   })

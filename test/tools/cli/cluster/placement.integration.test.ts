@@ -6,6 +6,7 @@ import { leaveSubcommand } from '../../../../src/tools/cli/cluster/leave.ts'
 import { moveSubcommand, unpinSubcommand } from '../../../../src/tools/cli/cluster/move.ts'
 import { rebalanceSubcommand } from '../../../../src/tools/cli/cluster/rebalance.ts'
 import { replicationFactorSubcommand } from '../../../../src/tools/cli/cluster/replication-factor.ts'
+import { shardCountSubcommand } from '../../../../src/tools/cli/cluster/shard-count.ts'
 import { statusSubcommand } from '../../../../src/tools/cli/cluster/status.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { fakeShell } from '../fake-cluster.ts'
@@ -16,6 +17,7 @@ const subcommands = [
   unpinSubcommand,
   rebalanceSubcommand,
   replicationFactorSubcommand,
+  shardCountSubcommand,
   statusSubcommand,
 ]
 const keys = Array.from({ length: 100 }, (_, i) => `key${i}`)
@@ -70,6 +72,56 @@ describe('changes to the placement of a running cluster', () => {
     assert.equal((await run('rebalance pause --add node4')).exit, 2)
   })
 
+  it('preview a doubling alike through the CLI, HTTP and the client', async () => {
+    const { nodes, shardCountBefore, shardCountAfter } = await client.placement.plan({ shardCount: 16 })
+    const sum = (amounts: number[]) => amounts.reduce((a, b) => a + b)
+    assert.deepEqual([shardCountBefore, shardCountAfter], [4, 16])
+    assert.equal(sum(nodes.map(node => node.replicasAfter)), 16)
+    assert.ok(sum(nodes.map(node => node.doublingBytes!)) >= keys.length * value.length)
+    assert.equal((await http('GET', '/rebalance/plan?shard_count=8')).body.shard_count_after, 8)
+    assert.match(
+      (await run('rebalance plan --shard-count 8')).text,
+      /^the shards would double from 4 to 8, .* KiB of extra disk/,
+    )
+    assert.match((await run('rebalance plan --shard-count 2')).text, /shards never merge/)
+  })
+
+  it('reject a shard count that is lower, or no power of two', async () => {
+    for (const bad of ['12', '0', '8192', 'many', '8 --cancel'])
+      assert.equal((await run(`shard-count ${bad}`)).exit, 2, bad)
+    for (const bad of ['', 'count=12', 'count=8&auto=true', 'auto=false'])
+      assert.equal((await http('POST', `/shard-count?${bad}`)).status, 400, bad)
+    await assert.rejects(client.placement.setShardCount(12), TypeError)
+    await assert.rejects(client.placement.setShardCount(2), { code: 'PLACEMENT_REJECTED' })
+    assert.deepEqual(await run('shard-count --cancel'), { exit: 1, text: 'no doubling is in progress\n' })
+    assert.equal((await run('shard-count')).text, '4 shards; the count changes only on request\n')
+    assert.match(
+      (await run('status')).text,
+      /4 shards for 3 nodes, fewer than 2 per node\n.* shard-count 8\n/,
+    )
+  })
+
+  it('queue a doubling while rebalancing is paused, and cancel it', async () => {
+    await run('rebalance pause')
+    assert.match((await run('shard-count 16')).text, /^rebalancing is paused/)
+    assert.match((await run('status')).text, /rebalance +paused: doubling 4 shards to 8 on the way to 16, /)
+    assert.equal((await http('POST', '/shard-count?auto=true')).status, 200)
+    assert.equal((await client.placement.describe()).isShardCountAuto, true)
+    assert.deepEqual(JSON.parse((await run('shard-count --cancel -o json')).text), {
+      shard_count: 4,
+      auto: false,
+      doubling: null,
+      previous: 4,
+      complete: true,
+    })
+    await run('rebalance resume')
+    const { events } = await client.admin.listEvents({ kinds: ['doubling'] })
+    assert.deepEqual(
+      events.map(({ message }) => message),
+      ['the doubling of 4 shards was canceled'],
+    )
+  })
+
   it('move a replica, and list and remove its pin', async () => {
     const [from] = await votersOf(2)
     const to = from === 'node1' ? 'node2' : 'node1'
@@ -88,7 +140,13 @@ describe('changes to the placement of a running cluster', () => {
       assert.equal((await http('POST', path)).status, 400, path)
     assert.equal((await run('unpin')).exit, 2)
     assert.match((await run('unpin 2')).text, /shard 2 is not pinned any longer/)
-    assert.deepEqual(await client.placement.describe(), { replicationFactor: 1, pins: [] })
+    assert.deepEqual(await client.placement.describe(), {
+      replicationFactor: 1,
+      shardCount: 4,
+      isShardCountAuto: false,
+      doubling: null,
+      pins: [],
+    })
   })
 
   it('raise the replication factor, after which a node restarts with the old one', async () => {

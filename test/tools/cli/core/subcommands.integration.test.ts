@@ -415,19 +415,7 @@ describe('status', () => {
       verdict: {
         state: 'healthy',
         summary: '1 of 1 node up, 2 of 2 shards available, 1 voter per shard',
-        findings: [
-          {
-            code: 'few_shards',
-            severity: 'warning',
-            message: 'the cluster has 2 shards for 1 node; with fewer than 4 per node, the load is uneven',
-            actions: [
-              {
-                text: 'The shard count is fixed. To raise it, start a new cluster with --shard-count 4 or more, and copy this one into it with import --follow:',
-                command: ['import', '--help'],
-              },
-            ],
-          },
-        ],
+        findings: [],
       },
       cluster_id: 'c1',
       epoch: 5,

@@ -59,8 +59,21 @@ export interface StatusResponse {
   databasePressure?:
     | DatabasePressure
     | undefined;
+  /** True if the cluster doubles its shards by itself. */
+  shardCountAuto?:
+    | boolean
+    | undefined;
+  /** Present if the count changes only on request, and should be raised. */
+  shardCountAdvice?:
+    | ShardCountAdvice
+    | undefined;
   /** How often the shards have doubled, which decides the shards of databases 1 to 15. Absent if they never have. */
   doublings?: number | undefined;
+}
+
+export interface ShardCountAdvice {
+  shardCount: number;
+  cause: string;
 }
 
 /** A continuous backup, as its writer last reported it. */
@@ -277,7 +290,25 @@ export interface RebalanceStatus {
     | boolean
     | undefined;
   /** The leaders that are about to move. They are counted once the state is idle. */
-  leadersToMove?: number | undefined;
+  leadersToMove?:
+    | number
+    | undefined;
+  /** Present while a doubling of the shards is due or in progress. The state is then not idle. */
+  doubling?: Doubling | undefined;
+}
+
+export interface Doubling {
+  /** The count before this doubling. */
+  shardCount: number;
+  /** Further doublings follow until the cluster has this many shards. */
+  targetShardCount: number;
+  /** due | preparing | holding | splitting */
+  phase: string;
+  /** The share of the rows that the replicas have copied. */
+  percent: number;
+  /** Why it makes no progress. It continues the words "it waits for". */
+  waitsFor?: string | undefined;
+  cause: string;
 }
 
 export interface MapRequest {
@@ -523,6 +554,7 @@ export interface PlanRebalanceRequest {
   /** Node IDs. */
   remove: string[];
   replicationFactor?: number | undefined;
+  shardCount?: number | undefined;
 }
 
 export interface NewNode {
@@ -548,6 +580,9 @@ export interface PlanRebalanceResponse {
   busyBytesPerSecond: number;
   /** The placement rules that the change would break. */
   brokenRules: BrokenRule[];
+  /** The counts differ if the shards would double. The moves then name the new shards. */
+  shardCountBefore?: number | undefined;
+  shardCountAfter?: number | undefined;
 }
 
 export interface BrokenRule {
@@ -573,7 +608,11 @@ export interface PlannedNode {
   bytesAfter: bigint;
   /** See NodeStatus.load_percent. */
   loadPercentBefore?: number | undefined;
-  loadPercentAfter?: number | undefined;
+  loadPercentAfter?:
+    | number
+    | undefined;
+  /** The extra disk space that the node needs while the shards double. Absent if they would not. */
+  doublingBytes?: bigint | undefined;
 }
 
 export interface SetReplicationFactorRequest {
@@ -588,6 +627,16 @@ export interface SetReplicationFactorRequest {
 }
 
 export interface SetReplicationFactorResponse {
+}
+
+/** Set exactly one of the fields. */
+export interface SetShardCountRequest {
+  /** A power of two up to 4096, after which the count changes only on request. The current count cancels a doubling. */
+  shardCount?: number | undefined;
+  auto: boolean;
+}
+
+export interface SetShardCountResponse {
 }
 
 export interface MoveShardRequest {
@@ -1221,6 +1270,8 @@ function createBaseStatusResponse(): StatusResponse {
     archives: [],
     rewind: undefined,
     databasePressure: undefined,
+    shardCountAuto: undefined,
+    shardCountAdvice: undefined,
     doublings: undefined,
   };
 }
@@ -1283,6 +1334,12 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.databasePressure !== undefined) {
       DatabasePressure.encode(message.databasePressure, writer.uint32(322).fork()).join();
+    }
+    if (message.shardCountAuto !== undefined) {
+      writer.uint32(560).bool(message.shardCountAuto);
+    }
+    if (message.shardCountAdvice !== undefined) {
+      ShardCountAdvice.encode(message.shardCountAdvice, writer.uint32(570).fork()).join();
     }
     if (message.doublings !== undefined) {
       writer.uint32(552).uint32(message.doublings);
@@ -1439,6 +1496,22 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.databasePressure = DatabasePressure.decode(reader, reader.uint32());
             continue;
           }
+          case 70: {
+            if (tag !== 560) {
+              break;
+            }
+
+            message.shardCountAuto = reader.bool();
+            continue;
+          }
+          case 71: {
+            if (tag !== 570) {
+              break;
+            }
+
+            message.shardCountAdvice = ShardCountAdvice.decode(reader, reader.uint32());
+            continue;
+          }
           case 69: {
             if (tag !== 552) {
               break;
@@ -1489,7 +1562,78 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.databasePressure = (object.databasePressure !== undefined && object.databasePressure !== null)
       ? DatabasePressure.fromPartial(object.databasePressure)
       : undefined;
+    message.shardCountAuto = object.shardCountAuto ?? undefined;
+    message.shardCountAdvice = (object.shardCountAdvice !== undefined && object.shardCountAdvice !== null)
+      ? ShardCountAdvice.fromPartial(object.shardCountAdvice)
+      : undefined;
     message.doublings = object.doublings ?? undefined;
+    return message;
+  },
+};
+
+function createBaseShardCountAdvice(): ShardCountAdvice {
+  return { shardCount: 0, cause: "" };
+}
+
+export const ShardCountAdvice: MessageFns<ShardCountAdvice> = {
+  encode(message: ShardCountAdvice, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardCount !== 0) {
+      writer.uint32(8).uint32(message.shardCount);
+    }
+    if (message.cause !== "") {
+      writer.uint32(18).string(message.cause);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ShardCountAdvice {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseShardCountAdvice();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ShardCountAdvice>): ShardCountAdvice {
+    return ShardCountAdvice.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ShardCountAdvice>): ShardCountAdvice {
+    const message = createBaseShardCountAdvice();
+    message.shardCount = object.shardCount ?? 0;
+    message.cause = object.cause ?? "";
     return message;
   },
 };
@@ -2775,6 +2919,7 @@ function createBaseRebalanceStatus(): RebalanceStatus {
     limitedBy: undefined,
     fullSpeed: undefined,
     leadersToMove: undefined,
+    doubling: undefined,
   };
 }
 
@@ -2821,6 +2966,9 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     }
     if (message.leadersToMove !== undefined) {
       writer.uint32(96).uint32(message.leadersToMove);
+    }
+    if (message.doubling !== undefined) {
+      Doubling.encode(message.doubling, writer.uint32(106).fork()).join();
     }
     return writer;
   },
@@ -2934,6 +3082,14 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
             message.leadersToMove = reader.uint32();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.doubling = Doubling.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2965,6 +3121,124 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     message.limitedBy = object.limitedBy ?? undefined;
     message.fullSpeed = object.fullSpeed ?? undefined;
     message.leadersToMove = object.leadersToMove ?? undefined;
+    message.doubling = (object.doubling !== undefined && object.doubling !== null)
+      ? Doubling.fromPartial(object.doubling)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDoubling(): Doubling {
+  return { shardCount: 0, targetShardCount: 0, phase: "", percent: 0, waitsFor: undefined, cause: "" };
+}
+
+export const Doubling: MessageFns<Doubling> = {
+  encode(message: Doubling, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardCount !== 0) {
+      writer.uint32(8).uint32(message.shardCount);
+    }
+    if (message.targetShardCount !== 0) {
+      writer.uint32(16).uint32(message.targetShardCount);
+    }
+    if (message.phase !== "") {
+      writer.uint32(26).string(message.phase);
+    }
+    if (message.percent !== 0) {
+      writer.uint32(32).uint32(message.percent);
+    }
+    if (message.waitsFor !== undefined) {
+      writer.uint32(42).string(message.waitsFor);
+    }
+    if (message.cause !== "") {
+      writer.uint32(50).string(message.cause);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Doubling {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDoubling();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.targetShardCount = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.phase = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.percent = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.waitsFor = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Doubling>): Doubling {
+    return Doubling.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Doubling>): Doubling {
+    const message = createBaseDoubling();
+    message.shardCount = object.shardCount ?? 0;
+    message.targetShardCount = object.targetShardCount ?? 0;
+    message.phase = object.phase ?? "";
+    message.percent = object.percent ?? 0;
+    message.waitsFor = object.waitsFor ?? undefined;
+    message.cause = object.cause ?? "";
     return message;
   },
 };
@@ -5290,7 +5564,7 @@ export const RebalanceResponse: MessageFns<RebalanceResponse> = {
 };
 
 function createBasePlanRebalanceRequest(): PlanRebalanceRequest {
-  return { add: [], remove: [], replicationFactor: undefined };
+  return { add: [], remove: [], replicationFactor: undefined, shardCount: undefined };
 }
 
 export const PlanRebalanceRequest: MessageFns<PlanRebalanceRequest> = {
@@ -5303,6 +5577,9 @@ export const PlanRebalanceRequest: MessageFns<PlanRebalanceRequest> = {
     }
     if (message.replicationFactor !== undefined) {
       writer.uint32(24).uint32(message.replicationFactor);
+    }
+    if (message.shardCount !== undefined) {
+      writer.uint32(32).uint32(message.shardCount);
     }
     return writer;
   },
@@ -5344,6 +5621,14 @@ export const PlanRebalanceRequest: MessageFns<PlanRebalanceRequest> = {
             message.replicationFactor = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5364,6 +5649,7 @@ export const PlanRebalanceRequest: MessageFns<PlanRebalanceRequest> = {
     message.add = object.add?.map((e) => NewNode.fromPartial(e)) || [];
     message.remove = object.remove?.map((e) => e) || [];
     message.replicationFactor = object.replicationFactor ?? undefined;
+    message.shardCount = object.shardCount ?? undefined;
     return message;
   },
 };
@@ -5447,6 +5733,8 @@ function createBasePlanRebalanceResponse(): PlanRebalanceResponse {
     busySeconds: 0,
     busyBytesPerSecond: 0,
     brokenRules: [],
+    shardCountBefore: undefined,
+    shardCountAfter: undefined,
   };
 }
 
@@ -5484,6 +5772,12 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
     }
     for (const v of message.brokenRules) {
       BrokenRule.encode(v!, writer.uint32(82).fork()).join();
+    }
+    if (message.shardCountBefore !== undefined) {
+      writer.uint32(88).uint32(message.shardCountBefore);
+    }
+    if (message.shardCountAfter !== undefined) {
+      writer.uint32(96).uint32(message.shardCountAfter);
     }
     return writer;
   },
@@ -5581,6 +5875,22 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
             message.brokenRules.push(BrokenRule.decode(reader, reader.uint32()));
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.shardCountBefore = reader.uint32();
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.shardCountAfter = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5608,6 +5918,8 @@ export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
     message.busySeconds = object.busySeconds ?? 0;
     message.busyBytesPerSecond = object.busyBytesPerSecond ?? 0;
     message.brokenRules = object.brokenRules?.map((e) => BrokenRule.fromPartial(e)) || [];
+    message.shardCountBefore = object.shardCountBefore ?? undefined;
+    message.shardCountAfter = object.shardCountAfter ?? undefined;
     return message;
   },
 };
@@ -5782,6 +6094,7 @@ function createBasePlannedNode(): PlannedNode {
     bytesAfter: 0n,
     loadPercentBefore: undefined,
     loadPercentAfter: undefined,
+    doublingBytes: undefined,
   };
 }
 
@@ -5813,6 +6126,12 @@ export const PlannedNode: MessageFns<PlannedNode> = {
     }
     if (message.loadPercentAfter !== undefined) {
       writer.uint32(57).double(message.loadPercentAfter);
+    }
+    if (message.doublingBytes !== undefined) {
+      if (BigInt.asUintN(64, message.doublingBytes) !== message.doublingBytes) {
+        throw new globalThis.Error("value provided for field message.doublingBytes of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.doublingBytes);
     }
     return writer;
   },
@@ -5886,6 +6205,14 @@ export const PlannedNode: MessageFns<PlannedNode> = {
             message.loadPercentAfter = reader.double();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.doublingBytes = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5914,6 +6241,9 @@ export const PlannedNode: MessageFns<PlannedNode> = {
       : 0n;
     message.loadPercentBefore = object.loadPercentBefore ?? undefined;
     message.loadPercentAfter = object.loadPercentAfter ?? undefined;
+    message.doublingBytes = (object.doublingBytes !== undefined && object.doublingBytes !== null)
+      ? BigInt(object.doublingBytes)
+      : undefined;
     return message;
   },
 };
@@ -6048,6 +6378,116 @@ export const SetReplicationFactorResponse: MessageFns<SetReplicationFactorRespon
   },
   fromPartial(_: DeepPartial<SetReplicationFactorResponse>): SetReplicationFactorResponse {
     const message = createBaseSetReplicationFactorResponse();
+    return message;
+  },
+};
+
+function createBaseSetShardCountRequest(): SetShardCountRequest {
+  return { shardCount: undefined, auto: false };
+}
+
+export const SetShardCountRequest: MessageFns<SetShardCountRequest> = {
+  encode(message: SetShardCountRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardCount !== undefined) {
+      writer.uint32(8).uint32(message.shardCount);
+    }
+    if (message.auto !== false) {
+      writer.uint32(16).bool(message.auto);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetShardCountRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetShardCountRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardCount = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.auto = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetShardCountRequest>): SetShardCountRequest {
+    return SetShardCountRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetShardCountRequest>): SetShardCountRequest {
+    const message = createBaseSetShardCountRequest();
+    message.shardCount = object.shardCount ?? undefined;
+    message.auto = object.auto ?? false;
+    return message;
+  },
+};
+
+function createBaseSetShardCountResponse(): SetShardCountResponse {
+  return {};
+}
+
+export const SetShardCountResponse: MessageFns<SetShardCountResponse> = {
+  encode(_: SetShardCountResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetShardCountResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetShardCountResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetShardCountResponse>): SetShardCountResponse {
+    return SetShardCountResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<SetShardCountResponse>): SetShardCountResponse {
+    const message = createBaseSetShardCountResponse();
     return message;
   },
 };
@@ -11962,7 +12402,7 @@ export const AdminService = {
     responseSerialize: (value: RebalanceResponse): Buffer => Buffer.from(RebalanceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RebalanceResponse => RebalanceResponse.decode(value),
   },
-  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  /** Returns what adding or removing nodes, or another replication factor or shard count, would move. It changes nothing. */
   planRebalance: {
     path: "/roundhouse.v1.Admin/PlanRebalance" as const,
     requestStream: false as const,
@@ -11973,7 +12413,7 @@ export const AdminService = {
       Buffer.from(PlanRebalanceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PlanRebalanceResponse => PlanRebalanceResponse.decode(value),
   },
-  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
+  /** This call and the next three return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor: {
     path: "/roundhouse.v1.Admin/SetReplicationFactor" as const,
     requestStream: false as const,
@@ -11984,6 +12424,17 @@ export const AdminService = {
     responseSerialize: (value: SetReplicationFactorResponse): Buffer =>
       Buffer.from(SetReplicationFactorResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): SetReplicationFactorResponse => SetReplicationFactorResponse.decode(value),
+  },
+  /** Doubles the shards until there are this many, or lets the cluster choose the count. */
+  setShardCount: {
+    path: "/roundhouse.v1.Admin/SetShardCount" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetShardCountRequest): Buffer => Buffer.from(SetShardCountRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetShardCountRequest => SetShardCountRequest.decode(value),
+    responseSerialize: (value: SetShardCountResponse): Buffer =>
+      Buffer.from(SetShardCountResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetShardCountResponse => SetShardCountResponse.decode(value),
   },
   /** Moves a replica or the leader of a shard to a node, and pins it there. */
   moveShard: {
@@ -12311,10 +12762,12 @@ export interface AdminServer extends UntypedServiceImplementation {
    */
   verify: handleUnaryCall<VerifyRequest, VerifyResponse>;
   rebalance: handleUnaryCall<RebalanceRequest, RebalanceResponse>;
-  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  /** Returns what adding or removing nodes, or another replication factor or shard count, would move. It changes nothing. */
   planRebalance: handleUnaryCall<PlanRebalanceRequest, PlanRebalanceResponse>;
-  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
+  /** This call and the next three return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor: handleUnaryCall<SetReplicationFactorRequest, SetReplicationFactorResponse>;
+  /** Doubles the shards until there are this many, or lets the cluster choose the count. */
+  setShardCount: handleUnaryCall<SetShardCountRequest, SetShardCountResponse>;
   /** Moves a replica or the leader of a shard to a node, and pins it there. */
   moveShard: handleUnaryCall<MoveShardRequest, MoveShardResponse>;
   /** Returns a shard to automatic balancing. */
@@ -12564,7 +13017,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RebalanceResponse) => void,
   ): ClientUnaryCall;
-  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  /** Returns what adding or removing nodes, or another replication factor or shard count, would move. It changes nothing. */
   planRebalance(
     request: PlanRebalanceRequest,
     callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
@@ -12580,7 +13033,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
   ): ClientUnaryCall;
-  /** This call and the next two return when the change is committed, and Status shows the progress. They can be repeated. */
+  /** This call and the next three return when the change is committed, and Status shows the progress. They can be repeated. */
   setReplicationFactor(
     request: SetReplicationFactorRequest,
     callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
@@ -12595,6 +13048,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
+  ): ClientUnaryCall;
+  /** Doubles the shards until there are this many, or lets the cluster choose the count. */
+  setShardCount(
+    request: SetShardCountRequest,
+    callback: (error: ServiceError | null, response: SetShardCountResponse) => void,
+  ): ClientUnaryCall;
+  setShardCount(
+    request: SetShardCountRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: SetShardCountResponse) => void,
+  ): ClientUnaryCall;
+  setShardCount(
+    request: SetShardCountRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: SetShardCountResponse) => void,
   ): ClientUnaryCall;
   /** Moves a replica or the leader of a shard to a node, and pins it there. */
   moveShard(

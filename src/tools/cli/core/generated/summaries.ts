@@ -38,6 +38,7 @@ export const summaries = [
   {"path":["move"],"summary":"Move a replica or the leader of a shard to a node, and pin it there"},
   {"path":["unpin"],"summary":"Return a moved shard to automatic balancing"},
   {"path":["replication-factor"],"summary":"Show or change the number of replicas per shard"},
+  {"path":["shard-count"],"summary":"Show or raise the number of shards"},
   {"path":["database","list"],"summary":"Show the keys, size, limit and evictions of each database in use"},
   {"path":["database","change"],"summary":"Change the size limit or the eviction policy of a database"},
   {"path":["can-stop"],"summary":"Check that every shard keeps a majority in sync without a node (exit status 0 or 1)"},
