@@ -24,7 +24,7 @@ const allowedImports: Record<string, readonly string[]> = {
   ring: ['api', ...base],
   gossip: base,
   lua: base,
-  keyspace: ['geometry', 'transfer', ...base],
+  keyspace: ['geometry', 'transfer', 'api', ...base],
   commands: ['lua', 'keyspace', 'geometry', 'api', ...base],
   system: base,
   objects: ['net', 'system', ...base],

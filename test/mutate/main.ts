@@ -6,7 +6,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { compile, root } from '../sim/compile.ts'
-import { nextTransactionSeed, seedsPerTransactionRun } from '../sim/swarm.ts'
+import { isDoublingSeed } from '../sim/mix.ts'
+import { isTransactionSeed } from '../sim/swarm.ts'
 import { applyMutation } from './apply.ts'
 import { type Mutation, mutations } from './mutations.ts'
 import { type Failure, firstFailure } from './search.ts'
@@ -139,9 +140,10 @@ async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const program = await compileSimulator(mutation)
   const hint = hints[mutation.name]
   const seeds = hint === undefined ? [] : [hint]
-  const step = mutation.needsTransactions ? seedsPerTransactionRun : 1
-  for (let seed = mutation.needsTransactions ? nextTransactionSeed(from) : from; seed < end; seed += step)
-    if (seed !== hint) seeds.push(seed)
+  const isUseful = (seed: number) =>
+    (!mutation.needsTransactions || isTransactionSeed(seed)) &&
+    (!mutation.needsDoubling || isDoublingSeed(seed))
+  for (let seed = from; seed < end; seed++) if (seed !== hint && isUseful(seed)) seeds.push(seed)
   if (sampleSize !== null) seeds.splice(sampleLimits.runsMax)
   const failure = await search(program, seeds)
   return {

@@ -26,6 +26,8 @@ export interface Mutation {
   readonly replace: string
   /** Whether only the seeds about transactions across shards can catch it. */
   readonly needsTransactions?: boolean
+  /** Only the seeds that double the shards can catch it. */
+  readonly needsDoubling?: true
 }
 
 export const mutations: readonly Mutation[] = [

@@ -15,6 +15,7 @@ import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
+import { DoublingOperator } from './doubling/operator.ts'
 import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
 import { missFlush } from './erasures/unswept-flush.ts'
@@ -350,7 +351,8 @@ async function run(
     return finish()
   }
   // A roll-forward of this release understands neither the envelopes nor the commands of the next.
-  const archive = mix.hasArchive && !isVersion ? new SimArchive(cluster, new Prng(seed), mix) : null
+  const archive =
+    mix.hasArchive && !isVersion && !mix.doubles ? new SimArchive(cluster, new Prng(seed), mix) : null
   injector.onStart = machine => archive?.attach(machine)
   await archive?.start()
   if (archive !== null && mix.skewsClocks && faults.some(({ kind }) => kind === 'clock-drift'))
@@ -385,6 +387,7 @@ async function run(
   injector.startOperation(faults)
   const operator = isPlacementSeed(seed) ? new PlacementOperator(cluster, world.random.fork(), faults) : null
   if (operator !== null) injector.expected = { replicationFactor: cluster.settings.replicationFactor }
+  const doubling = mix.doubles ? new DoublingOperator(cluster, injector, new Prng(~seed)) : null
   // The consequences of a violation are noise and may never end.
   const isBroken = () =>
     cluster.invariants!.violations.length + cluster.violations.length + workload!.violations.length > 0
@@ -410,6 +413,7 @@ async function run(
   transfers?.end()
   archive?.endFaults()
   operator?.end()
+  doubling?.end()
   cluster.longRuns.end()
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
@@ -440,6 +444,13 @@ async function run(
   // Events that were pending when the faults healed may still occur, so the cluster must stay settled.
   await settle('healing')
   if (isBroken()) return finish()
+  if (doubling !== null && violations.length === 0) {
+    const wrong = await doubling.finish()
+    if (isBroken()) return finish()
+    if (wrong !== null) violations.push(wrong)
+    await settle('a doubling')
+    if (isBroken()) return finish()
+  }
   if (operator !== null && violations.length === 0) {
     let wrong = await operator.check()
     // A leader keeps its shard while a follower catches up, and throttled followers may do so until the clients stop.

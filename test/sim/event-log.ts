@@ -44,14 +44,16 @@ export function repeatedEvent(events: readonly ClusterEvent[]): ClusterEvent | n
 export async function wrongEventLog({ machines }: SimCluster): Promise<string | null> {
   const machine = machines.find(({ node }) => node?.controller.metadata != null)
   if (machine === undefined) return null
-  const { shards } = machine.node!.controller.metadata!
+  const { shards, doublings } = machine.node!.controller.metadata!
   const events = await loggedEvents(machine)
   if (events.length > clusterEventsMax) return `the event log has ${events.length} events`
   const repeated = repeatedEvent(events)
   if (repeated !== null) return `an event was recorded twice: ${textOf(repeated)}`
   const causeless = events.find(({ cause }) => cause === '')
   if (causeless !== undefined) return `an event has no cause: ${textOf(causeless)}`
-  for (const [shard, { birth, voters, learners }] of events.length === 0 ? [] : shards) {
+  for (const [shard, { birth, voters, learners }] of events.length === 0 || doublings !== undefined
+    ? []
+    : shards) {
     const moves = events.filter(event => event.shard === shard && ['move', 'recovery'].includes(event.kind))
     const unexplained = [...voters, ...learners].find(
       ({ node, replica }) => replica !== birth.replica && !moves.some(({ nodes }) => nodes!.includes(node)),

@@ -22,7 +22,7 @@ import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { LockedKeys, wrongFlushOf } from './key-rules.ts'
-import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'
+import { doIntersect, type GroupTruth, groupIdOf, isQuorum, type ReplicaLedger } from './ledger.ts'
 import { Ledgers } from './ledgers.ts'
 import { ResultChecks } from './result-checks.ts'
 import { watchSessions } from './session-rows.ts'
@@ -138,7 +138,7 @@ export class Invariants extends Ledgers {
       if (!this.isDamaged(node.nodeId))
         this.violated(`${node.nodeId}: replica ${id} is quarantined, and nothing was damaged: ${reason}`)
     }
-    for (const replica of node.host.all()) {
+    for (const replica of node.host.replicas.all()) {
       this.watch(node.nodeId, replica)
       this.checkReplica(node.nodeId, replica)
     }
@@ -205,8 +205,8 @@ export class Invariants extends Ledgers {
       replica.configuration.index === ledger.seenConfiguration
     )
       return
-    ledger.group ??= replica.group
-    const group = this.group(replica.group)
+    ledger.group ??= groupIdOf(replica)
+    const group = this.group(ledger.group)
     if (raft.term < ledger.seenTerm)
       this.violated(`${node}: the term of replica ${replica.id} went back to ${raft.term}`)
     if (raft.role !== ledger.seenRole || raft.term !== ledger.seenTerm) this.checkRole(replica, ledger, group)
@@ -224,7 +224,8 @@ export class Invariants extends Ledgers {
       )
     if (replica.appliedIndex !== ledger.seenApplied) this.checkRows(node, replica, ledger, group)
     const isElected = raft.role === 'leader' && ledger.seenRole !== 'leader'
-    if (isElected || replica.configuration.index !== ledger.seenConfiguration) this.onReorganized?.(group.id)
+    if (isElected || replica.configuration.index !== ledger.seenConfiguration)
+      this.onReorganized?.(replica.group)
     ledger.seenTerm = raft.term
     // Entries that the checkpoint covers are committed without being written again.
     if (ledger.seenCommit === -1) ledger.commit = Math.max(ledger.commit, raft.log.committed)
@@ -412,7 +413,7 @@ export class Invariants extends Ledgers {
     }
     if (votersOutgoing.length > 0) {
       this.coverage.see('jointEntered')
-      this.onJoint?.(group.id)
+      this.onJoint?.(configuration.group)
     }
     const leader = (at: number) => group.leaders.get(group.committedTerms[at] ?? -1)
     if (before.votersOutgoing.length > 0 && votersOutgoing.length === 0) {
@@ -422,12 +423,23 @@ export class Invariants extends Ledgers {
   }
 
   private wrongLockedKey(replica: Replica): string | null {
-    const { group, appliedIndex } = replica
+    const { appliedIndex } = replica
+    const group = groupIdOf(replica)
     const checked = this.lockedKeys.get(group) ?? { index: 0, keys: new LockedKeys() }
     if (appliedIndex <= checked.index) return null
     checked.index = appliedIndex
     this.lockedKeys.set(group, checked)
     return checked.keys.check(replica)
+  }
+
+  /** A parent's last entry is the same everywhere, and leaves no transaction half applied. */
+  private checkParent(node: string, { id, appliedIndex, locks }: Replica, group: GroupTruth): void {
+    group.lastApplied ??= appliedIndex
+    if (appliedIndex !== group.lastApplied)
+      this.violated(
+        `${node}: replica ${id} has applied ${appliedIndex}, and its group ended at ${group.lastApplied}`,
+      )
+    if (locks.size > 0) this.violated(`${node}: replica ${id} splits with the piece of a transaction`)
   }
 
   private checkRows(node: string, replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
@@ -442,6 +454,7 @@ export class Invariants extends Ledgers {
       this.violated(
         `${node}: replica ${replica.id} applied ${appliedIndex}, durable are ${ledger.durableLast}`,
       )
+    if (replica.children !== null) this.checkParent(node, replica, group)
     const digest =
       replica.isInstalling || replica.isPartial || replica.isSplit ? undefined : rowsDigestOf(replica)
     if (digest === undefined) return

@@ -7,8 +7,9 @@
  * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
 
+import type { Bytes } from '../../src/base/lib/bytes.ts'
 import type { JournalRecord } from '../../src/cluster/shard/ports.ts'
-import { decodeConfiguration } from '../../src/cluster/shard/replica/configuration.ts'
+import { type Configuration, decodeConfiguration } from '../../src/cluster/shard/replica/configuration.ts'
 import { headOf, readWrites } from '../../src/core/commands/effects/entry.ts'
 import { decodeEntry, isImageEntry } from '../../src/core/commands/machine/envelope.ts'
 import { decodeImageEntry } from '../../src/core/commands/machine/image-entry.ts'
@@ -16,7 +17,7 @@ import { clock } from '../../src/core/commands/server/clock.ts'
 import { sweep } from '../../src/core/commands/server/sweep.ts'
 import type { Entry } from '../../src/core/raft/types.ts'
 import type { OpenedJournal } from '../../src/storage/journal/journal.ts'
-import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledger.ts'
+import { bornHash, entryHash, type GroupTruth, groupIdOf, type ReplicaLedger } from './ledger.ts'
 import type { Ledgers } from './ledgers.ts'
 import { asRead } from './releases.ts'
 
@@ -46,6 +47,7 @@ export class JournalRules {
 
   writing(node: string, batch: readonly JournalRecord[]): void {
     for (const record of batch) {
+      if (this.isUnborn(record)) continue
       const ledger = this.ledgers.ledger(record.replica, node)
       ledger.isWriteInFlight = true
       // If its tombstone is corrupt, a start finds the replica again as damaged. It may then record only its
@@ -56,8 +58,9 @@ export class JournalRules {
       const decoded = configuration === undefined ? null : decodeConfiguration(configuration)
       // The mark decides the destruction, and has group 0 if the replica's group is unknown.
       if (decoded?.isDestroyed) this.checkIsOut(ledger)
-      else ledger.group ??= decoded?.group ?? null
+      else ledger.group ??= decoded && groupIdOf(decoded)
       const group = ledger.group === null ? null : this.ledgers.group(ledger.group)
+      if (decoded?.doublings !== undefined && reset !== undefined) this.born(decoded, reset)
       if (hardState !== null) {
         const isBack =
           hardState.term < ledger.term ||
@@ -89,6 +92,34 @@ export class JournalRules {
       }
       if (entries.length > 0) this.wrote(ledger, group, entries)
     }
+  }
+
+  /** A child of a doubling is marked as destroyed until it starts, and has promised nothing before. */
+  private isUnborn({
+    replica,
+    configuration,
+  }: {
+    replica: number
+    configuration?: Bytes | null | undefined
+  }): boolean {
+    const ledger = this.ledgers.ledgers.get(replica)
+    const isMarked = configuration != null && decodeConfiguration(configuration).isDestroyed === true
+    return isMarked && ledger?.hasStarted !== true
+  }
+
+  /** A child's log continues at the last entry of its parent. */
+  private born(child: Configuration, { index, term }: { index: number; term: number }): void {
+    const parent = this.ledgers.group(groupIdOf({ group: child.group >> 1, doublings: child.doublings! - 1 }))
+    if (index !== parent.lastApplied)
+      this.ledgers.violated(
+        `a child of group ${parent.id} starts at ${index} instead of ${parent.lastApplied}`,
+      )
+    parent.children.set(child.group, { index, voters: child.confState.voters })
+    const group = this.ledgers.group(groupIdOf(child))
+    group.hashes.set(group.entryHash(index, term), bornHash(index, term))
+    group.commit = Math.max(group.commit, index)
+    group.stampMs = Math.max(group.stampMs, parent.stampMs)
+    this.ledgers.coverage.see('shardSplit')
   }
 
   private wrote(ledger: ReplicaLedger, group: GroupTruth | null, entries: JournalRecord['entries']): void {
@@ -157,7 +188,10 @@ export class JournalRules {
 
   written(batch: readonly JournalRecord[]): void {
     for (const { replica, configuration } of batch) {
-      const ledger = this.ledgers.ledgers.get(replica)!
+      const ledger = this.ledgers.ledgers.get(replica)
+      if (ledger === undefined) continue
+      ledger.hasStarted = true
+      ledger.highestDurable = Math.max(ledger.highestDurable, ledger.last)
       if (configuration !== undefined && decodeConfiguration(configuration).quarantined !== undefined)
         ledger.isQuarantineNoted = true
       ledger.isWriteInFlight = false
@@ -176,8 +210,17 @@ export class JournalRules {
 
   private checkIsOut(ledger: ReplicaLedger): void {
     const group = ledger.group === null ? undefined : this.ledgers.groups.get(ledger.group)
+    if (group !== undefined && this.isSucceeded(group)) return
     if (group?.configurations.get(group.lastConfiguration)?.voters.members.includes(ledger.id))
       this.ledgers.violated(`replica ${ledger.id} is destroyed, a member of group ${group.id}`)
+  }
+
+  /** Whether a majority of each child has had the group's rows, so that the group is no longer needed. */
+  private isSucceeded({ children }: GroupTruth): boolean {
+    const hasQuorum = ({ index, voters }: { index: number; voters: readonly number[] }) =>
+      2 * voters.filter(id => (this.ledgers.ledgers.get(id)?.highestDurable ?? 0) >= index).length >
+      voters.length
+    return children.size === 2 && [...children.values()].every(hasQuorum)
   }
 
   removed(replica: number): void {
@@ -200,11 +243,17 @@ export class JournalRules {
     const found = new Set<number>()
     for (const { replica, hardState, configuration, snapshotPoint, lastIndex, damaged } of recovered) {
       found.add(replica)
+      if (this.isUnborn({ replica, configuration })) {
+        this.ledgers.forget(replica)
+        continue
+      }
       const ledger = this.ledgers.ledger(replica, node)
       ledger.forgetProcess()
       ledger.damagedTo = damaged?.to ?? 0
       const noted = configuration === null ? null : decodeConfiguration(configuration)
-      ledger.group ??= noted?.group ?? null
+      ledger.hasStarted ||= noted !== null
+      ledger.highestDurable = Math.max(ledger.highestDurable, lastIndex)
+      ledger.group ??= noted && groupIdOf(noted)
       // The note of a quarantine can survive a crash although its write was never confirmed.
       if (noted?.quarantined !== undefined) ledger.isQuarantineNoted = true
       if (damaged !== null) {

@@ -40,6 +40,10 @@ export class ReplicaLedger {
   durableVote = 0
   durableLast = 0
   isWriteInFlight = false
+  /** Whether its journal has had a record other than the mark of a child that is being built. */
+  hasStarted = false
+  /** The highest index that was ever durable. */
+  highestDurable = 0
   /** Whether its disk was removed or damaged, so that no guarantee applies. */
   isLost = false
   /** The last durable index before that loss. An acknowledgment of it may still be in flight. */
@@ -121,6 +125,10 @@ export class ReplicaLedger {
   }
 }
 
+/** The children of a shard have the numbers of other shards, but are groups of their own. */
+export const groupIdOf = ({ group, doublings = 0 }: { group: number; doublings?: number | undefined }) =>
+  group + 10_000 * doublings
+
 /** What is known of a group as a whole. */
 export class GroupTruth {
   readonly id: number
@@ -139,6 +147,10 @@ export class GroupTruth {
   /** The configuration at each index. */
   readonly configurations = new Map<number, { readonly text: string; readonly voters: VoterSets }>()
   lastConfiguration = 0
+  /** The index of a parent's last entry. */
+  lastApplied: number | null = null
+  /** The first configuration of each of its children, once one replica has started them. */
+  readonly children = new Map<number, { readonly index: number; readonly voters: readonly number[] }>()
   /** The latest timestamp that a leader has assigned. */
   stampMs = 0
   /** The log positions of writes that were reported as rejected. */

@@ -49,6 +49,12 @@ export class Ledgers {
     return ledger
   }
 
+  forget(id: number): void {
+    const ledger = this.ledgers.get(id)
+    if (ledger !== undefined) this.byNode.get(ledger.node)!.delete(ledger)
+    this.ledgers.delete(id)
+  }
+
   /** The ledgers of the replicas that a node has or had. */
   on(node: string): Iterable<ReplicaLedger> {
     return this.byNode.get(node) ?? []

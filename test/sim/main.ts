@@ -12,11 +12,11 @@ import { parseCommandLine, usage } from '../command-line.ts'
 import { drawLimits, type LimitValues, smallestLimits } from '../support/limits/shrink.ts'
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import { engineFlags } from './engine-flags.ts'
-import { drawMix } from './mix.ts'
+import { drawMix, isDoublingSeed, seedsPerDoubling } from './mix.ts'
 import { shrink } from './shrink.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { sometimes } from './sometimes.ts'
-import { type FaultKind, faultKinds, nextTransactionSeed, seedsPerTransactionRun } from './swarm.ts'
+import { type FaultKind, faultKinds, isTransactionSeed, seedsPerTransactionRun } from './swarm.ts'
 
 /** A campaign with fewer seeds need not reach every state. */
 const seedsForFullCoverage = 300
@@ -45,6 +45,7 @@ violates an invariant, or if a campaign of ${seedsForFullCoverage} seeds or more
   --minutes N          run for this long instead of a number of seeds
   --jobs N             number of processes (default: one per core)
   --transactions       run only the seeds about transactions across shards (9, 17, 25, …)
+  --doublings          run only the seeds that double the shards (13, 18, 23, …)
   --only KIND[,KIND]   inject only these kinds of faults:
 ${kindLines}
   --faults ID[,ID]     inject only these faults of one seed, or "none"
@@ -67,6 +68,7 @@ const values = parseCommandLine(help, {
   verbose: { type: 'boolean', default: false },
   brief: { type: 'boolean', default: false },
   transactions: { type: 'boolean', default: false },
+  doublings: { type: 'boolean', default: false },
   shrink: { type: 'boolean', default: true },
   jobs: { type: 'string' },
   /** Marks a job, which gets its seeds from the parent process. */
@@ -158,10 +160,10 @@ async function report(options: RunOptions, result: RunResult): Promise<void> {
   )
 }
 
-const stride = values.transactions ? seedsPerTransactionRun : 1
-const first = Number(
-  values.seed ?? (values.transactions ? nextTransactionSeed(Number(values.from)) : values.from),
-)
+const stride = values.transactions ? seedsPerTransactionRun : values.doublings ? seedsPerDoubling : 1
+const isSelected = values.transactions ? isTransactionSeed : values.doublings ? isDoublingSeed : () => true
+const nextSelected = (seed: number): number => (isSelected(seed) ? seed : nextSelected(seed + 1))
+const first = Number(values.seed ?? nextSelected(Number(values.from)))
 const untilMs =
   values.minutes === undefined ? Number.POSITIVE_INFINITY : Date.now() + Number(values.minutes) * 60_000
 const count =
@@ -274,7 +276,7 @@ function conclude(): void {
   console.log(`${total.seeds - total.failed} passed, ${total.failed} failed`)
   const isMissed = ([name]: readonly [string, string]) =>
     total.seeds >= (rareStates.includes(name) ? seedsForRareStates : seedsForFullCoverage)
-  const isIncomplete = !values.transactions && never.some(isMissed)
+  const isIncomplete = stride === 1 && never.some(isMissed)
   if (isIncomplete) console.log('failed: a campaign of this length must reach every required state')
   process.exitCode = total.failed > 0 || isIncomplete ? 1 : 0
 }

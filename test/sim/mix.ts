@@ -43,6 +43,8 @@ export interface Mix {
   readonly slicesWrites: boolean
   /** Connections that keep their order across shards (ordered-connections.ts). */
   readonly ordersConnections: boolean
+  /** The shards are doubled (doubling/operator.ts). */
+  readonly doubles: boolean
 }
 
 export const noMix: Mix = {
@@ -63,6 +65,7 @@ export const noMix: Mix = {
   hasConsumers: false,
   slicesWrites: false,
   ordersConnections: false,
+  doubles: false,
 }
 
 /** The seeds up to this one mix in nothing. Most mutations are recorded with them, and stay so when a feature is added. */
@@ -70,6 +73,9 @@ const lastPlainSeed = 9
 
 /** Remainders by 40 with which no other mutation is recorded. */
 const orderedSeeds = [2, 4, 8, 26, 32, 34]
+
+export const seedsPerDoubling = 5
+export const isDoublingSeed = (seed: number) => seed > lastPlainSeed && seed % seedsPerDoubling === 3
 
 export function drawMix(seed: number): Mix {
   if (seed <= lastPlainSeed) return noMix
@@ -97,6 +103,7 @@ export function drawMix(seed: number): Mix {
     // These seeds shrink no limit, which could turn such a write into a job.
     slicesWrites: seed % 40 === 31,
     ordersConnections: orderedSeeds.includes(seed % 40),
+    doubles: isDoublingSeed(seed),
   }
 }
 

@@ -16,7 +16,7 @@ import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import type { Read, Write } from '../../src/cluster/shard/writes/proposal.ts'
 import type { StateMachine } from '../../src/core/commands/machine/machine.ts'
 import type { ConfState, Message } from '../../src/core/raft/types.ts'
-import { isQuorum } from './ledger.ts'
+import { groupIdOf, isQuorum } from './ledger.ts'
 import type { Ledgers } from './ledgers.ts'
 
 /** What a replica has received that can confirm its reads. Times are positions in the order of events. */
@@ -144,7 +144,7 @@ export class ResultChecks {
   }
 
   private watchReads(node: string, replica: Replica): void {
-    const { group } = replica
+    const group = groupIdOf(replica)
     const enqueue = replica.enqueueRead.bind(replica)
     const stale = replica.readStale.bind(replica)
     const { machine } = replica as unknown as { machine: StateMachine }
@@ -249,7 +249,7 @@ export class ResultChecks {
 
   private watchWrites(node: string, replica: Replica): void {
     const { id } = replica
-    const group = this.ledgers.group(replica.group)
+    const group = this.ledgers.group(groupIdOf(replica))
     const inside = replica.writes as unknown as WritesInside
     const note = inside.noteProposed.bind(inside)
     const owners = new Map<number, Write | string>()

@@ -331,7 +331,7 @@ export class SimMachine {
         },
       },
       cluster: {
-        shardCount: settings.shardCount,
+        shardCount: this.cluster.firstShardCount,
         replicationFactor: settings.replicationFactor,
         vNodeCount: 32,
       },
@@ -620,7 +620,9 @@ interface JournalInside {
 export class SimCluster {
   readonly world: World
   readonly network: SimNetwork
+  /** With `isWatched`, its shard count is the highest that any node has seen. */
   readonly settings: SimSettings
+  readonly firstShardCount: number
   readonly machines: SimMachine[] = []
   private readonly keyHistory = new KeyHistory()
   private readonly caches = new Caches(text => this.violations.push(text))
@@ -645,6 +647,7 @@ export class SimCluster {
     this.world = new World(seed)
     this.network = new SimNetwork(this.world)
     this.settings = { ...defaultSimSettings, ...settings }
+    this.firstShardCount = this.settings.shardCount
     this.logs = logs
     this.invariants = this.settings.isWatched
       ? new Invariants(
@@ -676,6 +679,8 @@ export class SimCluster {
       if (!(machine instanceof SimMachine) || machine.node === null) return
       invariants.check(machine.node)
       this.checkLevel(machine.node)
+      const shardCount = machine.node.context.shardCount() ?? 0
+      if (shardCount > this.settings.shardCount) Object.assign(this.settings, { shardCount })
       // While the cluster heals there is no census.
       if (this.world.eventCount % 32 === 0) this.notePins(machine, machine.node)
     }
@@ -723,6 +728,10 @@ export class SimCluster {
       if (state !== 'left' && (machine?.levelShown ?? 0) < level)
         this.violations.push(`${nodeId} knows of feature level ${level}, and ${member} never supported it`)
     }
+  }
+
+  get doublings(): number {
+    return Math.log2(this.settings.shardCount / this.firstShardCount)
   }
 
   /** The lowest feature level that a running node knows of. */
@@ -916,6 +925,7 @@ export class SimCluster {
       status.nodes.length === members &&
       status.nodes.every(node => node.state === 'alive') &&
       status.rebalance.state === 'idle' &&
+      running.every(({ node }) => node!.context.shardCount() === status.shardCount) &&
       status.shards.every(shard => shard.leader !== null && shard.voters.length === voterCount)
     )
   }

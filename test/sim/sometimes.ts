@@ -15,6 +15,9 @@ export const sometimes = {
   jointFinishedByAnother:
     'a joint configuration was completed by a different leader than the one that entered it',
   changeOverwritten: 'a change of configuration was lost with its leader',
+  shardSplit: 'a replica started its children',
+  crashedBeforeSplit: 'a node crashed during a doubling, before the last entry of its shards',
+  crashedWhileSplitting: 'a node crashed after the last entry of a parent',
   leaderTransferred: 'leadership was transferred',
   loadRecorded: 'an uneven load was recorded for balancing',
   leaderReturned: 'a leader of five voters that had been partitioned with one follower was re-elected',

@@ -239,11 +239,6 @@ export const seedsPerTransactionRun = 8
 /** The seeds 9, 17, 25 and so on. */
 export const isTransactionSeed = (seed: number) => seed > 1 && seed % seedsPerTransactionRun === 1
 
-/** Returns the first seed from `seed` on that is about transactions. */
-export function nextTransactionSeed(seed: number): number {
-  return isTransactionSeed(seed) ? seed : nextTransactionSeed(seed + 1)
-}
-
 /** Adapts a run to transactions, which need several shards and clients that contend. */
 export function withTransactions(swarm: Swarm, random: Prng): Swarm {
   return {

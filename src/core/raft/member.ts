@@ -4,10 +4,3 @@ export interface Member {
   readonly replica: number
   readonly node: string
 }
-
-export function isMembers(value: unknown): value is Member[] {
-  return (
-    Array.isArray(value) &&
-    value.every(member => Number.isSafeInteger(member?.replica) && typeof member?.node === 'string')
-  )
-}

@@ -213,7 +213,10 @@ export class Controller {
       const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) {
         // The replica has left its unknown group only if it is out of every group. A forgotten ID is not.
-        if ([...metadata.shards.keys()].every(each => isOut(metadata, each, id))) this.destroy(null, id)
+        // Stale metadata would take a child of a doubling for such a replica.
+        const isKnown = metadata.children === undefined || host.group(metaGroup)?.isFresh === true
+        if (isKnown && [...metadata.shards.keys()].every(each => isOut(metadata, each, id)))
+          this.destroy(null, id)
         continue
       }
       this.reportUnfit(metadata, group, id)

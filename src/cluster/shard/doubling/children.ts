@@ -134,6 +134,8 @@ export class Children {
         const { children, rules } = parent
         // The rows are between two entries only in these phases.
         if (children === null && rules.read !== 'go') return { children, isThrough: false, tookMs: null }
+        // The children need the sessions and the clock, which the parent may have only in memory.
+        if (children !== null) parent.prepareCheckpoint()
         const startMs = clock.now()
         const steps = Math.min(backlogSteps, Math.max(1, halves.pendingRows / childLimits.stepRows / 2))
         const isThrough = halves.step(Math.ceil(steps * childLimits.stepRows))

@@ -1,5 +1,4 @@
 import { RoundhouseError } from '../../../base/errors.ts'
-import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import { localLongRunner } from '../jobs/local-long-runner.ts'
 import type { ReplicaRecovery } from '../ports.ts'
@@ -78,9 +77,13 @@ export class Replicas {
     return [...this.all()].findLast(each => each.group === group && each.doublings === doublings)
   }
 
-  /** Whether a replica's group number has the meaning that it has in the node's metadata. */
+  /** Whether a replica's group number has the meaning that it has in the node's metadata. System groups never double. */
   isCurrent({ group, doublings }: Pick<Quarantined, 'group' | 'doublings'>): boolean {
-    return doublings === this.doublings || group === null || group === metaGroup
+    return (
+      doublings === this.doublings ||
+      group === null ||
+      this.options.host.freeSpace?.isOfUsers(group) === false
+    )
   }
 
   /** The replicas that serve calls. The others are parents, or children of a doubling of which the metadata knows nothing yet. */

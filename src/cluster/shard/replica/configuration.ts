@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
-import { isMembers, type Member } from '../../../core/raft/member.ts'
+import type { Member } from '../../../core/raft/member.ts'
 import type { ConfState } from '../../../core/raft/types.ts'
 import type { CheckpointMeta } from '../ports.ts'
 
@@ -208,6 +208,13 @@ function isForced(value: unknown): boolean {
   const { at, applied } = value as Partial<NonNullable<Configuration['forced']>>
   return (
     Number.isSafeInteger(at) && Number.isSafeInteger(applied?.index) && Number.isSafeInteger(applied?.term)
+  )
+}
+
+function isMembers(value: unknown): value is Member[] {
+  return (
+    Array.isArray(value) &&
+    value.every(member => Number.isSafeInteger(member?.replica) && typeof member?.node === 'string')
   )
 }
 

@@ -264,7 +264,6 @@ export class Replica {
   private noticeSplit(): void {
     if (this.machine.children === null) return
     this.close(new RoundhouseError('DOUBLING', {}))
-    this.machine.flush()
     this.advance({ kind: 'split' })
   }
 

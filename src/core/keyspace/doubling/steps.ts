@@ -11,10 +11,15 @@
 
 import { invalid } from '../../../base/errors.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { fits } from '../../../base/lib/shape.ts'
 import { tryJsonObject } from '../../../base/lib/try-json.ts'
-import { isMembers, type Member } from '../../raft/member.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { systemRows } from '../rows/rows.ts'
+
+interface ChildMember {
+  readonly replica: number
+  readonly node: string
+}
 
 /** What a parent's last entry says about its children. */
 export interface ChildMembers {
@@ -22,8 +27,8 @@ export interface ChildMembers {
   readonly shardCount: number
   readonly doublings: number
   /** The members of the first child. Those of the second have the next IDs. */
-  readonly voters: readonly Member[]
-  readonly learners: readonly Member[]
+  readonly voters: readonly ChildMember[]
+  readonly learners: readonly ChildMember[]
 }
 
 /** Returns null unless the shard has applied its last entry. */
@@ -34,8 +39,19 @@ export function readChildMembers(rows: Pick<RowStore, 'get'>): ChildMembers | nu
 
 /** Throws INVALID_ARGUMENT. */
 export function decodeChildMembers(bytes: Bytes): ChildMembers {
-  const { shardCount, doublings, voters, learners } = tryJsonObject(toUtf8(bytes)) ?? {}
-  if (![shardCount, doublings].every(Number.isSafeInteger) || !isMembers(voters) || !isMembers(learners))
-    throw invalid('children', 'a JSON object with shardCount, doublings, voters and learners')
-  return { shardCount: shardCount as number, doublings: doublings as number, voters, learners }
+  const members = tryJsonObject(toUtf8(bytes))
+  if (isChildMembers(members)) return members as unknown as ChildMembers
+  throw invalid('children', 'a JSON object with shardCount, doublings, voters and learners')
 }
+
+const isMember = fits<ChildMember>({
+  replica: Number.isSafeInteger,
+  node: value => typeof value === 'string',
+})
+const isMembers = (value: unknown) => Array.isArray(value) && value.every(isMember)
+const isChildMembers = fits<ChildMembers>({
+  shardCount: Number.isSafeInteger,
+  doublings: Number.isSafeInteger,
+  voters: isMembers,
+  learners: isMembers,
+})

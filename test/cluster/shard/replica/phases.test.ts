@@ -36,7 +36,9 @@ async function replicaIn(kind: Kind) {
   }
   let job: Settled[] | null = null
   if (kind === 'halted') replica.halt('a test')
-  else if (kind === 'installing') {
+  else if (kind === 'split') {
+    send([op('SHARD.SPLIT', JSON.stringify({ shardCount: 1, doublings: 0, voters: [], learners: [] }))])
+  } else if (kind === 'installing') {
     depose()
     replica.startInstall()
   } else if (kind !== 'open') {
@@ -154,11 +156,12 @@ for (const kind of kinds)
     it('gives up its series when the leader changes', async () => {
       const { replica, job, depose } = await replicaIn(kind)
       depose()
-      const stays = kind === 'partlyApplied' || kind === 'installing' || kind === 'halted'
+      const stays = kind === 'partlyApplied' || kind === 'installing' || kind === 'split' || kind === 'halted'
       assert.deepEqual([replica.phase.kind, codeOf(job ?? [])], [stays ? kind : 'open', rejection(job)])
     })
 
-    if (kind !== 'installing')
+    // No snapshot is newer than a parent's last entry.
+    if (kind !== 'installing' && kind !== 'split')
       it('gives up its series for a snapshot', async () => {
         const { replica, job } = await replicaIn(kind)
         replica.startInstall()
@@ -203,11 +206,11 @@ describe('the documentation of the phases', () => {
         ...(kind === 'running' || kind === 'sending' ? { passed: 0 } : {}),
       }) as Phase
     const rows = documented('Event')
-    assert.equal(rows.length, 13)
+    assert.equal(rows.length, 14)
     for (const [name, , from, to] of rows)
       for (const kind of kinds) {
         const next = () => nextPhase(phaseOf(kind), { kind: name } as Event).kind
-        const isOfRows = kind === 'partlyApplied' || kind === 'installing'
+        const isOfRows = kind === 'partlyApplied' || kind === 'installing' || kind === 'split'
         if (kind === 'halted' || (name === 'ended' && isOfRows)) assert.equal(next(), kind)
         else if (from === 'any' || from!.split(', ').includes(kind))
           assert.equal(
