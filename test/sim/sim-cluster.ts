@@ -623,6 +623,8 @@ export class SimCluster {
   /** With `isWatched`, its shard count is the highest that any node has seen. */
   readonly settings: SimSettings
   readonly firstShardCount: number
+  /** The restores that the workload is running. */
+  restores = 0
   readonly machines: SimMachine[] = []
   private readonly keyHistory = new KeyHistory()
   private readonly caches = new Caches(text => this.violations.push(text))

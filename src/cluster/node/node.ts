@@ -76,7 +76,12 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const runAboveRouter = (call: Call): Promise<CallResult> | null => {
     const command = thisRelease.commands.get(call.command)
     if (command !== undefined && isOnOneKey(command)) return null
-    return executeOnNode(node(), call) ?? executeReset(parts.streams, router, call) ?? scripts.execute(call)
+    if (call.hops === 0) router.gate.check()
+    return (
+      executeOnNode(node(), call) ??
+      executeReset(parts.streams, router, call) ??
+      router.gate.during(scripts.execute(call))
+    )
   }
   const start: CallTarget['submit'] = (call, receiver) => {
     if (phase.isStopping)
@@ -117,7 +122,10 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   }
   return {
     submit(call, receiver) {
-      if (call.totalOrder === undefined) start(call, receiver)
+      // A script takes its position before it reaches the router, and would pass the calls that wait there.
+      if (router.gate.isClosed && call.hops === 0)
+        router.gate.park(call, receiver, false, () => node().submit(call, receiver))
+      else if (call.totalOrder === undefined) start(call, receiver)
       else call.totalOrder.add(orderHost, fitKeys(call), receiver)
     },
     heartbeat(heartbeat) {

@@ -45,7 +45,7 @@ export class DoublingOperator {
   private request(count: number): void {
     const { machines, violations } = this.cluster
     const { node, clock } = machines[this.random.below(machines.length)]!
-    if (node?.isServing() !== true || clock.isPaused) return
+    if (node?.isServing() !== true || clock.isPaused || this.cluster.restores > 0) return
     node.controller.execute('META.SHARD_COUNT', { count, cause: 'the simulator' }).catch((error: Error) => {
       if (!('code' in error)) violations.push(`a change of the shard count threw ${error.stack}`)
     })

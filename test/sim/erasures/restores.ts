@@ -33,7 +33,11 @@ export async function restoreLists(
   }
   const target: KeyTarget = {
     images: {
-      describe: async () => ({ shardCount: cluster.settings.shardCount, doublings: 0, timeMs: 0 }),
+      describe: async () => ({
+        shardCount: cluster.settings.shardCount,
+        doublings: cluster.doublings,
+        timeMs: 0,
+      }),
       // A shard that has a key rejects the image, and the restore then merges it.
       isVacant: async () => mayLoad,
       nodeFor: async () => imageService(cluster, client),
@@ -46,6 +50,9 @@ export async function restoreLists(
       throw (outcome.kind === 'rejected' && outcome.error) || new Interrupted()
     },
   }
+  // The command records its restore in the meta shard, which makes it take turns with a doubling.
+  if (cluster.machines.some(({ node }) => node?.controller.metadata?.doubling !== undefined)) return false
+  cluster.restores++
   try {
     await restoreKeys(target, {
       sources: [sourceOf(source.rows, 0)],
@@ -63,6 +70,8 @@ export async function restoreLists(
   } catch (error) {
     if (error instanceof Interrupted || (hasCode(error) && error.code !== 'CORRUPT')) return false
     throw error
+  } finally {
+    cluster.restores--
   }
 }
 

@@ -38,10 +38,22 @@ export class CallGate {
     return this.parked !== null
   }
 
-  /** Counts a call until `leave`. Throws DOUBLING while those of the former count are still ending. */
-  enter(): void {
+  /** Throws DOUBLING while the calls of the former count are still ending. */
+  check(): void {
     if (this.routedUnder() !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+  }
+
+  /** Counts a call until `leave`. */
+  enter(): void {
+    this.check()
     this.calls++
+  }
+
+  /** Counts a call that holds its position in a shard between the router's calls, as a script does. It must have passed `check`. */
+  during<Result>(running: Promise<Result> | null): Promise<Result> | null {
+    if (running === null) return null
+    this.calls++
+    return running.finally(() => this.leave())
   }
 
   leave(): void {
