@@ -2,7 +2,7 @@
  * One chaos run: a cluster of real processes, a recorded workload, and faults from a seeded plan. Afterward all faults
  * are healed and the run is checked: every response with the linearizability checker, all acknowledged data by reading
  * it through every node, the replicas with `roundhouse verify`, and the recovery time against a limit. Transfers between
- * accounts (bank.ts) and pipelines (pipelines.ts) run throughout, and finally lose their node.
+ * accounts (bank.ts) and pipelines (pipelines.ts) run throughout, and finally lose their node. Kafka clients (kafka.ts) run too.
  */
 import { spawn } from 'node:child_process'
 import { closeSync, createWriteStream, mkdirSync, openSync, writeFileSync } from 'node:fs'
@@ -17,6 +17,7 @@ import { Workload } from '../../src/tools/bench/verify/workload.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { Secured } from '../support/secured.ts'
 import { Bank } from './bank.ts'
+import { KafkaLoad } from './kafka.ts'
 import { Members } from './members.ts'
 import { type FaultKind, faultKinds, Nemesis, Plan } from './nemesis.ts'
 import { PipelineLoad } from './pipelines.ts'
@@ -59,6 +60,9 @@ export interface ChaosResult {
   readonly verdicts: Verdicts
   readonly keysRead: number
   readonly records: RecordLoad['counts']
+  readonly kafka: KafkaLoad['counts']
+  /** At the end. */
+  readonly shardCount: number
   readonly bank: Bank['counts']
   readonly pipelines: PipelineLoad['counts']
   readonly verdict: Verification['verdict']
@@ -78,6 +82,7 @@ const callsMax = 1_000_000
 const settleMsMax = 180_000
 const checkMsMax = 120_000
 const replicationFactor = 3
+const doublingsMax = 3
 /** Exit status of a subcommand that may succeed later. */
 const tryAgain = 75
 const verifyTriesMax = 3
@@ -107,6 +112,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     random: random.fork(),
   })
   const plan = new Plan(random.fork(), options.kinds)
+  const shardCountMax = options.shardCount << (options.kinds.includes('double') ? doublingsMax : 0)
+  const kafka = new KafkaLoad(() => members.members.map(({ process }) => process.address), members.secured)
   const violations: string[] = []
   const attempt = async (description: string, work: () => Promise<void>) => {
     try {
@@ -146,7 +153,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       random: random.fork(),
       now,
       wall: Date.now,
-      shardCount: options.shardCount,
+      // Each of these ranges of slots lies in one shard at all times, so probing them all reaches every shard.
+      shardCount: shardCountMax,
       after: ms => new Promise(resolve => setTimeout(resolve, ms)),
       clients: options.clients,
       keys: keysAtOnce,
@@ -162,6 +170,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       credentials: members.client.credentials,
     })
     await records.start()
+    await kafka.start()
     bank = await Bank.start(members, random.fork(), options.lockMsMax)
     pipelines = await PipelineLoad.start(members, random.fork())
     const { acknowledgedMs } = workload
@@ -170,6 +179,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       plan,
       nodes: options.nodes,
       replicationFactor,
+      shardCountMax,
       report,
       now,
       acknowledgedMs: () => acknowledgedMs,
@@ -189,6 +199,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       settledMs = now() - healedMs
     })
     report('settled', { ms: settledMs === null ? null : Math.round(settledMs) })
+    await attempt('the Kafka clients', () => kafka.finish())
     // With fewer nodes, a shard has one voter, and so no quorum while it is down.
     if (settledMs !== null && members.members.length >= replicationFactor)
       await attempt('a killed node', async () => {
@@ -208,7 +219,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     await attempt('the records', () => records!.readEverything(addresses))
     report('read', { keys: finalReads.keys, nodes: addresses.length, records: records.counts.read })
     let replicasEqual = false
+    let shardCount = 0
     await attempt('verify', async () => {
+      shardCount = (await members.client.status(addresses[0]!.address)).shards.length
       await verify(addresses[0]!.address, members.secured)
       replicasEqual = true
     })
@@ -234,6 +247,8 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       verdict: verification.verdict,
       checkedOperations: verification.operations,
       records: records.counts,
+      kafka: kafka.counts,
+      shardCount,
       bank: bank.counts,
       pipelines: pipelines.counts,
     })
@@ -241,6 +256,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     process.removeListener('SIGINT', stop)
     nemesis?.stop()
     records?.close()
+    await kafka.close()
     await bank?.close()
     await pipelines?.close()
     // An aborted run has its own error to report, which clients that keep running would hide.
@@ -276,6 +292,8 @@ type Rest = Pick<
   | 'settledMs'
   | 'keysRead'
   | 'records'
+  | 'kafka'
+  | 'shardCount'
   | 'bank'
   | 'pipelines'
   | 'replicasEqual'

@@ -18,7 +18,7 @@ if a check fails, and prints the directory that holds the history, fault script,
   --minutes N              how long to inject faults (default 2)
   --nodes N                number of nodes (default 5)
   --seed N                 seed for the faults and calls, but not their timing (default: random)
-  --shards N               number of shards (default 16)
+  --shards N               initial number of shards, which double up to three times (default 4)
   --clients N              number of clients (default 16)
   --rate N                 total operations per second (default 150)
   --lock-seconds N         how long a lock may outlive a fault (default 5). Raise it on a slow or busy machine
@@ -34,7 +34,7 @@ const values = parseCommandLine(help, {
   minutes: { type: 'string', default: '2' },
   nodes: { type: 'string', default: '5' },
   seed: { type: 'string' },
-  shards: { type: 'string', default: '16' },
+  shards: { type: 'string', default: '4' },
   clients: { type: 'string', default: '16' },
   rate: { type: 'string', default: '150' },
   'lock-seconds': { type: 'string', default: '5' },
@@ -109,6 +109,7 @@ function textOf(run: ChaosResult): string {
     row('seed', run.seed),
     row('minutes', run.minutes),
     row('nodes', run.nodes),
+    row('shards at the end', run.shardCount),
     '',
     row('operations', 'ok', 'refused', 'unknown'),
     ...operations,
@@ -122,6 +123,7 @@ function textOf(run: ChaosResult): string {
     '',
     row('keys read everywhere', run.keysRead),
     row('records', run.records.produced, `read ${run.records.read}`),
+    row('Kafka records', run.kafka.produced, `read ${run.kafka.consumed}`, `errors ${run.kafka.failures}`),
     row('transfers', run.bank.transfers, `audits ${run.bank.audits}`),
     row('pipelined calls', run.pipelines.done, `rounds ${run.pipelines.rounds}`),
     row('longest lock', seconds(run.bank.longestLockMs)),

@@ -35,6 +35,7 @@ export const faultKinds = [
   'lost-disk',
   'join',
   'leave',
+  'double',
 ] as const
 export type FaultKind = (typeof faultKinds)[number]
 
@@ -57,6 +58,7 @@ const weights: Readonly<Record<FaultKind, number>> = {
   'lost-disk': 1,
   join: 2,
   leave: 2,
+  double: 3,
 }
 
 export interface Fault {
@@ -121,6 +123,8 @@ export interface NemesisOptions {
   /** The initial number of members. Joins and leaves keep the size near it. */
   readonly nodes: number
   readonly replicationFactor: number
+  /** The shards double until there are this many. */
+  readonly shardCountMax: number
   readonly report: (description: string, facts?: object) => void
   /** When each shard last acknowledged a write, and the current time on the same clock. */
   readonly acknowledgedMs: () => Readonly<Float64Array>
@@ -346,6 +350,25 @@ export class Nemesis {
           this.inBackground(members.leave(victim, Date.now() + joinedMsMax))
           return () => {}
         }
+      case 'double':
+        return async () => {
+          await this.setShardCount(victim, 2)
+          // This cancels the doubling if other faults have held it up.
+          return how < 0.25 ? () => this.setShardCount(victim, 1) : () => {}
+        }
+    }
+  }
+
+  /** The node may be unable to respond, or may not know the current count yet. */
+  private async setShardCount({ id, process }: Member, factor: number): Promise<void> {
+    const { members, shardCountMax } = this.options
+    try {
+      const { shards } = await members.client.status(process.address)
+      const count = Math.min(shardCountMax, factor * shards.length)
+      await members.client.setShardCount(process.address, count)
+      this.report('double', { node: id, from: shards.length, to: count })
+    } catch (error) {
+      this.report('double has failed', { node: id, why: (error as Error).message })
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Changes the shard count as the documentation says: a backup of 64 shards is restored into 256. At full size, three nodes hold
+ * Changes the shard count through a backup: a backup of 64 shards is restored into 256. At full size, three nodes hold
  * 1 GiB (RESHARD_MIB), half in keys and half in records, and the diagnostics report the downtime.
  */
 import assert from 'node:assert/strict'

@@ -104,6 +104,11 @@ export class Client {
     return this.call(address, admin.leave.bind(admin), { nodeId, allowUnderReplicated: false }, attemptMsMax)
   }
 
+  setShardCount(address: string, shardCount: number): Promise<unknown> {
+    const { admin } = this.to(address)
+    return this.call(address, admin.setShardCount.bind(admin), { shardCount, auto: false }, attemptMsMax)
+  }
+
   rebalance(address: string, action: 'show' | 'pause' | 'resume'): Promise<RebalanceResponse> {
     const { admin } = this.to(address)
     return this.call(address, admin.rebalance.bind(admin), { action }, attemptMsMax)

@@ -9,8 +9,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The number of shards. It cannot change after the cluster is created.
-shardCount: 64
+# A fixed number of shards for a new cluster, which only "roundhouse shard-count" raises. Without it, the shards double as the
+# cluster grows.
+shardCount: null
 
 # More settings as environment variables (docs/reference/configuration.md), such as JOURNAL_BUDGET: 1GiB. They override the
 # chart's own.

@@ -57,9 +57,11 @@
   "SEED" (join "," $seeds)
   "CLUSTER_DNS" (printf "%s:8080" $peers)
   "AFTER_LEAVE" "stay"
-  "SHARD_COUNT" .Values.shardCount
   "HTTP_ALLOWED_HOST" (join "," $hosts)
 }}
+{{- with .Values.shardCount }}
+{{- $_ := set $settings "SHARD_COUNT" . }}
+{{- end }}
 {{- if $backups }}
 {{- $_ := set $settings "BACKUP_DIR" "/backups" }}
 {{- end }}

@@ -620,7 +620,7 @@ function hotShards(status: StatusResponse): Finding[] {
     message: `shard ${shard} alone overloads ${listText(nodes.map(({ nodeId }) => nodeId))}`,
     actions: [
       {
-        text: 'Balancing cannot split a shard. Find its hot keys, or its hot partitions with --by partition:',
+        text: 'Balancing moves only whole shards. Find its hot keys, or its hot partitions with --by partition:',
         command: ['top', '--shard', String(shard)],
       },
     ],
