@@ -103,6 +103,22 @@ export function shardOfSlot(slot: number, shardCount: number): number {
   return Math.floor(slot / (slotCount / shardCount))
 }
 
+/** Returns the shards that these have become after so many doublings. */
+export function descendantsOf(shards: Iterable<number>, doublings: number): number[] {
+  return [...shards].flatMap(shard =>
+    Array.from({ length: 2 ** doublings }, (_, i) => (shard << doublings) + i),
+  )
+}
+
+/** Gives the descendants of each shard its value. */
+export function inherited<Value>(byShard: ReadonlyMap<number, Value>, doublings: number): Map<number, Value> {
+  return new Map(
+    [...byShard].flatMap(([shard, value]) =>
+      descendantsOf([shard], doublings).map(each => [each, value] as const),
+    ),
+  )
+}
+
 /** Returns the half-open range of slots in `shard`. */
 export function slotsOfShard(shard: number, shardCount: number): { from: number; to: number } {
   assertShardCount(shardCount)

@@ -40,6 +40,8 @@ export interface Call extends CallSpec {
   readonly reject: (error: CallError) => void
   /** The shard of all its keys (see `ShardMap.shardOf`). It is null if it has no keys, or keys in several shards. */
   shard: number | null
+  /** It has several keys, which were in one shard when it was made. */
+  wasInOneShard: boolean
   /** null for a read, and for a write that may be sent only once. */
   sequence: SequenceNumber | null
   isSettled: boolean
@@ -108,6 +110,7 @@ export function newCall(
     resolve,
     reject,
     shard: null,
+    wasInOneShard: false,
     sequence: null,
     isSettled: false,
     isInFlight: false,

@@ -84,6 +84,8 @@ export class Engine {
   private readonly operations = new Operations()
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
+  /** The doublings under which all those queues have their numbers, or -1 for the queue of calls whose keys a doubling has separated. */
+  private queuedUnder = 0
   private readonly keyOrder = new KeyOrder<Call>()
   private lastReplyMs = Number.NEGATIVE_INFINITY
   private readonly aborts = new Aborts()
@@ -135,6 +137,7 @@ export class Engine {
     const { keys, access, isStale } = call
     if (keys.length === 0 || isStale || (access === 'read' && !this.keyOrder.isContended)) return true
     const isAcrossShards = keys.length > 1 && this.shardOf(call) === null
+    call.wasInOneShard = keys.length > 1 && !isAcrossShards
     return (isAcrossShards && access === 'read') || this.keyOrder.enter(call, isAcrossShards)
   }
 
@@ -308,6 +311,11 @@ export class Engine {
   /** Returns false if the call has to wait. */
   private admit(call: Call): boolean {
     if (this.inFlight >= this.options.inFlightMax || !this.window.admits(call.bytes)) return false
+    const shard = this.shardOf(call)
+    const doublings = shard === null && call.wasInOneShard ? -1 : this.nodes.map.doublings
+    // The earlier calls on its keys may be in the queue of a parent shard.
+    if (doublings !== this.queuedUnder && this.queues.size > 0) return false
+    this.queuedUnder = doublings
     if (call.access === 'write') {
       call.sequence = this.nextSequence()
       if (call.sequence === null) return false
@@ -317,14 +325,14 @@ export class Engine {
     call.isInFlight = true
     this.inFlight++
     this.window.started(call.bytes)
-    call.shard = this.shardOf(call)
-    this.enqueueOrdered(call)
+    call.shard = shard
+    this.enqueueOrdered(call, doublings === -1 ? 0 : shard)
     this.attempt(call)
     return true
   }
 
-  private enqueueOrdered(call: Call): void {
-    const { shard, access, isStale, isOrdered } = call
+  private enqueueOrdered(call: Call, shard: number | null): void {
+    const { access, isStale, isOrdered } = call
     if (shard === null || isStale) return
     let queue = this.queues.get(shard)
     if (access === 'read' && !isOrdered && queue === undefined) return

@@ -47,6 +47,11 @@ export class ShardMap {
     return this.seen.shardCount > 0
   }
 
+  /** The numbers of shards can be compared only under the same value. */
+  get doublings(): number {
+    return this.seen.doublings
+  }
+
   /** Returns the unit of routing for a key: its shard, or its slot if there is no map. */
   shardOf(key: Uint8Array): number {
     const slot = slotOf(key)

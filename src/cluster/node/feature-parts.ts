@@ -145,6 +145,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     ...context,
     evictor,
     slowLog,
+    gate: router.gate,
     recallPosition: id => scanCursors.recall(id),
     kill: () => scriptKill.killEverywhere(),
     channels,

@@ -27,6 +27,7 @@ const handOverWaves = { count: 10, replicasMin: 4, everyMs: 50 }
 
 /** Starts and stops the components of a node. */
 export class Lifecycle {
+  private doublings = 0
   readonly parts: NodeParts
   private readonly onEnd: (end: NodeEnd) => void
 
@@ -147,6 +148,11 @@ export class Lifecycle {
       parts.clusterClock.forget(nodeId)
       parts.reachability.forget(nodeId)
       if (nodeId === parts.nodeId && storeId === parts.options.storeId) this.left()
+    }
+    if (this.doublings !== (metadata.doublings ?? 0)) {
+      this.doublings = metadata.doublings ?? 0
+      for (const part of [parts.leaderContact, parts.watches, parts.movements, parts.streams.tails])
+        part.doubled()
     }
     parts.heartbeats.registered()
     parts.splits.review()

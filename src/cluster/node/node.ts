@@ -112,6 +112,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     commands: thisRelease.commands,
     clock: parts.options.clock,
     shardCount: parts.context.shardCount,
+    gate: router.gate,
     submit: start,
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
@@ -141,6 +142,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       await host.snapshotter.snapshotOf(snapshot).load?.(part, position, length)
       return host.snapshotter.read(snapshot, part, position, length)
     },
+    doublings: parts.context.doublings,
     status() {
       // Sessions start with this time.
       parts.clusterClock.checkForStep()

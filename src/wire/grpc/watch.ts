@@ -146,6 +146,8 @@ class Watching {
         const update = await watch.next(this.messageBytes, Math.max(0, dueMs - performance.now()))
         if (signal.aborted) return
         if (update.kind === 'changes') await this.send(update)
+        // After a doubling, one message replaces the whole cursor before any change names a child.
+        if (update.kind === 'idle' && watch.cursor.size > this.sentCursor.size) dueMs = 0
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
         await this.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })

@@ -3,7 +3,7 @@
  * after it has been stable for a while. Clients need not follow every election, and misdirected commands are forwarded.
  */
 import { createHash } from 'node:crypto'
-import { shardOfSlot } from '../../base/api/slot.ts'
+import { inherited, shardOfSlot } from '../../base/api/slot.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 import type { NodeAddresses } from '../shared/advertised.ts'
@@ -52,12 +52,13 @@ export class ClusterMap {
   private avoided = new Set<string>()
   private reachable: readonly string[] = []
   private readonly former: FormerShards
-  private readonly leads = new Map<number, Lead>()
+  private leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
   private readMs = Number.NEGATIVE_INFINITY
   readonly history: MapHistory
   shardCount = 0
+  doublings = 0
   epoch = 0
 
   constructor(service: NodeView, clock: Clock, isStopping: (nodeId: string) => boolean = () => false) {
@@ -72,7 +73,8 @@ export class ClusterMap {
   followLeaders(countKeys: () => Promise<number>): () => void {
     const { service, clock, isStopping, former, history } = this
     former.follow({
-      assigned() {
+      assigned: () => {
+        this.followDoublings()
         // A new map shows each leader at once.
         const map = new ClusterMap(service, clock, isStopping)
         const own = map.ownShards()
@@ -157,7 +159,19 @@ export class ClusterMap {
     return [...this.leads].flatMap(([shard, lead]) => (isWanted(lead, shard) ? [shard] : []))
   }
 
+  /** Passes what is known about each shard on to its children. */
+  followDoublings(): void {
+    const times = this.service.doublings() - this.doublings
+    if (times === 0) return
+    this.doublings += times
+    this.shardCount <<= times
+    this.leads = new Map([...inherited(this.leads, times)].map(([shard, lead]) => [shard, { ...lead }]))
+    this.former.double(times)
+    this.history.double(times)
+  }
+
   private refresh(ageMsMax = freshMs): void {
+    this.followDoublings()
     const nowMs = this.clock.now()
     if (nowMs - this.readMs < ageMsMax) return
     // The map is refreshed only on use. After a pause its leaders may be long gone, and it would disagree with other nodes.

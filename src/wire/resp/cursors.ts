@@ -7,7 +7,9 @@ import { type Bytes, equalBytes, toLatin1 } from '../../base/lib/bytes.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../core/commands/shared/cursor.ts'
 import { cursorIndexOf, type Scan, scanOf } from '../../core/commands/shared/numeric-cursors.ts'
+import { shardsOfCursor } from '../../core/commands/shared/scan-doubling.ts'
 import type { RespClient } from './client.ts'
+import type { ClusterMap } from './cluster-map.ts'
 import { array, text } from './values.ts'
 
 /** Like `withPosition`, but returns null if the cursor must first be looked up at other nodes or in the data. */
@@ -73,7 +75,8 @@ export function shardsCovered(
   if (name === 'KEYS') return new Set([...dispatcher.map.ownShards(), ...stranded])
   const shards = new Set([...dispatcher.map.scannedShards(), ...stranded])
   // A scan finishes the shard that it is in, even if another node has taken it over.
-  if (!equalBytes(args[0]!, scanEnd)) shards.add(readKeyCursor(args[0]!).shard)
+  if (!equalBytes(args[0]!, scanEnd))
+    for (const shard of shardsAt(dispatcher.map, args[0]!)) shards.add(shard)
   return shards
 }
 
@@ -83,9 +86,13 @@ export function shardsCovered(
  */
 function skipOtherShards(client: RespClient, position: Bytes): Bytes {
   if (equalBytes(position, scanEnd)) return position
-  const { shard, after } = readKeyCursor(position)
-  if (after !== null) return position
+  if (readKeyCursor(position).after !== null) return position
+  const { map } = client.dispatcher
   const covered = [...shardsCovered(client, 'SCAN', [scanEnd])!].sort((a, b) => a - b)
-  const next = covered.find(each => each >= shard)
-  return next === undefined ? scanEnd : writeKeyCursor({ shard: next, after: null })
+  const [shard] = shardsAt(map, position)
+  const next = covered.find(each => each >= shard!)
+  return next === undefined ? scanEnd : writeKeyCursor({ shard: next, after: null, doublings: map.doublings })
 }
+
+const shardsAt = ({ shardCount, doublings }: ClusterMap, position: Bytes) =>
+  shardsOfCursor(readKeyCursor(position), shardCount, doublings)

@@ -5,6 +5,7 @@
  * yet to scan to one that it has scanned, or that its map lacks, only the former leader can return the keys. That node cannot tell
  * when the client began, so it covers the shard for as long as a scan of the cluster may take. SCAN may repeat keys, but not omit them.
  */
+import { descendantsOf, inherited } from '../../base/api/slot.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 
 export const formerShardLimits = {
@@ -26,8 +27,8 @@ export class FormerShards {
   /** Null until the first check that knows the cluster. */
   private owned: ReadonlySet<number> | null = null
   /** The shards that were lost since the keys were last counted. */
-  private readonly uncounted = new Set<number>()
-  private readonly coveredUntilMs = new Map<number, number>()
+  private uncounted = new Set<number>()
+  private coveredUntilMs = new Map<number, number>()
   private isCounting = false
   private isFollowing = false
   private cancel = () => {}
@@ -50,6 +51,12 @@ export class FormerShards {
     this.cancel = this.clock.after(formerShardLimits.checkMs, () => this.follow(source))
   }
 
+  double(times: number): void {
+    this.owned &&= new Set(descendantsOf(this.owned, times))
+    this.uncounted = new Set(descendantsOf(this.uncounted, times))
+    this.coveredUntilMs = inherited(this.coveredUntilMs, times)
+  }
+
   stop(): void {
     this.cancel()
   }
@@ -65,12 +72,13 @@ export class FormerShards {
   }
 
   private async count(source: ShardSource): Promise<void> {
-    const lost = [...this.uncounted]
+    const { uncounted } = this
+    const lost = [...uncounted]
     this.isCounting = true
-    // After a failure the shards stay covered, and the next check counts again.
+    // After a failure or a doubling the shards stay covered, and the next check counts again.
     const keys = await source.countKeys().catch(() => null)
     this.isCounting = false
-    if (keys === null) return
+    if (keys === null || uncounted !== this.uncounted) return
     // No key exists throughout a scan during which the cluster is empty, so the first moves in a new cluster cause no repetitions.
     const { scanMs, msPerKey } = formerShardLimits
     const untilMs = this.clock.now() + (keys === 0 ? 0 : scanMs + keys * msPerKey)

@@ -1,10 +1,11 @@
 /** When the slot map has changed, from which redirects.ts infers what the map of a client may lack. */
+import { inherited } from '../../base/api/slot.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 
 export class MapHistory {
   private readonly clock: Clock
   /** When this node lost each shard that it has had. It is infinite while the node has the shard. */
-  private readonly lostMs = new Map<number, number>()
+  private lostMs = new Map<number, number>()
   /** Since when each node has had slots without interruption. */
   private masterSinceMs = new Map<string, number>()
 
@@ -17,6 +18,10 @@ export class MapHistory {
     for (const [shard, atMs] of this.lostMs) this.lostMs.set(shard, Math.min(atMs, nowMs))
     for (const shard of ownShards) this.lostMs.set(shard, Number.POSITIVE_INFINITY)
     this.masterSinceMs = new Map(masters.map(nodeId => [nodeId, this.masterSinceMs.get(nodeId) ?? nowMs]))
+  }
+
+  double(times: number): void {
+    this.lostMs = inherited(this.lostMs, times)
   }
 
   /** The shards that this node has had at some time since then. */

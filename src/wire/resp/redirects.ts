@@ -6,7 +6,7 @@
  * without anybody's request, which must not fail a call. A connection that has sent a pipeline is therefore not redirected, unless
  * it has named another library, or this node is stopping.
  */
-import { shardOfSlot } from '../../base/api/slot.ts'
+import { descendantsOf, shardOfSlot } from '../../base/api/slot.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 
 /** Older versions of ioredis send no name. */
@@ -15,13 +15,13 @@ const mayBeIoredis = /^$|^io(redis|valkey)/
 export class Redirects {
   /** Whether several commands on keys have arrived together. */
   hasPipelined = false
-  private readonly forwardedShards = new Set<number>()
+  private forwarded = { doublings: 0, shards: new Set<number>() }
 
   /** Returns the node to redirect to, or null if this node serves the slot. */
   targetOf(slot: number, map: ClusterMap, libraryName: string): MapNode | null {
     const node = map.elsewhere(slot)
     if (node === null || map.isLeaving || !this.isForwarded(libraryName)) return node
-    this.forwardedShards.add(shardOfSlot(slot, map.shardCount))
+    this.forwardedShards(map).add(shardOfSlot(slot, map.shardCount))
     return null
   }
 
@@ -31,11 +31,22 @@ export class Redirects {
    */
   strandedShards(map: ClusterMap, libraryName: string, connectedMs: number): number[] {
     if (!this.isForwarded(libraryName)) return []
+    const forwarded = [...this.forwardedShards(map)]
     const held = map.history.shardsSince(connectedMs)
-    const forwarded = [...this.forwardedShards]
     // The client expects a shard here that had left before it connected, so its map is older than that, and may lack any node.
     if (forwarded.some(shard => !held.includes(shard))) return [...held, ...forwarded]
     return held.filter(shard => !map.history.isMasterSince(map.masterOf(shard) ?? '', connectedMs))
+  }
+
+  private forwardedShards(map: ClusterMap): Set<number> {
+    map.followDoublings()
+    const { doublings, shards } = this.forwarded
+    if (doublings < map.doublings)
+      this.forwarded = {
+        doublings: map.doublings,
+        shards: new Set(descendantsOf(shards, map.doublings - doublings)),
+      }
+    return this.forwarded.shards
   }
 
   private isForwarded(libraryName: string): boolean {

@@ -10,7 +10,7 @@
  * Clients are promised no order across shards (node/routing/call-order.ts), and the order within a shard stays. A request without
  * a single shard is a *barrier*: it passes nothing, and nothing passes it. Every group begins with the oldest request, so none starves.
  */
-import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
+import { shardCountMax, shardOfSlot, slotOf } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { isOnOneKey } from '../../cluster/node/router.ts'
 import type { Command } from '../../core/commands/command.ts'
@@ -63,6 +63,7 @@ export class LookAhead<Request, Slot> {
   private firstUnlinked: Waiting<Request, Slot> | null = null
   private newest: Waiting<Request, Slot> | null = null
   private lastByShard: Map<number, Waiting<Request, Slot>> | null = null
+  private doublings = 0
   /** The next request of the current group, and the cost of those before it. */
   private follower: Waiting<Request, Slot> | null = null
   private groupMs = 0
@@ -146,8 +147,11 @@ export class LookAhead<Request, Slot> {
     for (let each = this.firstUnlinked; each !== null; each = this.firstUnlinked = each.next) {
       const shard = each.bytes < lookAheadLimits.requestBytesMax ? this.owner.shardOf(each.request) : null
       if (shard === null) return
-      each.shard = shard
       this.lastByShard ??= new Map()
+      // After a doubling, a request must not pass one that is chained under the number of its shard's parent.
+      if (this.lastByShard.size > 0 && doublingsOf(shard) !== this.doublings) return
+      this.doublings = doublingsOf(shard)
+      each.shard = shard
       const last = this.lastByShard.get(shard)
       if (last !== undefined) last.nextOfShard = each
       this.lastByShard.set(shard, each)
@@ -163,13 +167,14 @@ export class LookAhead<Request, Slot> {
   }
 }
 
-/** Finds the shard of a call in database 0. Null makes the call a barrier. */
-export class ShardFinder {
-  private readonly node: Pick<NodeView, 'status'>
-  /** It never changes once the node has joined. */
-  private shardCount = 0
+const doublingsOf = (shard: number) => Math.floor(shard / shardCountMax)
 
-  constructor(node: Pick<NodeView, 'status'>) {
+/** Finds the shard of a call in database 0, plus `shardCountMax` for each doubling. Null makes the call a barrier. */
+export class ShardFinder {
+  private readonly node: Pick<NodeView, 'status' | 'doublings'>
+  private firstShardCount = 0
+
+  constructor(node: ShardFinder['node']) {
     this.node = node
   }
 
@@ -185,7 +190,9 @@ export class ShardFinder {
   }
 
   ofKey(key: Bytes): number | null {
-    this.shardCount ||= this.node.status().shardCount
-    return this.shardCount === 0 ? null : shardOfSlot(slotOf(key), this.shardCount)
+    const doublings = this.node.doublings()
+    this.firstShardCount ||= this.node.status().shardCount >> doublings
+    if (this.firstShardCount === 0) return null
+    return doublings * shardCountMax + shardOfSlot(slotOf(key), this.firstShardCount << doublings)
   }
 }

@@ -61,7 +61,14 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 /** What a protocol may know about the node without a caller: no user data, and nothing that changes stored state. */
 export type NodeView = Pick<
   NodeService,
-  'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination' | 'scripts'
+  | 'nodeId'
+  | 'status'
+  | 'doublings'
+  | 'isHealthy'
+  | 'isServing'
+  | 'checkStop'
+  | 'announceTermination'
+  | 'scripts'
 > & { readonly databases: Pick<NodeService['databases'], 'status'> }
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */

@@ -104,6 +104,7 @@ function noCopy(id: string): never {
 }
 
 export class FakeService implements NodeService {
+  readonly doublings = (): number => 0
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
   readonly databases: NodeService['databases'] = {

@@ -20,6 +20,7 @@ describe('the slot map while a node stops', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, leader: 'b', voters: ['a', 'b', 'c'] }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
+      doublings: () => 0,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => true,
@@ -57,6 +58,7 @@ describe('the slot map of a node that cannot reach another', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, leader: null, voters: ['a', 'b'] }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
+      doublings: () => 0,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => isServing,
@@ -90,6 +92,7 @@ describe('CLUSTER SLOTS', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, slots: [0, 16_384] as const, leader: 'a' }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
+      doublings: () => 0,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => isServing,

@@ -17,6 +17,7 @@ async function start(leaders: string, keys: number | null) {
     [...cluster.leaders].map((leader, shardId) => ({ ...someStatus.shards[0]!, shardId, leader }))
   const node: Partial<NodeView> = {
     nodeId: 'a',
+    doublings: () => 0,
     status: () => ({ ...someStatus, nodes, shards: shards(), shardCount: leaders.length }),
     isHealthy: () => true,
     isServing: () => true,

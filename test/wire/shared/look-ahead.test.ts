@@ -109,7 +109,7 @@ describe('the look-ahead', () => {
 })
 
 describe('the shard of a call', () => {
-  const finder = new ShardFinder({ status: () => someStatus })
+  const finder = new ShardFinder({ doublings: () => 0, status: () => someStatus })
   const shardOf = (line: string) => {
     const [name, ...args] = line.split(' ')
     return finder.ofCall(
@@ -140,7 +140,9 @@ describe('the shard of a call', () => {
 
   it('is unknown until the node has joined', () => {
     assert.equal(
-      new ShardFinder({ status: () => ({ ...someStatus, shardCount: 0 }) }).ofKey(Buffer.from('a')),
+      new ShardFinder({ doublings: () => 0, status: () => ({ ...someStatus, shardCount: 0 }) }).ofKey(
+        Buffer.from('a'),
+      ),
       null,
     )
   })

@@ -20,6 +20,7 @@ import type { SizeSurvey } from '../control/size-survey.ts'
 import { plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { diskBytesPerByte } from './disk-ceilings.ts'
 import type { Evictor } from './evictor.ts'
@@ -108,7 +109,11 @@ export class Databases {
     return all.filter(({ database, keys, revision }) => database === 0 || keys > 0 || revision > 0)
   }
 
-  private async measure(limit: DatabaseLimit): Promise<ListedDatabase> {
+  private measure(limit: DatabaseLimit): Promise<ListedDatabase> {
+    return underOneCount(this.options, () => this.measureShards(limit))
+  }
+
+  private async measureShards(limit: DatabaseLimit): Promise<ListedDatabase> {
     const { database } = limit
     const shards = this.shardsOf(database)
     const samples = integerBytes(Math.max(sampledKeys.perShardMin, sampledKeys.perDatabase / shards.length))
@@ -135,18 +140,17 @@ export class Databases {
       request,
     }))
     const untilMs = clock.now() + timeoutMsMax
-    await Promise.all(
-      this.shardsOf(limit.database).map(async shard => {
-        while (!(await this.hasAdopted(shard, limit))) {
-          if (clock.now() >= untilMs)
-            throw new RoundhouseError('OUTCOME_UNKNOWN', {
-              why: `the change is recorded, but shard ${shard} has not confirmed it`,
-              advice: 'that shard may still follow the previous limit, so repeat the change',
-            })
-          await sleep(clock, pollMs)
-        }
-      }),
-    )
+    const awaitAdoption = async (shard: number) => {
+      while (!(await this.hasAdopted(shard, limit))) {
+        if (clock.now() >= untilMs)
+          throw new RoundhouseError('OUTCOME_UNKNOWN', {
+            why: `the change is recorded, but shard ${shard} has not confirmed it`,
+            advice: 'that shard may still follow the previous limit, so repeat the change',
+          })
+        await sleep(clock, pollMs)
+      }
+    }
+    await underOneCount(this.options, () => Promise.all(this.shardsOf(limit.database).map(awaitAdoption)))
     return limit
   }
 

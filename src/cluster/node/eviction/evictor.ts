@@ -1,6 +1,6 @@
 /** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
 import { evicts, shardOfDatabase } from '../../../base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { descendantsOf, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
@@ -55,9 +55,15 @@ export class Evictor {
     const changed = databases.filter(
       each => each.revision !== this.all.get(each.database)?.database.limit.revision,
     )
-    if (changed.length === 0) return
+    const times = doublings - this.doublings
     this.shardCount = settings.shardCount
     this.doublings = doublings
+    for (const [number, { database, reports }] of times > 0 ? this.all : []) {
+      const own = shardOfDatabase(number, this.shardCount, doublings)
+      database.doubled(shard => (number === 0 ? descendantsOf([shard], times) : [own]))
+      reports.doubled()
+    }
+    if (changed.length === 0) return
     for (const limit of changed) {
       this.all.get(limit.database)?.database.change(limit)
       if (this.all.has(limit.database)) continue

@@ -14,6 +14,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import { LimitedShard } from './limited-shard.ts'
 import { evictionLimits } from './limits.ts'
 import type { DatabaseStatus, ShardReport } from './ports.ts'
+import type { Recency } from './recency.ts'
 
 /** Shares of the limit, for all nodes together. The first four add up to the most that the size should exceed it by. */
 const shares = {
@@ -67,7 +68,9 @@ export class LimitedDatabase {
   private readonly peerCeilings = new Map<string, { readonly bytes: number; readonly atMs: number }>()
   /** The lowest of the limit and all ceilings, or 0 without a limit. */
   private maxBytes: number
-  private readonly shardCount: number
+  private shardCount: number
+  /** The recency in the parents of the children that this node has yet to start. */
+  private inherited = new Map<number, Recency>()
   private readonly options: LimitedDatabaseOptions
   private readonly led = new Set<LimitedShard>()
   private readonly known = new Map<number, Known>()
@@ -98,6 +101,30 @@ export class LimitedDatabase {
     for (const shard of this.shards.values()) shard.change(limit)
     for (const [shard, known] of this.known)
       this.learn(shard, { ...known, isExhausted: false, isCounted: false })
+  }
+
+  /** Called when the shards have doubled. Until they report, the descendants of a shard count as equal parts of it. */
+  doubled(descendantsOf: (shard: number) => readonly number[]): void {
+    const [known, shards] = [[...this.known], [...this.shards]]
+    this.inherited = new Map(
+      shards.flatMap(([shard, { recency }]) => descendantsOf(shard).map(each => [each, recency] as const)),
+    )
+    for (const [shard] of shards) this.forget(shard)
+    this.known.clear()
+    this.evictedShares.clear()
+    const parts = descendantsOf(0).length
+    this.shardCount *= parts
+    this.exhaustedShards *= parts
+    for (const [shard, whole] of known)
+      for (const [i, each] of descendantsOf(shard).entries()) {
+        const part = (field: 'bytes' | 'keys' | 'evictedKeys') => Math.floor((whole[field] + i) / parts)
+        this.known.set(each, {
+          ...whole,
+          bytes: part('bytes'),
+          keys: part('keys'),
+          evictedKeys: part('evictedKeys'),
+        })
+      }
   }
 
   setCeiling(bytes: number): void {
@@ -164,7 +191,8 @@ export class LimitedDatabase {
     let shard = this.shards.get(replica.group)
     if (shard?.replica !== replica) {
       this.forget(replica.group)
-      shard = new LimitedShard(replica, this.limit, atMs)
+      shard = new LimitedShard(replica, this.limit, atMs, this.inherited.get(replica.group)?.copy())
+      this.inherited.delete(replica.group)
       this.shards.set(replica.group, shard)
     }
     haltIfCorrupt(replica, () => shard.refresh(this.slotsMax / this.shards.size))

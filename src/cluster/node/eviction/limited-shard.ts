@@ -33,17 +33,17 @@ export class LimitedShard {
   inFlight: { readonly index: number; readonly bytes: number; readonly atMs: number }[] = []
   private limit: DatabaseLimit
   private readonly rows: RowStore
-  private readonly recency: Recency
+  readonly recency: Recency
   private hand: Hand
   private term = 0
   private addedBytes: number
 
-  constructor(replica: Replica, limit: DatabaseLimit, nowMs: number) {
+  constructor(replica: Replica, limit: DatabaseLimit, nowMs: number, recency = new Recency(nowMs)) {
     this.replica = replica
     this.limit = limit
     this.rows = replica.sizes.rowsOf(limit.database)
     this.addedBytes = replica.sizes.addedBytes[limit.database]!
-    this.recency = new Recency(nowMs)
+    this.recency = recency
     this.hand = new Hand(limit.eviction, this.recency)
   }
 

@@ -28,6 +28,12 @@ export class Recency {
     this.sinceMs = nowMs
   }
 
+  copy(): Recency {
+    const copy = new Recency(this.sinceMs)
+    copy.slots = this.slots.slice()
+    return copy
+  }
+
   use(hash: number, nowMs: number): void {
     const { slots } = this
     // The ticks last for a year.

@@ -43,6 +43,12 @@ export class Reports {
     for (const { uses } of holders) if (uses.length < 2 * evictionLimits.unsentUsesMax) uses.push(shard, hash)
   }
 
+  /** The unsent uses name the parents. */
+  doubled(): void {
+    this.holders.clear()
+    for (const peer of this.peers.values()) peer.uses = []
+  }
+
   tick(): void {
     const { nodeId: self, metadata, isDown, clock } = this.options
     const nodes = metadata()!.nodes.filter(

@@ -1,3 +1,4 @@
+import { descendantsOf } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
@@ -12,6 +13,7 @@ import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import { type CallTarget, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import type { AreaWatchOptions, GeoWatchService, OpenWatch, WatchResult } from '../watch/ports.ts'
 import type { Watches } from '../watch/watches.ts'
 
@@ -22,7 +24,8 @@ import type { Watches } from '../watch/watches.ts'
  * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
  * which each was read, so no object is missed or reported twice.
  */
-export interface GeoWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+export interface GeoWatchesOptions
+  extends Pick<NodeContext, 'clock' | 'shardCount' | 'doublings' | 'timeoutMsMax'> {
   /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
   readonly router: CallTarget
@@ -35,6 +38,12 @@ const pageObjects = 10_000
 interface Given {
   readonly behind: string | null
   readonly revision: number
+}
+
+/** What has been sent of a shard. `cursor` is null once that is everything. */
+interface Delivery {
+  readonly given: Given[]
+  cursor: Omit<AreaCursor, 'shard'> | null
 }
 
 export class GeoWatches implements GeoWatchService {
@@ -50,7 +59,7 @@ export class GeoWatches implements GeoWatchService {
     const query = readAreaQuery(area)
     const { watches, clock } = this.options
     const given = onObjects === undefined ? null : await this.deliver(namespace, area, onObjects, signal)
-    const positions = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
+    const positions = given && new Map(given.map(([first], shard) => [shard, first!.revision]))
     const watch = await watches.open({
       key: null,
       prefix: fromLatin1(movementsOf(toLatin1(namespace))),
@@ -68,62 +77,69 @@ export class GeoWatches implements GeoWatchService {
     area: readonly Bytes[],
     onObjects: NonNullable<AreaWatchOptions['onObjects']>,
     signal: AbortSignal | undefined,
-  ): Promise<Map<number, readonly Given[]>> {
-    const shardCount = requireJoined(this.options.shardCount())
-    const given = new Map<number, readonly Given[]>()
-    let next = 0
-    const work = async () => {
-      while (next < shardCount && signal?.aborted !== true) {
-        const shard = next++
-        given.set(shard, await this.deliverShard(shard, [namespace, ...area], onObjects, signal))
+  ): Promise<Given[][]> {
+    let all: Delivery[] = [{ given: [], cursor: { after: null, view: 0 } }]
+    return await underOneCount(this.options, async () => {
+      const times = Math.log2(requireJoined(this.options.shardCount()) / all.length)
+      // Both children continue where their parent has stopped, each with a new view.
+      all = descendantsOf(all.keys(), times).map(shard => {
+        const { given, cursor } = all[shard >> times]!
+        return { given: [...given], cursor: cursor && { after: cursor.after, view: 0 } }
+      })
+      const left = all.entries()
+      const doublings = this.options.doublings()
+      const isWanted = () => signal?.aborted !== true && doublings === this.options.doublings()
+      const work = async () => {
+        for (const [shard, delivery] of left)
+          while (delivery.cursor !== null && isWanted())
+            await this.deliverPage(shard, delivery, [namespace, ...area], onObjects, signal)
       }
-    }
-    await Promise.all(Array.from({ length: shardsAtOnce }, work))
-    return given
+      // No page may still be on its way when the children take over.
+      const results = await Promise.allSettled(Array.from({ length: shardsAtOnce }, work))
+      for (const result of results) if (result.status === 'rejected') throw result.reason
+      if (signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      return all.map(({ given }) => given)
+    })
   }
 
-  private async deliverShard(
+  private async deliverPage(
     shard: number,
+    delivery: Delivery,
     args: readonly Bytes[],
     onObjects: NonNullable<AreaWatchOptions['onObjects']>,
     signal: AbortSignal | undefined,
-  ): Promise<readonly Given[]> {
-    const given: Given[] = []
+  ): Promise<void> {
+    const cursor = { ...delivery.cursor!, shard }
     const words = ['LIMIT', String(pageObjects), 'CURSOR'].map(fromLatin1)
-    for (let cursor: AreaCursor = { shard, after: null, view: 0 }; ; ) {
-      const { reply } = await execute(this.options.router, {
-        ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
-        shard,
-        ...(signal === undefined ? {} : { signal }),
-      })
-      if (reply.kind !== 'list' || reply.cursor === undefined)
-        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
-      const next = readAreaCursor(reply.cursor)
-      // If the revision differs from that of the previous page, the shard's leader has changed.
-      if (given.at(-1)?.revision !== next.view)
-        given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
-      if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
-      if (next.shard !== shard) return given
-      cursor = next
-    }
+    const { reply } = await execute(this.options.router, {
+      ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
+      shard,
+      ...(signal === undefined ? {} : { signal }),
+    })
+    if (reply.kind !== 'list' || reply.cursor === undefined)
+      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
+    const next = readAreaCursor(reply.cursor)
+    // If the revision differs from that of the previous page, the shard's leader has changed.
+    if (delivery.given.at(-1)?.revision !== next.view)
+      delivery.given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
+    delivery.cursor = next.shard === shard ? next : null
+    if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
   }
 }
 
 class GeoWatch implements OpenWatch {
   private readonly watch: OpenWatch
   private readonly area: Area
-  private readonly given: ReadonlyMap<number, readonly Given[]> | null
+  /** By shard, under the count at which the watch was opened. */
+  private readonly given: readonly (readonly Given[])[] | null
+  private shardCount: number
   private readonly clock: Clock
 
-  constructor(
-    watch: OpenWatch,
-    area: Area,
-    given: ReadonlyMap<number, readonly Given[]> | null,
-    clock: Clock,
-  ) {
+  constructor(watch: OpenWatch, area: Area, given: GeoWatch['given'], clock: Clock) {
     this.watch = watch
     this.area = area
     this.given = given
+    this.shardCount = watch.cursor.size
     this.clock = clock
   }
 
@@ -135,7 +151,10 @@ class GeoWatch implements OpenWatch {
     const untilMs = this.clock.now() + waitMs
     for (;;) {
       const result = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
-      if (result.kind === 'idle') return result
+      if (result.kind === 'idle') {
+        this.shardCount = this.watch.cursor.size
+        return result
+      }
       const changes: Change[] = []
       const work = visitEach(result.changes, each => changes.push(...this.seen(result.shard, each)))
       await turnBudgetOf(this.clock).run('sending changes to a watch', work)
@@ -159,7 +178,8 @@ class GeoWatch implements OpenWatch {
   }
 
   private wasGiven(shard: number, id: string, index: number): boolean {
-    const part = this.given?.get(shard)?.findLast(({ behind }) => behind === null || id > behind)
+    const parts = this.given?.[Math.floor((shard * this.given.length) / this.shardCount)]
+    const part = parts?.findLast(({ behind }) => behind === null || id > behind)
     return part !== undefined && index <= part.revision
   }
 }

@@ -6,10 +6,11 @@ import type { ProducerCommand } from '../../../core/commands/producers/producers
 import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { type CallResult, type CallTarget, changedCall, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 
-export interface CallOptions extends Pick<NodeContext, 'shardCount' | 'timeoutMsMax'> {
-  readonly router: CallTarget
+export interface CallOptions extends Pick<NodeContext, 'shardCount' | 'doublings' | 'timeoutMsMax'> {
+  readonly router: CallTarget & { readonly gate: Pick<CallGate, 'keepCount'> }
 }
 
 export const keyOfSlot = (slot: number): Bytes => fromUtf8(`{${tagOfSlot(slot)}}`)
@@ -25,6 +26,8 @@ export class ProducerCalls {
   get shardCount(): number {
     return requireJoined(this.options.shardCount())
   }
+
+  readonly doublings = (): number => this.options.doublings()
 
   keyOfShard(shard: number): Bytes {
     return keyOfSlot(slotsOfShard(shard, this.shardCount).from)
@@ -42,10 +45,12 @@ export class ProducerCalls {
    * Each round gets the time of a whole call, and so does the wait for an earlier attempt. In an overloaded cluster, the producers
    * would otherwise keep repeating transactions that run out of time after PREPARE.
    */
-  atomically(key: Bytes, operations: readonly Operation[]): Promise<CallResult> {
+  atomically(key: Bytes, operationsFor: (shardCount: number) => readonly Operation[]): Promise<CallResult> {
     const { router, timeoutMsMax } = this.options
-    const call = plainCall(atomic.name, atomicArgs(key, operations), timeoutMsMax)
-    return execute(router, changedCall(call, { extraMs: 2 * timeoutMsMax }))
+    return router.gate.keepCount(() => {
+      const call = plainCall(atomic.name, atomicArgs(key, operationsFor(this.shardCount)), timeoutMsMax)
+      return execute(router, changedCall(call, { extraMs: 2 * timeoutMsMax }))
+    })
   }
 
   execute({ command, args }: Operation): Promise<CallResult> {

@@ -5,7 +5,7 @@
  * Batches and offsets go straight to their shards, with the number of the transaction that was open when the ID was read. The end
  * records that number at every participant, which then rejects whatever arrives late (KIP-890).
  */
-import { slotOf } from '../../../base/api/slot.ts'
+import { descendantsOf, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, quote } from '../../../base/lib/bytes.ts'
 import {
@@ -41,6 +41,7 @@ import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import type { StreamService } from '../streams/ports.ts'
 import { type CallOptions, ProducerCalls, resultOf } from './calls.ts'
 import { attemptsMax, awaitEnded, contended, fenceAndAbort, refOf, settle, tryEnd } from './ending.ts'
@@ -161,12 +162,16 @@ export class ProducerCoordinator implements ProducerService {
     const { calls } = this
     // An ID that starts another transaction between two pages can be on both.
     const found = new Map<string, TransactionListing>()
-    for (const shard of shards ?? new Array(calls.shardCount).keys())
-      for (let from: string | null = ''; from !== null; ) {
-        const page: ListPage = await calls.run(listIds, calls.keyOfShard(shard), { from, isUnfinishedOnly })
-        for (const each of page.listings) if (mayUse(each, user)) found.set(each.id, each)
-        from = page.next
-      }
+    const doublings = calls.doublings()
+    const given = [...(shards ?? new Array(calls.shardCount).keys())]
+    await underOneCount(calls, async () => {
+      for (const shard of descendantsOf(given, calls.doublings() - doublings))
+        for (let from: string | null = ''; from !== null; ) {
+          const page: ListPage = await calls.run(listIds, calls.keyOfShard(shard), { from, isUnfinishedOnly })
+          for (const each of page.listings) if (mayUse(each, user)) found.set(each.id, each)
+          from = page.next
+        }
+    })
     return [...found.values()]
   }
 

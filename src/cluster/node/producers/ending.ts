@@ -36,10 +36,13 @@ export async function tryEnd(
   const { producerId, version } = row
   const { partitions, groups } = row.transaction!
   const transaction = refOf(row.transaction!)
-  // A repeated request needs only the shards, to wait for them.
-  const kept = [...new Map(partitions.map(each => [shardOfSlot(each[2], calls.shardCount), each])).values()]
-  const operations = [
-    endTransaction.operation(id, { producerId, version, isCommit, kept }),
+  // A repeated request needs only the shards, to wait for them. One partition in each stays enough, because a doubling
+  // waits until every shard has applied the end.
+  const keptOf = (shardCount: number) => [
+    ...new Map(partitions.map(each => [shardOfSlot(each[2], shardCount), each])).values(),
+  ]
+  const operations = (shardCount: number) => [
+    endTransaction.operation(id, { producerId, version, isCommit, kept: keptOf(shardCount) }),
     ...partitions.map(([stream, partition, slot]) =>
       endOperation({ key: keyOfSlot(slot), id: stream, partition }, transaction, isCommit),
     ),

@@ -71,6 +71,25 @@ export class CallGate {
     this.parked!.push({ start, receiver, isRouted })
   }
 
+  /** Runs a caller of several calls that keeps the numbers of shards between them. It counts as one call, and starts at once if it can. */
+  async keepCount<Result>(run: () => Promise<Result>): Promise<Result> {
+    if (this.isClosed)
+      return await new Promise((resolve, reject) =>
+        this.whenOpen(() => this.keepCount(run).then(resolve, reject)),
+      )
+    this.enter()
+    try {
+      return await run()
+    } finally {
+      this.leave()
+    }
+  }
+
+  /** The gate must be closed, and `start` must not throw. */
+  whenOpen(start: () => void): void {
+    this.parked!.push({ start, receiver: { receive() {} }, isRouted: false })
+  }
+
   /** Starts the calls that have waited, in order. */
   open(): void {
     const parked = this.parked ?? []

@@ -96,6 +96,11 @@ export class LeaderContact {
     return shards.filter(shard => this.isCurrent(shard))
   }
 
+  /** What was observed of the parents does not apply to the shards that now have their numbers. */
+  doubled(): void {
+    this.shards.clear()
+  }
+
   stop(): void {
     this.isStopped = true
     this.cancelTick?.()

@@ -61,6 +61,11 @@ export class LongPolls {
       if (this.isUseless(shard, node) || candidates(shard)[0] !== likeliest) abandon()
   }
 
+  /** After a doubling, the polls in flight name shards that no longer exist. */
+  abandonAll(): void {
+    for (const { abandon } of this.open) abandon()
+  }
+
   private isUseless(shard: number, node: string): boolean {
     return this.options.isSilent(node) || this.options.contact.isAvoided(shard, node)
   }

@@ -71,7 +71,7 @@ export class Routes {
     if (command.plan !== undefined) {
       // A read reaches some shards only in its later steps, so the calls behind it must wait in all of them.
       const isOrdered = call.order !== undefined && call.isAlone !== true && command.access === 'read'
-      const plan = this.planOf(parsed, call, shardCount)
+      const plan = this.planOf(parsed, call, shardCount, this.cluster.doublings())
       return { kind: isOrdered ? 'orderedPlan' : 'plan', plan }
     }
     return this.byKeys(parsed, call, shardCount)
@@ -86,14 +86,19 @@ export class Routes {
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
     // A filtered scan returns to the shard, where it must not see the calls behind it.
     const kind = call.keyFilter === undefined ? 'plan' : 'orderedPlan'
-    return { kind, plan: inShard(this.planOf(parsed, call, 1), shard) }
+    return { kind, plan: inShard(this.planOf(parsed, call, 1, 0), shard) }
   }
 
-  private planOf({ command, args }: ResolvedCall, { keyFilter }: Call, shardCount: number): Plan {
+  private planOf(
+    { command, args }: ResolvedCall,
+    { keyFilter }: Call,
+    shardCount: number,
+    doublings: number,
+  ): Plan {
     const { random } = this.cluster
     return keyFilter === undefined
-      ? command.plan!(args, shardCount, random, undefined, this.cluster.doublings())
-      : filteredScan(args, shardCount, random, keyFilter)
+      ? command.plan!(args, shardCount, random, undefined, doublings)
+      : filteredScan(args, shardCount, random, keyFilter, doublings)
   }
 
   private byKeys(parsed: ResolvedCall, call: Call, shardCount: number): Route {

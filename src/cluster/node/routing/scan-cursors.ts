@@ -1,13 +1,21 @@
 /** Makes the requests that an unknown scan cursor needs (commands/shared/numeric-cursors.ts). */
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { scanEnd } from '../../../core/commands/shared/cursor.ts'
-import type { CursorCache, CursorSearch, Scan } from '../../../core/commands/shared/numeric-cursors.ts'
+import {
+  type CursorCache,
+  type CursorSearch,
+  type Scan,
+  shardOfPage,
+} from '../../../core/commands/shared/numeric-cursors.ts'
 import { callPeer } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext, OtherNodes } from './context.ts'
+import { underOneCount } from './one-count.ts'
 
-export interface ScanCursorsOptions extends Pick<NodeContext, 'shardCount' | 'timeoutMsMax'>, OtherNodes {
+export interface ScanCursorsOptions
+  extends Pick<NodeContext, 'shardCount' | 'doublings' | 'timeoutMsMax'>,
+    OtherNodes {
   readonly execute: (call: Call) => Promise<CallResult>
   readonly cache: CursorCache
 }
@@ -23,20 +31,31 @@ export class ScanCursors {
   }
 
   encode(scan: Scan, position: Bytes): number {
-    return this.options.cache.issue(scan, requireJoined(this.options.shardCount()), position)
+    return this.options.cache.issue(
+      scan,
+      requireJoined(this.options.shardCount()),
+      position,
+      this.options.doublings(),
+    )
   }
 
   /** Returns the cursor's position if that takes no request, and otherwise null. */
   known(scan: Scan, cursor: number): Bytes | null {
     const shardCount = this.options.shardCount()
-    const found = shardCount === null ? null : this.options.cache.resolve(scan, shardCount, cursor)
+    const found =
+      shardCount === null
+        ? null
+        : this.options.cache.resolve(scan, shardCount, cursor, this.options.doublings())
     return found === null || 'pages' in found ? null : found
   }
 
   /** Returns the cursor's position, or an earlier one. */
-  async decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
-    const found = this.options.cache.resolve(scan, requireJoined(this.options.shardCount()), cursor)
-    return 'pages' in found ? ((await this.recall(found.id)) ?? this.search(found, signal)) : found
+  decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
+    const { cache, shardCount, doublings } = this.options
+    return underOneCount(this.options, async () => {
+      const found = cache.resolve(scan, requireJoined(shardCount()), cursor, doublings())
+      return 'pages' in found ? ((await this.recall(found.id)) ?? this.search(found, signal)) : found
+    })
   }
 
   cached(id: string): string | null {
@@ -56,17 +75,16 @@ export class ScanCursors {
   }
 
   /** Reads page by page, so that it does not block other calls. */
-  private async search(
-    { command, database, key, shard, pages }: CursorSearch,
-    signal: AbortSignal,
-  ): Promise<Bytes> {
+  private async search({ command, database, key, pages }: CursorSearch, signal: AbortSignal): Promise<Bytes> {
     const { execute, timeoutMsMax } = this.options
     let next = pages.next()
     while (next.done !== true) {
       // The caller is gone, so the result does not matter.
       if (signal.aborted) return scanEnd
       const call = plainCall(command, next.value, timeoutMsMax)
-      next = pages.next((await execute({ ...call, shard: key === null ? shard : null, database })).reply)
+      next = pages.next(
+        (await execute({ ...call, shard: key === null ? shardOfPage(next.value) : null, database })).reply,
+      )
     }
     return next.value
   }

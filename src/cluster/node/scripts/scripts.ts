@@ -38,6 +38,7 @@ import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { Channels } from '../pubsub/channels.ts'
 import { requireJoined } from '../require.ts'
+import type { CallGate } from '../routing/call-gate.ts'
 import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { countdown } from '../routing/located-call.ts'
@@ -62,6 +63,8 @@ export interface ScriptsOptions
   readonly interact: (interaction: Interaction) => Promise<CallResult>
   /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */
   readonly noteBusy: (shard: number) => void
+  /** A script's request states the shard count, and its attempts share a position in their shard. */
+  readonly gate: Pick<CallGate, 'keepCount'>
   readonly recallPosition: RecallPosition
   /** Runs SCRIPT KILL. */
   readonly kill: () => Promise<CallResult>
@@ -139,8 +142,8 @@ export class Scripts {
       this.options.evictor?.noteUse(call, command, scriptCall.keys)
       // No leader checks the level of the other commands if the call runs across shards.
       if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
-      if (!isLogged) return this.start(scriptCall)
-      return this.options.slowLog.follow(call, () => this.start(scriptCall))
+      const start = () => this.options.gate.keepCount(() => this.start(scriptCall))
+      return isLogged ? this.options.slowLog.follow(call, start) : start()
     } catch (error) {
       return Promise.reject(error)
     }
@@ -386,6 +389,7 @@ export class Scripts {
           positions: state.positions,
           reportsReads: call.onRead !== undefined,
           shardCount,
+          doublings: this.options.doublings(),
           caller,
           grants,
         }),

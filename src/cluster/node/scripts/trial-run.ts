@@ -126,6 +126,7 @@ class TrialBackend implements Backend {
   readonly database = 0
   readonly isDatabaseFull: boolean
   readonly shardCount: number
+  readonly doublings: number
   readonly hasShortCursors = true
   readonly may: Backend['may']
   readonly declaredKeys: Backend['declaredKeys']
@@ -139,6 +140,7 @@ class TrialBackend implements Backend {
     this.isDatabaseFull = context.isDatabaseFull
     this.level = context.trial.level
     this.shardCount = context.trial.shardCount
+    this.doublings = context.trial.doublings
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
   }

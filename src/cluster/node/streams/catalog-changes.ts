@@ -36,11 +36,15 @@ import {
 import { type Call, type CallTarget, execute, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
 interface Options
-  extends Pick<NodeContext, 'metadata' | 'meta' | 'decide' | 'leaderOf' | 'random' | 'timeoutMsMax'> {
+  extends Pick<
+    NodeContext,
+    'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random' | 'timeoutMsMax'
+  > {
   readonly router: CallTarget
 }
 
@@ -182,7 +186,7 @@ export class CatalogChanges {
     const changed = this.names.note(response)
     const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
-      await this.revise(changed)
+      await underOneCount(this.options, () => this.revise(changed))
     return partitions === undefined ? changed : this.extend(changed, partitions)
   }
 

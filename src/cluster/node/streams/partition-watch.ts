@@ -7,6 +7,7 @@
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
@@ -22,6 +23,8 @@ export interface WatchOptions {
   readonly tails: Pick<StreamTails, 'listen' | 'progressed'>
   /** A linearizable read, wherever the leader is. */
   readonly rangeOf: (location: PartitionLocation, timeoutMs: number) => Promise<PartitionRange>
+  /** A location may be older than a doubling, so its own `shard` does not count. */
+  readonly shardOf: (key: Bytes) => number
   /** Throws NO_SUCH_STREAM. */
   readonly checkExists: (location: PartitionLocation) => void
   /** Its identity changes whenever the catalog of streams does. */
@@ -32,13 +35,15 @@ export interface WatchOptions {
 const callsPerShardMax = 16
 
 interface WatchedShard {
+  readonly number: number
   readonly all: Set<Watched>
   readonly unconfirmed: Set<Watched>
 }
 
 class Watched implements WatchedPartition, TailListener {
   readonly location: PartitionLocation
-  readonly shard: WatchedShard
+  shard: WatchedShard
+  doubled = () => {}
   start = -1
   stable = -1
   end = -1
@@ -78,7 +83,7 @@ class Watched implements WatchedPartition, TailListener {
 
 export class ShardedWatch implements PartitionWatch {
   private readonly options: WatchOptions
-  private readonly shards = new Map<number, WatchedShard>()
+  private shards = new Map<number, WatchedShard>()
   private catalog: unknown
   private isClosed = false
 
@@ -90,13 +95,28 @@ export class ShardedWatch implements PartitionWatch {
   add(location: PartitionLocation, onChange: () => void): WatchedPartition {
     if (this.isClosed) throw new RoundhouseError('NOT_READY', { why: 'the consumer has disconnected' })
     this.options.checkExists(location)
-    const shard = this.shards.get(location.shard) ?? { all: new Set(), unconfirmed: new Set() }
-    const watched = new Watched(location, shard, onChange)
-    watched.unlisten = this.options.tails.listen(location, watched)
-    this.shards.set(location.shard, shard)
+    const watched = new Watched(location, this.shardOf(location), onChange)
+    watched.doubled = () => {
+      // The first partition to move replaces all sets. A confirmation in flight keeps those of the parents.
+      if (this.shards.get(watched.shard.number) === watched.shard) this.shards = new Map()
+      watched.shard = this.shardOf(location)
+      this.listen(watched)
+    }
+    this.listen(watched)
+    return watched
+  }
+
+  private shardOf({ key }: PartitionLocation): WatchedShard {
+    const number = this.options.shardOf(key)
+    return this.shards.get(number) ?? { number, all: new Set(), unconfirmed: new Set() }
+  }
+
+  private listen(watched: Watched): void {
+    const { location, shard } = watched
+    watched.unlisten = this.options.tails.listen({ ...location, shard: shard.number }, watched)
+    this.shards.set(shard.number, shard)
     shard.all.add(watched)
     shard.unconfirmed.add(watched)
-    return watched
   }
 
   delete(partition: WatchedPartition): void {
@@ -104,7 +124,7 @@ export class ShardedWatch implements PartitionWatch {
     const { all, unconfirmed } = watched.shard
     watched.unlisten()
     unconfirmed.delete(watched)
-    if (all.delete(watched) && all.size === 0) this.shards.delete(watched.location.shard)
+    if (all.delete(watched) && all.size === 0) this.shards.delete(watched.shard.number)
   }
 
   review(check: (location: PartitionLocation) => void): void {
@@ -136,7 +156,8 @@ export class ShardedWatch implements PartitionWatch {
       for (const [group, shard] of this.shards) {
         const replica = host.readable(group, false)
         const settle = (result: Settled | null) => {
-          if (result?.ok === true && this.confirmLocally(replica!, shard)) done()
+          if (result?.ok === true && this.shards.get(group) === shard && this.confirmLocally(replica!, shard))
+            done()
           else void this.confirmEach(shard, deadline).then(done)
         }
         if (replica === null) settle(null)

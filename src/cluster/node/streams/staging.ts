@@ -12,9 +12,13 @@ import { checkPartitions } from '../../../core/metadata/streams.ts'
 import { type CallTarget, execute, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import { named } from './names.ts'
 
-type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'> & {
+type Options = Pick<
+  NodeContext,
+  'metadata' | 'doublings' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'
+> & {
   readonly router: CallTarget
 }
 
@@ -68,6 +72,11 @@ export class StreamStaging {
   }
 
   async publish(request: PublishRequest): Promise<void> {
+    const revisions = await underOneCount(this.options, () => this.revisions())
+    await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
+  }
+
+  private revisions(): Promise<number[]> {
     const { metadata, router, timeoutMsMax } = this.options
     const { shardCount } = requireJoined(metadata()).settings
     // The offsets of the streams' groups can be in any shard.
@@ -76,12 +85,7 @@ export class StreamStaging {
       ...plainCall('STREAM.GONE', [], timeoutMsMax),
       shard,
     }))
-    const revisions = await inParallel(
-      reads,
-      positionReadsMax,
-      async read => (await execute(router, read)).revision,
-    )
-    await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
+    return inParallel(reads, positionReadsMax, async read => (await execute(router, read)).revision)
   }
 
   private async change<Result>(command: string, request: object): Promise<Result> {

@@ -48,6 +48,7 @@ import {
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Contact } from '../routing/leader-contact.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
@@ -197,8 +198,10 @@ export class Streams implements StreamService {
     const untilMs = this.options.clock.now() + shownMsMax
     while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
       await sleep(this.options.clock, 5)
-    const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
-    await this.maintenance.drop(id, [...new Set(shards)])
+    await underOneCount(this.options, () => {
+      const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
+      return this.maintenance.drop(id, [...new Set(shards)])
+    })
   }
 
   list(): readonly StreamRecord[] {
@@ -572,7 +575,8 @@ export class Streams implements StreamService {
     const name = keepsBatches ? 'STREAM.FETCH' : 'STREAM.READ'
     const command = options.isUncommitted === true ? `${name}.UNCOMMITTED` : name
     // A stalled replica would never return the records for which another node has woken the reader.
-    const read = isLinearizable || this.options.contact.isBypassed(location.shard) ? 'linearizable' : 'stale'
+    const read =
+      isLinearizable || this.options.contact.isBypassed(this.shardOf(location.key)) ? 'linearizable' : 'stale'
     const { reply, lagMs } = await execute(
       this.options.router,
       changedCall(
@@ -627,7 +631,7 @@ export class Streams implements StreamService {
     signal: AbortSignal,
   ): Promise<boolean> {
     this.checkStreamExists(location)
-    return this.tails.wait(location, offset, timeoutMs, signal)
+    return this.tails.wait({ ...location, shard: this.shardOf(location.key) }, offset, timeoutMs, signal)
   }
 
   watch(): PartitionWatch {
@@ -636,6 +640,7 @@ export class Streams implements StreamService {
       clock,
       host,
       tails: this.tails,
+      shardOf: key => this.shardOf(key),
       rangeOf: (location, timeoutMs) => this.rangeOf(location, timeoutMs),
       checkExists: location => this.checkStreamExists(location),
       catalog: () => metadata()?.streams,

@@ -44,6 +44,8 @@ interface Waiter {
 export interface TailListener {
   /** The partition has changed, and has reached at least this range. */
   reached(range: PartitionRange): void
+  /** The shards have doubled. It gets no further report unless it listens in the partition's new shard. */
+  doubled(): void
   /** The stream is deleted, its shard has no leader, or the node is stopping. */
   failed(error: RoundhouseError): void
 }
@@ -212,6 +214,17 @@ export class StreamTails {
       for (const listener of [...tail.listeners])
         listener.failed(new RoundhouseError('NO_SUCH_STREAM', { stream: names.get(tail.id)! }))
     }
+  }
+
+  /** Called when the shards have doubled. Each reader reads again, and then waits in the partition's new shard. */
+  doubled(): void {
+    for (const tail of this.all()) for (const waiter of [...tail.waiters]) waiter.settle(true)
+    const listeners = this.all().flatMap(({ listeners }) => [...listeners])
+    for (const tail of this.all()) tail.listeners.clear()
+    this.listeners = 0
+    this.tails.clear()
+    this.longPolls.abandonAll()
+    for (const listener of listeners) listener.doubled()
   }
 
   stop(): void {

@@ -18,6 +18,8 @@ export interface Member extends PlannedCall {
   shape: Shape | null
   /** It is a read whose result was out of order (reads.ts). */
   isRepeated: boolean
+  /** The count under which `shape` was found. */
+  shardCount: number | null
 }
 
 /** What decides with which other calls a call can run. Its `units` are those of commands/shared/work.ts. */
@@ -52,6 +54,8 @@ const unknownShape: Shape = {
 }
 
 export function shapeOf(member: Member, host: OrderHost): Shape {
+  if (member.shardCount !== host.shardCount()) member.shape = null
+  member.shardCount = host.shardCount()
   try {
     member.shape ??= findShape(member.call, host)
   } catch {

@@ -56,9 +56,14 @@ export function startReads(
   return true
 }
 
-function isUnchanged(host: OrderHost, { shape }: Member, start: Start, outcome: CallResult | Error): boolean {
+function isUnchanged(
+  host: OrderHost,
+  { shape, shardCount }: Member,
+  start: Start,
+  outcome: CallResult | Error,
+): boolean {
   // An error does not say which revision it has seen.
-  if (outcome instanceof Error) return false
+  if (outcome instanceof Error || shardCount !== host.shardCount()) return false
   if (outcome.revision === start.revision) return true
   const replica = host.replicaOf(shape!.onlyShard!)
   if (replica === null || replica.revision < outcome.revision) return false

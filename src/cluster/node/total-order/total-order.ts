@@ -69,7 +69,15 @@ export class TotalOrder implements CallQueue {
   add(host: OrderHost, call: Call, receiver: CallReceiver): void {
     this.host = host
     const mustRunAlone = this.connection.needsRevision?.(call) === true
-    this.waiting.push({ kind: 'call', call, receiver, shape: null, mustRunAlone, isRepeated: false })
+    this.waiting.push({
+      kind: 'call',
+      call,
+      receiver,
+      shape: null,
+      shardCount: null,
+      mustRunAlone,
+      isRepeated: false,
+    })
     this.resume()
   }
 
@@ -104,6 +112,11 @@ export class TotalOrder implements CallQueue {
   }
 
   private readonly advance = (): void => {
+    // Calls that are planned for one shard might run in two after a doubling.
+    if (this.host?.gate.isClosed === true) {
+      this.host.gate.whenOpen(this.advance)
+      return
+    }
     this.isAdvanceDue = false
     while (this.batch === null && this.waiting.length > 0 && this.startNext());
     if (this.waiting.length === 0) this.planner.reset()

@@ -4,6 +4,7 @@ import { emptyBytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
+import { positionsUnder } from './target.ts'
 
 export const allKeysLimits = {
   /** The approximate size of one read; a watch returns whole entries. */
@@ -58,10 +59,17 @@ export class AllKeysWatch {
   }
 
   hasReached(positions: ReadonlyMap<number, number>): boolean {
-    const { undelivered } = this
-    if (undelivered !== null && undelivered.index <= (positions.get(undelivered.shard) ?? -1)) return false
-    const cursor = this.current?.cursor
-    return cursor !== undefined && ![...positions].some(([shard, index]) => cursor.get(shard)! < index)
+    const { undelivered, current } = this
+    if (current === null) return false
+    const cursor = new Map(current.cursor)
+    if (undelivered !== null) cursor.set(undelivered.shard, undelivered.index - 1)
+    if (positions.size === 0) return true
+    // One of them may be from before a doubling.
+    const shardCount = Math.max(cursor.size, positions.size)
+    const reached = positionsUnder(cursor, null, shardCount)
+    return [...positionsUnder(positions, null, shardCount)].every(
+      ([shard, index]) => reached.get(shard)! >= index,
+    )
   }
 
   /** At most one run may be in progress. */

@@ -63,6 +63,7 @@ export interface OpenWatch {
   readonly cursor: ReadonlyMap<number, number>
   /**
    * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after at most `waitMs`, which may be infinite.
+   * After a doubling it returns `idle` once, and `cursor` then has the children instead of their parents (target.ts).
    * A closed watch returns `idle` at once, so its caller must stop. Calls must not overlap. Throws SHUTTING_DOWN, NO_LEADER and
    * COMPACTED, after which `cursor` is the position to resume from.
    */

@@ -83,6 +83,12 @@ export class Retention {
     return wasFull
   }
 
+  /** The shard has become a parent. Its ring keeps the unread changes for its children, and must not hold up its last entries. */
+  retire(): void {
+    this.ring?.unlimit()
+    this.ring = null
+  }
+
   private keep(after: number): void {
     this.keptAfter = after
     this.ring?.keepAfter(after)

@@ -7,6 +7,8 @@ import { type Call, type CallTarget, execute } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { positionRead, positionReadAfter } from '../routing/position-read.ts'
+import type { WatchOptions } from './ports.ts'
+import { cursorFrom, positionsUnder, shardsOf } from './target.ts'
 
 export interface StartPositionsOptions
   extends Pick<NodeContext, 'clock' | 'shardCount' | 'doublings' | 'timeoutMsMax'> {
@@ -30,6 +32,21 @@ export class StartPositions {
     this.options = options
   }
 
+  /** Returns the first cursor of a watch. `slot` is that of `slotOfWatch`. */
+  async of(options: WatchOptions, target: Target, slot: number | null): Promise<Map<number, number>> {
+    const { from, signal, isLenient, database = 0 } = options
+    const shardCount = requireJoined(this.options.shardCount())
+    const isOtherDatabase = database !== 0 && database !== 'all'
+    if (from === null)
+      return this.current(shardsOf(slot, shardCount), signal, isLenient, isOtherDatabase ? null : target)
+    // The cursor may be from a node that has seen a doubling before this one. A read then outlasts that doubling.
+    if (typeof from !== 'number' && [...from.keys()].some(shard => shard >= shardCount))
+      await this.current([0], signal)
+    const cursor = cursorFrom(from, slot, shardCount, this.options.doublings())
+    await this.check(positionsUnder(cursor, slot, shardCount), signal)
+    return cursor
+  }
+
   /**
    * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
    * respond gets the position of the local replica, or -1.
@@ -37,7 +54,7 @@ export class StartPositions {
    * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
    * only briefly. A transaction that is stuck is reported as a change when it finishes.
    */
-  async current(
+  private async current(
     shards: readonly number[],
     signal?: AbortSignal,
     isLenient = false,
@@ -73,7 +90,7 @@ export class StartPositions {
    * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
    * would skip every change before it.
    */
-  async checked(positions: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
+  private async check(positions: Map<number, number>, signal?: AbortSignal): Promise<void> {
     const unknown = [...positions].filter(([shard, position]) => {
       const replica = this.options.host.readable(shard)
       return replica === null || replica.revision < position
@@ -90,6 +107,5 @@ export class StartPositions {
           `at most ${end}, the shard's current position; this cursor is from another cluster`,
         )
     }
-    return positions
   }
 }

@@ -22,16 +22,27 @@ export interface WatchOwner {
   endOf(shard: number): number
   /** Reads the changes after the position of a subscription that is behind. Returns null if it must wait. */
   read(subscription: Subscription, bytesMax: number): Promise<FeedRead | null>
+  /** Moves a watch that has been detached to the current shards. */
+  reattach(watch: Watch): void
   /** Called by each watch when it closes. */
   closed(watch: Watch): void
 }
 
+export interface Scope {
+  readonly target: Target
+  /** For a watch of one shard: a slot that follows the target, and the shard's number in cursors and results (target.ts). */
+  readonly single?: { readonly slot: number; readonly number: number } | undefined
+}
+
 /** One watch, which has a subscription for each of its shards and tracks those that are behind. */
 export class Watch implements OpenWatch, Subscriber {
-  readonly subscriptions: readonly Subscription[]
+  subscriptions: readonly Subscription[] = []
+  readonly scope: Scope
+  /** The shards have doubled, and its subscriptions still name the parents. */
+  isDetached = false
   private readonly watches: WatchOwner
   /** Ordered by when they fell behind, so that every shard gets its turn. */
-  private readonly behind: Set<Subscription>
+  private behind = new Set<Subscription>()
   private readonly options: Pick<WatchOptions, 'isBlocked' | 'isLenient'>
   /** `reading` lasts only while older changes are fetched from other nodes. */
   private activity: 'sending' | 'waiting' | 'reading' = 'sending'
@@ -43,12 +54,19 @@ export class Watch implements OpenWatch, Subscriber {
 
   constructor(
     watches: WatchOwner,
-    target: Target,
+    scope: Scope,
     positions: ReadonlyMap<number, number>,
     options: Watch['options'],
   ) {
     this.watches = watches
     this.options = options
+    this.scope = scope
+    this.subscribe(positions)
+  }
+
+  subscribe(positions: ReadonlyMap<number, number>): void {
+    const { target } = this.scope
+    this.isDetached = false
     this.subscriptions = [...positions]
       .sort(([a], [b]) => a - b)
       .map(([shard, position]) => ({ shard, target, position, isWaiting: false, watch: this }))
@@ -56,7 +74,17 @@ export class Watch implements OpenWatch, Subscriber {
   }
 
   get cursor(): ReadonlyMap<number, number> {
-    return new Map(this.subscriptions.map(each => [each.shard, this.watches.positionOf(each)]))
+    return new Map(this.subscriptions.map(each => [this.numberOf(each), this.watches.positionOf(each)]))
+  }
+
+  private numberOf({ shard }: Subscription): number {
+    return this.scope.single?.number ?? shard
+  }
+
+  /** The cursor changes its shards only in `next`, so a caller that is still sending a result can rely on it. */
+  detach(): void {
+    this.isDetached = true
+    this.freeze()
   }
 
   onBehind(subscription: Subscription): void {
@@ -86,6 +114,10 @@ export class Watch implements OpenWatch, Subscriber {
     try {
       for (;;) {
         if (this.failure !== null) throw this.failure
+        if (this.isDetached && !this.isClosed) {
+          this.watches.reattach(this)
+          return { kind: 'idle' }
+        }
         const [subscription] = this.behind
         if (subscription === undefined) {
           const leftMs = untilMs - this.watches.clock.now()
@@ -99,12 +131,13 @@ export class Watch implements OpenWatch, Subscriber {
         this.activity = 'reading'
         const found = await this.watches.read(subscription, bytesMax)
         this.activity = 'waiting'
-        if (found === null) continue
+        // The children may have what their parent lacks.
+        if (found === null || (found.kind === 'compacted' && this.isDetached)) continue
         // A node that is stopping or cut off could not query the other replicas, so it reports that instead.
         if (found.kind === 'compacted') throw this.failure ?? this.compacted(subscription, found.start)
-        if (!subscription.isWaiting && !this.isClosed) this.behind.add(subscription)
+        if (!subscription.isWaiting && !this.isClosed && !this.isDetached) this.behind.add(subscription)
         const { changes, position, hasGap } = found
-        const result = { kind: 'changes', shard: subscription.shard, changes, position } as const
+        const result = { kind: 'changes', shard: this.numberOf(subscription), changes, position } as const
         if (hasGap === true) return { ...result, hasGap }
         if (changes.length > 0) return result
       }
@@ -120,7 +153,8 @@ export class Watch implements OpenWatch, Subscriber {
       const found = await this.watches.read(subscription, 1)
       if (found !== null && (found.kind === 'compacted' || found.changes.length > 0 || found.hasGap)) return
     }
-    if (this.failure === null && this.behind.size === 0) await this.pause.wait(waitMs, this.watches.clock)
+    if (this.failure === null && !this.isDetached && this.behind.size === 0)
+      await this.pause.wait(waitMs, this.watches.clock)
   }
 
   fail(error: Error): void {
@@ -130,24 +164,29 @@ export class Watch implements OpenWatch, Subscriber {
 
   close(): void {
     this.isClosed = true
-    // No change wakes a closed watch, so its cursor must stop following the shards.
+    this.freeze()
+    this.watches.closed(this)
+  }
+
+  /** No change wakes the watch from now on, so its cursor must stop following the shards. */
+  private freeze(): void {
     for (const each of this.subscriptions) {
       each.position = this.watches.positionOf(each)
       each.isWaiting = false
     }
     this.behind.clear()
-    this.watches.closed(this)
     this.pause.wake()
   }
 
   /** The client rereads all keys after this error, so the other shards skip to their current positions too. */
-  private compacted({ shard, position }: Subscription, start: number): RoundhouseError {
+  private compacted(subscription: Subscription, start: number): RoundhouseError {
+    const { shard, position } = subscription
     for (const each of this.subscriptions) {
       const end = Math.max(this.watches.endOf(each.shard), each.shard === shard ? start : -1)
       if (each.shard === shard || !each.isWaiting) each.position = Math.max(each.position, end)
     }
     return new RoundhouseError('COMPACTED', {
-      shard,
+      shard: this.numberOf(subscription),
       after: position,
       start,
       cursor: cursorText(this.cursor),

@@ -1,6 +1,4 @@
-import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { emptyBytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { checkDatabase } from '../../../core/commands/shared/databases.ts'
@@ -15,6 +13,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import { callNode } from '../peer-methods.ts'
 import { requireJoined } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+import { underOneCount } from '../routing/one-count.ts'
 import {
   type ChangesJson,
   type ChangesRequest,
@@ -27,8 +26,8 @@ import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
 import { Retention, retentionLimits } from './retention.ts'
 import { StartPositions, type StartPositionsOptions } from './start-positions.ts'
-import { positionsFrom, shardsOf, targetOf } from './target.ts'
-import { Watch, type WatchOwner } from './watch.ts'
+import { positionsUnder, shardsOf, slotOfWatch, targetOf } from './target.ts'
+import { type Scope, Watch, type WatchOwner } from './watch.ts'
 import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
 
 /**
@@ -140,33 +139,28 @@ export class Watches implements WatchService, WatchOwner {
   // --- Opening ------------------------------------------------------------------------------------------------------
 
   async open(options: WatchOptions): Promise<OpenWatch> {
-    const { key, prefix, database = 0, from, isSpread, isLenient, signal } = options
+    const { key, prefix, database = 0 } = options
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     const shardCount = requireJoined(this.options.shardCount())
     const target: Target = { ...targetOf(key, prefix), ...(database === 0 ? {} : { database }) }
-    const isOneShard = database !== 0 && database !== 'all'
-    if (isOneShard) checkDatabase(database)
-    const shards = isOneShard
-      ? [shardOfDatabase(database, shardCount, this.options.doublings())]
-      : database === 'all'
-        ? shardsOf(null, emptyBytes, shardCount)
-        : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
-    const given = from === null ? null : positionsFrom(from, shards, shardCount)
+    if (database !== 0 && database !== 'all') checkDatabase(database)
+    const slot = slotOfWatch(options, shardCount >> this.options.doublings())
+    const shards = shardsOf(slot, shardCount)
     const isCounted = options.isInternal !== true
     if (isCounted) this.reserve(shards.length)
     this.options.onOpen?.(shards, options.ignoresExpiry !== true)
     try {
-      const positions =
-        given === null
-          ? await this.positions.current(shards, signal, isLenient, isOneShard ? null : target)
-          : await this.positions.checked(given, signal)
+      const cursor = await underOneCount(this.options, () => this.positions.of(options, target, slot))
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-      const watch = this.start(target, positions, options)
+      const single = slot === null ? undefined : { slot, number: [...cursor.keys()][0]! }
+      const positions = positionsUnder(cursor, slot, this.options.shardCount()!)
+      const watch = this.start({ target, single }, positions, options)
+      if (isCounted) this.reserved.subscriptions += positions.size - shards.length
       if (isCounted) this.counted.add(watch)
       if (options.isPrompt) this.prompt.add(watch)
       if (options.ignoresExpiry !== true) this.expiryListeners.add(watch)
       // Finding the positions may have outlasted the announcement.
-      this.options.onOpen?.(shards, options.ignoresExpiry !== true)
+      this.options.onOpen?.([...positions.keys()], options.ignoresExpiry !== true)
       return watch
     } catch (error) {
       if (isCounted) this.release(shards.length)
@@ -193,18 +187,46 @@ export class Watches implements WatchService, WatchOwner {
   }
 
   private start(
-    target: Target,
+    scope: Scope,
     positions: ReadonlyMap<number, number>,
     options: Pick<WatchOptions, 'isBlocked' | 'isLenient'>,
   ): Watch {
-    const watch = new Watch(this, target, positions, options)
+    const watch = new Watch(this, scope, positions, options)
     this.watches.add(watch)
+    this.attach(watch)
+    return watch
+  }
+
+  private attach(watch: Watch): void {
     for (const subscription of watch.subscriptions) {
       const { feed, retention } = this.shard(subscription.shard)
       feed.add(subscription)
       retention.add(subscription)
     }
-    return watch
+  }
+
+  /**
+   * Called when the shards have doubled. Each watch continues in the children at its position in their parent, and the children
+   * inherit the changes up to the split (`ChangeRing.inherit`), so it neither misses nor repeats one.
+   */
+  doubled(): void {
+    for (const watch of this.watches) watch.detach()
+    for (const shard of this.shards.values()) shard.retention.retire()
+    this.shards.clear()
+    this.longPolls.abandonAll()
+  }
+
+  reattach(watch: Watch): void {
+    const { cursor, scope } = watch
+    const positions = positionsUnder(cursor, scope.single?.slot ?? null, this.options.shardCount()!)
+    if (this.counted.has(watch)) this.reserved.subscriptions += positions.size - cursor.size
+    watch.subscribe(positions)
+    this.attach(watch)
+    this.options.onOpen?.([...positions.keys()], this.expiryListeners.has(watch))
+  }
+
+  private isCurrent(shard: Shard): boolean {
+    return this.shards.get(shard.feed.shard) === shard
   }
 
   /** Called once by each watch. */
@@ -228,7 +250,7 @@ export class Watches implements WatchService, WatchOwner {
    */
   private drop(shard: Shard): void {
     const { feed, retention, isFollowing } = shard
-    if (feed.size > 0 || isFollowing || retention.hasLeases || this.shards.get(feed.shard) !== shard) return
+    if (feed.size > 0 || isFollowing || retention.hasLeases || !this.isCurrent(shard)) return
     this.shards.delete(feed.shard)
     this.retain(shard, null)
   }
@@ -277,7 +299,7 @@ export class Watches implements WatchService, WatchOwner {
     if (found !== undefined) return found
     const feed = new WatchFeed(number)
     const review = () => {
-      if (this.shards.get(number) === created) this.advance(created)
+      if (this.isCurrent(created)) this.advance(created)
     }
     const created: Shard = {
       feed,
@@ -378,7 +400,7 @@ export class Watches implements WatchService, WatchOwner {
     if (subscription.position < 0) subscription.position = source.end
     const { position, target } = subscription
     const start = source.ring.startOf(target)
-    if (position < start) return this.fetchHistory(subscription, start, bytesMax)
+    if (position < start) return this.fetchHistory(shard, subscription, start, bytesMax)
     const { changes, upTo } = readShared(shard, source, subscription, bytesMax)
     if (upTo >= source.end) shard.feed.wait(subscription, upTo)
     else subscription.position = upTo
@@ -393,7 +415,12 @@ export class Watches implements WatchService, WatchOwner {
   // --- Other nodes --------------------------------------------------------------------------------------------------
 
   /** Reads older changes from another replica's ring. The result is `compacted` if no replica has them. */
-  private async fetchHistory(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
+  private async fetchHistory(
+    shard: Shard,
+    subscription: Subscription,
+    start: number,
+    bytesMax: number,
+  ): Promise<FeedRead> {
     const { historyFetchesMax, historyFetchMs, historyFetchRounds, retryMs } = watchLimits
     if (this.historyFetches >= historyFetchesMax)
       await new Promise<void>(resolve => void this.historyFetchQueue.push(resolve))
@@ -404,7 +431,7 @@ export class Watches implements WatchService, WatchOwner {
         if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
         isCertain = true
         for (const node of this.options.candidates(subscription.shard)) {
-          if (this.isStopped) break
+          if (this.isStopped || !this.isCurrent(shard)) break
           const request = historyRequestOf(subscription, bytesMax)
           const fetching = callNode(this.options, node, this.watched.method, request, historyFetchMs)
           const response = readOrNull(await fetching.catch(() => null))
@@ -431,7 +458,7 @@ export class Watches implements WatchService, WatchOwner {
     if (shard.isFollowing || shard.feed.size === 0 || this.isStopped) return
     shard.isFollowing = true
     const { feed } = shard
-    const isWanted = () => !this.isStopped && feed.size > 0
+    const isWanted = () => !this.isStopped && feed.size > 0 && this.isCurrent(shard)
     const hasLocal = () => this.localOf(shard) !== null
     const { clock } = this.options
     for (let attempt = 0, gaps = 0, renewalMs = 0; isWanted() && !hasLocal(); ) {
@@ -474,6 +501,7 @@ export class Watches implements WatchService, WatchOwner {
       }
     }
     shard.isFollowing = false
+    if (!this.isCurrent(shard)) return
     if (shard.mirror !== null) this.sendLease(feed.shard, -1)
     if (hasLocal()) shard.mirror = null
     if (isWanted()) this.advance(shard)
@@ -503,7 +531,9 @@ export class Watches implements WatchService, WatchOwner {
   private async serveChanges(request: ChangesRequest, node: string): Promise<ChangesResponse> {
     const { shard, after, target, isMirror = false } = request
     const { host, contact } = this.options
+    const doublings = this.options.doublings()
     const respond = () => {
+      if (doublings !== this.options.doublings()) throw new RoundhouseError('DOUBLING', {})
       const replica = host.readable(shard)
       if (replica === null)
         throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
@@ -519,7 +549,7 @@ export class Watches implements WatchService, WatchOwner {
       return found
     // A node has one long poll per shard in flight, so they need no limit.
     const watch = this.start(
-      target,
+      { target },
       new Map([[shard, found.upTo]]),
       isMirror ? { isBlocked: () => false } : {},
     )

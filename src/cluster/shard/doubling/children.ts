@@ -4,10 +4,13 @@
  * Invariant: the journal marks both children as destroyed until their rows and records are complete and durable. One frame then gives
  * both their configurations. A crash before that frame therefore leaves nothing of them, and they have never voted.
  */
+
 import { RoundhouseError } from '../../../base/errors.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { Halves } from '../../../core/keyspace/doubling/halves.ts'
+import { dividerOf, neither } from '../../../core/keyspace/doubling/rules.ts'
 import type { ChildMembers } from '../../../core/keyspace/doubling/steps.ts'
 import { endOf, prefixes } from '../../../core/keyspace/rows/rows.ts'
 import type { HostOptions, Loop } from '../loop/host-options.ts'
@@ -118,7 +121,11 @@ export class Children {
     }
     const applied = { index: parent.appliedIndex, term: parent.appliedTerm }
     const started = await Promise.all(
-      ids.map((id, half) => replicas.start(id, configurations[half]!, applied)),
+      ids.map(async (id, half) => {
+        const child = await replicas.start(id, configurations[half]!, applied)
+        if (child.appliedIndex === applied.index) inheritChanges(child, parent, shardCount)
+        return child
+      }),
     )
     if (parent.isLeader) for (const child of started) void this.campaign(child)
   }
@@ -199,6 +206,18 @@ export class Children {
       await sleep(clock, campaigns.everyMs)
     }
   }
+}
+
+/** Lets watches continue in a child that has yet to apply an entry. `shardCount` is the parent's. */
+function inheritChanges(child: Replica, parent: Replica, shardCount: number): void {
+  const { ofKey, ofDatabase } = dividerOf(
+    { shard: parent.group, shardCount, doublings: parent.doublings },
+    () => neither,
+  )
+  const isOwn = (key: Bytes, database: number) =>
+    (database === 0 ? ofKey(key) : ofDatabase(database)) === 1 << (child.group % 2)
+  child.changes.inherit(parent.changes, isOwn)
+  child.movements.inherit(parent.movements, isOwn)
 }
 
 /** The ID of a node's replica of the first child, or undefined if it has none. */

@@ -20,6 +20,6 @@ export function writeAreaCursor(cursor: AreaCursor): Bytes {
 export function readAreaCursor(bytes: Bytes): AreaCursor {
   const text = toLatin1(bytes)
   const [, location, view] = /^(.*)~(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
-  const { shard, after } = readKeyCursor(location === undefined ? bytes : fromLatin1(location))
-  return { shard, after, view: view === undefined ? null : Number(view) }
+  const cursor = readKeyCursor(location === undefined ? bytes : fromLatin1(location))
+  return { ...cursor, view: view === undefined ? null : Number(view) }
 }

@@ -1,12 +1,12 @@
 import { assert } from '../../../base/lib/assert.ts'
-import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type ListItem, type Plan, type Reply, read } from '../command.ts'
 import { scanEnd } from '../shared/cursor.ts'
-import { rejectCursor } from '../shared/errors.ts'
 import { integerBytes } from '../shared/integer.ts'
+import { planScan } from '../shared/scan-doubling.ts'
 import { type AreaCursor, readAreaCursor, writeAreaCursor } from './area-cursor.ts'
-import { checkNamespace, itemsOf, readAreaQuery } from './arguments.ts'
+import { type AreaQuery, checkNamespace, itemsOf, readAreaQuery } from './arguments.ts'
 
 /** The most shards that are queried concurrently. A large area queries only as many as are needed to fill the reply. */
 const shardsAtOnceMax = 64
@@ -36,56 +36,11 @@ export const geoWithin = read({
     checkNamespace(namespace!)
     readAreaQuery(words)
   },
-  plan([namespace, ...words], shardCount) {
-    const { objectsMax, cursor, rest } = readAreaQuery(words)
-    const first = readAreaCursor(cursor)
-    if (first.shard >= shardCount) rejectCursor(cursor)
-    const max = Math.min(objectsMax ?? replyObjectsMax, replyObjectsMax)
-    const items: ListItem[] = []
-    let bytes = 0
-    let finished = 0
-    const planFor = ({ shard: from, after, view }: AreaCursor, atOnce: number): Plan => {
-      const to = Math.min(shardCount, from + atOnce)
-      const left = max - items.length
-      const share = Math.min(left, Math.max(pageObjectsMin, Math.ceil((4 * left) / (to - from))))
-      const limit = [fromLatin1('LIMIT'), integerBytes(share), fromLatin1('CURSOR')]
-      return {
-        request: Array.from({ length: to - from }, (_, i) => {
-          // Only the first shard needs a view. If another one has several pages, the next call queries it again.
-          const cursor = i === 0 ? { after, view: view ?? 0 } : { after: null, view: null }
-          return {
-            shard: from + i,
-            args: [namespace!, ...rest, ...limit, writeAreaCursor({ shard: from + i, ...cursor })],
-          }
-        }),
-        next(replies): Plan | Reply {
-          for (const [i, reply] of replies.entries()) {
-            assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
-            const next = readAreaCursor(reply.cursor)
-            const isWhole = next.shard !== from + i
-            // A shard's objects must be from one revision: either its whole page is used, or it is queried again for as
-            // many as fit.
-            if (i > 0 && (!isWhole || items.length + reply.items.length > max))
-              return items.length === max
-                ? pageTo({ shard: from + i, after: null, view: null })
-                : planFor({ shard: from + i, after: null, view: null }, 1)
-            for (const item of reply.items) {
-              items.push(item)
-              bytes += item.key!.length + item.value!.length + 16
-            }
-            if (next.shard === shardCount) return { kind: 'list', items, cursor: scanEnd }
-            if (items.length === max || bytes > replyBytesMax)
-              return pageTo(isWhole ? { ...next, view: null } : next)
-            if (!isWhole) return planFor(next, 1)
-            finished++
-          }
-          const wanted = Math.ceil((max - items.length) / Math.max(1, items.length / finished))
-          return planFor({ shard: to, after: null, view: null }, Math.min(shardsAtOnceMax, wanted))
-        },
-      }
-    }
-    const pageTo = (cursor: AreaCursor): Reply => ({ kind: 'list', items, cursor: writeAreaCursor(cursor) })
-    return planFor(first, first.shard === 0 && first.after === null ? shardsAtOnceMax : 1)
+  plan([namespace, ...words], shardCount, _random, _level, doublings = 0) {
+    const query = readAreaQuery(words)
+    return planScan(query.cursor, shardCount, doublings, (cursor, count) =>
+      planPage(namespace!, { ...query, cursor }, count),
+    )
   },
   /**
    * Returns one shard's page. After its last object, the cursor is the start of the next shard, even if there is none.
@@ -106,3 +61,53 @@ export const geoWithin = read({
     return { kind: 'list', items: itemsOf(page.objects), cursor: writeAreaCursor(next) }
   },
 })
+
+function planPage(namespace: Bytes, { objectsMax, cursor, rest }: AreaQuery, shardCount: number): Plan {
+  const first = readAreaCursor(cursor)
+  const max = Math.min(objectsMax ?? replyObjectsMax, replyObjectsMax)
+  const items: ListItem[] = []
+  let bytes = 0
+  let finished = 0
+  const planFor = ({ shard: from, after, view }: AreaCursor, atOnce: number): Plan => {
+    const to = Math.min(shardCount, from + atOnce)
+    const left = max - items.length
+    const share = Math.min(left, Math.max(pageObjectsMin, Math.ceil((4 * left) / (to - from))))
+    const limit = [fromLatin1('LIMIT'), integerBytes(share), fromLatin1('CURSOR')]
+    return {
+      request: Array.from({ length: to - from }, (_, i) => {
+        // Only the first shard needs a view. If another one has several pages, the next call queries it again.
+        const cursor = i === 0 ? { after, view: view ?? 0 } : { after: null, view: null }
+        return {
+          shard: from + i,
+          args: [namespace, ...rest, ...limit, writeAreaCursor({ shard: from + i, ...cursor })],
+        }
+      }),
+      next(replies): Plan | Reply {
+        for (const [i, reply] of replies.entries()) {
+          assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
+          const next = readAreaCursor(reply.cursor)
+          const isWhole = next.shard !== from + i
+          // A shard's objects must be from one revision: either its whole page is used, or it is queried again for as
+          // many as fit.
+          if (i > 0 && (!isWhole || items.length + reply.items.length > max))
+            return items.length === max
+              ? pageTo({ shard: from + i, after: null, view: null })
+              : planFor({ shard: from + i, after: null, view: null }, 1)
+          for (const item of reply.items) {
+            items.push(item)
+            bytes += item.key!.length + item.value!.length + 16
+          }
+          if (next.shard === shardCount) return { kind: 'list', items, cursor: scanEnd }
+          if (items.length === max || bytes > replyBytesMax)
+            return pageTo(isWhole ? { ...next, view: null } : next)
+          if (!isWhole) return planFor(next, 1)
+          finished++
+        }
+        const wanted = Math.ceil((max - items.length) / Math.max(1, items.length / finished))
+        return planFor({ shard: to, after: null, view: null }, Math.min(shardsAtOnceMax, wanted))
+      },
+    }
+  }
+  const pageTo = (cursor: AreaCursor): Reply => ({ kind: 'list', items, cursor: writeAreaCursor(cursor) })
+  return planFor(first, first.shard === 0 && first.after === null ? shardsAtOnceMax : 1)
+}

@@ -44,6 +44,8 @@ export interface Backend {
   readonly isDatabaseFull: boolean
   /** The shards of that database. */
   readonly shardCount: number
+  /** How often they have doubled. */
+  readonly doublings: number
   /** Whether every node understands cursors of 14 digits. */
   readonly hasShortCursors: boolean
   /** The time in ms since 1970. It does not advance during a run. */
@@ -238,15 +240,15 @@ export class ScriptCalls implements ScriptHost {
     // An entry that every replica runs must not depend on what a thread remembers.
     if (backend.level < featureLevels.effects || !/^[1-9]\d{13}$/.test(toLatin1(cursor)))
       return readDecimalCursor(cursor)
-    const found = threadCursors.resolve(scan, backend.shardCount, Number(toLatin1(cursor)))
+    const found = threadCursors.resolve(scan, backend.shardCount, Number(toLatin1(cursor)), backend.doublings)
     return 'pages' in found ? backend.findPosition(found, meter) : found
   }
 
   private withCursor(scan: Scan, page: Reply): Reply {
     if (page.kind !== 'list' || page.cursor === undefined) return page
-    const { hasShortCursors, shardCount } = this.backend
+    const { hasShortCursors, shardCount, doublings } = this.backend
     const cursor = hasShortCursors
-      ? threadCursors.issue(scan, shardCount, page.cursor)
+      ? threadCursors.issue(scan, shardCount, page.cursor, doublings)
       : writeDecimalCursor(page.cursor)
     return { ...page, cursor: fromLatin1(String(cursor)) }
   }

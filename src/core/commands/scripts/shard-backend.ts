@@ -8,7 +8,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Command, CommandTable, InnerRunner, Plan, Reply } from '../command.ts'
 import { Withdrawal } from '../machine/inner-calls.ts'
 import { rejectedReply } from '../server/exec.ts'
-import type { CursorSearch } from '../shared/numeric-cursors.ts'
+import { type CursorSearch, shardOfPage } from '../shared/numeric-cursors.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
@@ -36,6 +36,7 @@ export class ShardBackend implements Backend {
   readonly database: number
   readonly isDatabaseFull: boolean
   readonly shardCount: number
+  readonly doublings: number
   readonly hasShortCursors: boolean
   readonly may: Backend['may']
   readonly declaredKeys: Backend['declaredKeys']
@@ -57,6 +58,7 @@ export class ShardBackend implements Backend {
     this.database = keyspace.database
     this.isDatabaseFull = inner.isDatabaseFull
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
+    this.doublings = keyspace.database === 0 ? (request.doublings ?? 0) : 0
     this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
     this.positions = request.positions
     this.declaredKeys = request.reportsReads === true ? request.keys : null
@@ -89,23 +91,28 @@ export class ShardBackend implements Backend {
       if (this.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
       if (command.plan === undefined) return this.runLocally(command, args)
-      return this.follow(command, command.plan(args, this.shardCount, this.keyspace.random, this.level))
+      return this.follow(
+        command,
+        command.plan(args, this.shardCount, this.keyspace.random, this.level, this.doublings),
+      )
     } catch (error) {
       if (!isRejection(error)) throw error
       return error
     }
   }
 
-  findPosition({ command: name, id, key, shard, pages }: CursorSearch, meter: Meter): Bytes {
+  findPosition({ command: name, id, key, pages }: CursorSearch, meter: Meter): Bytes {
     this.meter = meter
-    if (key === null && shard !== this.shard) abortForRetry({ kind: 'across' })
+    let next = pages.next()
+    // After a doubling, the search covers several shards.
+    if (key === null && (this.doublings > 0 || shardOfPage(next.value as readonly Bytes[]) !== this.shard))
+      abortForRetry({ kind: 'across' })
     const { positions } = this
     const given = positions?.get(id)
     if (given !== undefined && given.length > 0) return given
     if (positions?.has(id) === false && positions.size < cursorAttemptsMax)
       abortForRetry({ kind: 'cursor', id })
     const command = this.table.get(name)!
-    let next = pages.next()
     while (next.done !== true) {
       const page = key === null ? this.runLocally(command, next.value) : this.run(command, next.value, meter)
       next = pages.next(page instanceof Error ? rejectedReply(page) : page)

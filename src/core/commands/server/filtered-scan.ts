@@ -13,8 +13,8 @@ import type { Random } from '../../../base/lib/prng.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { ListItem, Plan, Reply } from '../command.ts'
 import { type KeyCursor, readKeyCursor, scanEnd, writeKeyCursor } from '../shared/cursor.ts'
-import { rejectCursor } from '../shared/errors.ts'
 import { threadCursors } from '../shared/numeric-cursors.ts'
+import { planScan } from '../shared/scan-doubling.ts'
 import { parseKeyScan, shardsAtOnce } from './scan.ts'
 
 export interface KeyFilter {
@@ -35,9 +35,15 @@ export function filteredScan(
   shardCount: number,
   random: Random,
   filter: KeyFilter,
+  doublings = 0,
 ): Plan {
+  return planScan(args[0]!, shardCount, doublings, (cursor, count) =>
+    planPage(args.with(0, cursor), count, random, filter),
+  )
+}
+
+function planPage(args: readonly Bytes[], shardCount: number, random: Random, filter: KeyFilter): Plan {
   const start = readKeyCursor(args[0]!)
-  if (start.shard >= shardCount) rejectCursor(args[0]!)
   const { count } = parseKeyScan(args)
   const items: ListItem[] = []
   let bytes = 0

@@ -2,13 +2,14 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { rejectCursor } from './errors.ts'
 
 /**
- * A cursor is the position of a scan as text. It holds a name and refers to no state on a node. Shards keep their slots
- * forever and rows are ordered by name, so a cursor stays valid when nodes join, leave or restart.
+ * A cursor is the position of a scan as text. It holds a name and refers to no state on a node. Rows are ordered by name,
+ * so a cursor stays valid when nodes join, leave or restart, and when the shards double (scan-doubling.ts).
  *
  * ```
  *   0               the start; in a reply, the end
  *   12.             SCAN: at the start of shard 12
  *   12.dXNlcjox     SCAN: in shard 12, after the key user:1       (base64url of its bytes, without padding)
+ *   2:12.dXNlcjox   SCAN: the same, with shard 12 as it was after two doublings
  *   .Zmll           HSCAN, SSCAN, ZSCAN: after the element fie
  * ```
  */
@@ -18,18 +19,24 @@ export interface KeyCursor {
   readonly shard: number
   /** null means the start of the shard. */
   readonly after: Bytes | null
+  /** The number of doublings under which `shard` counts. Absent: 0. */
+  readonly doublings?: number
 }
 
-export function writeKeyCursor({ shard, after }: KeyCursor): Bytes {
-  return fromLatin1(`${shard}.${after === null ? '' : base64url(after)}`)
+export function writeKeyCursor({ shard, after, doublings = 0 }: KeyCursor): Bytes {
+  return fromLatin1(
+    `${doublings === 0 ? '' : `${doublings}:`}${shard}.${after === null ? '' : base64url(after)}`,
+  )
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function readKeyCursor(text: Bytes): KeyCursor {
   const chars = toLatin1(text)
   if (chars === '0') return { shard: 0, after: null }
-  const [, shard, name] = /^(0|[1-9][0-9]{0,4})\.([A-Za-z0-9_-]*)$/.exec(chars) ?? rejectCursor(text)
-  return { shard: Number(shard), after: name === '' ? null : fromBase64url(name!, text) }
+  const [, doublings, shard, name] =
+    /^(?:([1-9]|1[0-2]):)?(0|[1-9][0-9]{0,4})\.([A-Za-z0-9_-]*)$/.exec(chars) ?? rejectCursor(text)
+  const cursor = { shard: Number(shard), after: name === '' ? null : fromBase64url(name!, text) }
+  return doublings === undefined ? cursor : { ...cursor, doublings: Number(doublings) }
 }
 
 export function writeElementCursor(after: Bytes): Bytes {

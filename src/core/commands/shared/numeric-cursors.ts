@@ -4,6 +4,8 @@
  *
  *     cursor = 10^13 + fingerprint(position) × shards + shard        (a scan within one shard has one, number 0)
  *
+ * `shards` is the cluster's first count, and `shard` the ancestor under it, so that a cursor keeps its meaning when the shards double.
+ *
  * To resolve a cursor, its user tries in turn:
  *
  * 1. the cache of its thread (`CursorCache.resolve`);
@@ -17,6 +19,7 @@
  * work between the releases in both directions.
  */
 import { LRUCache } from 'lru-cache'
+import { descendantsOf } from '../../../base/api/slot.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sha1Hex } from '../../../base/lib/digest.ts'
 import { rowNameOfBytes } from '../../keyspace/rows/element-names.ts'
@@ -42,9 +45,7 @@ export interface Scan {
 export interface CursorSearch extends Scan {
   /** Its name in every cache. */
   readonly id: string
-  /** For SCAN. */
-  readonly shard: number
-  /** Yields the arguments of each page, receives one shard's reply, and returns the position. */
+  /** Yields the arguments of each page, receives the reply of its shard (`shardOfPage`), and returns the position. */
   readonly pages: Generator<readonly Bytes[], Bytes, Reply>
 }
 
@@ -71,7 +72,7 @@ export function scanOf(command: Scan['command'], args: readonly Bytes[], databas
 /** The index of the cursor among the arguments. */
 export const cursorIndexOf = (command: Scan['command']): number => (command === 'SCAN' ? 0 : 1)
 
-/** Issues cursors and remembers the recent ones. `shardCount` matters only for SCAN in database 0. */
+/** Issues cursors and remembers the recent ones. The shard count and the doublings matter only for SCAN in database 0. */
 export class CursorCache {
   private bytesMax: number | undefined
   private positions: LRUCache<string, string> | null = null
@@ -82,13 +83,13 @@ export class CursorCache {
     this.positions = null
   }
 
-  issue(scan: Scan, shardCount: number, position: Bytes): number {
+  issue(scan: Scan, shardCount: number, position: Bytes, doublings = 0): number {
     if (equalBytes(position, scanEnd)) return 0
     const text = toLatin1(position)
-    const shard = scan.key === null ? readKeyCursor(position).shard : 0
+    const { shard = 0, doublings: since = 0 } = scan.key === null ? readKeyCursor(position) : {}
     // Never reassign a cursor that maps to another position, because that scan could skip ahead.
     for (let salt = 0; ; salt++) {
-      const cursor = cursorOf(position, shard, shardsOf(scan, shardCount), salt)
+      const cursor = cursorOf(position, shard >> since, spansShards(scan) ? shardCount >> doublings : 1, salt)
       const id = idOf(scan, cursor)
       if ((this.get(id) ?? text) !== text) continue
       this.remember([[id, text]])
@@ -97,16 +98,21 @@ export class CursorCache {
   }
 
   /** Returns the position if that takes no request. */
-  resolve(scan: Scan, shardCount: number, cursor: number): Bytes | CursorSearch {
+  resolve(scan: Scan, shardCount: number, cursor: number, doublings = 0): Bytes | CursorSearch {
     if (!Number.isSafeInteger(cursor) || cursor < counterEnd) return scanEnd
     const id = idOf(scan, cursor)
     const known = this.get(id)
     if (known !== null) return fromLatin1(known)
-    const shards = shardsOf(scan, shardCount)
+    const [shards, times] = spansShards(scan) ? [shardCount >> doublings, doublings] : [1, 0]
     const shard = cursor % shards
     const isWanted = (position: Bytes) => cursorOf(position, shard, shards) === cursor
-    const first = scan.key === null ? writeKeyCursor({ shard, after: null }) : scanEnd
-    return isWanted(first) ? first : { ...scan, id, shard, pages: search(scan, shard, first, isWanted) }
+    if (scan.key !== null) return { ...scan, id, pages: searchElements(scan.command, scan.key, isWanted) }
+    for (let since = 0; since <= times; since++)
+      for (const each of descendantsOf([shard], since)) {
+        const start = writeKeyCursor({ shard: each, after: null, doublings: since })
+        if (isWanted(start)) return start
+      }
+    return { ...scan, id, pages: searchKeys(shard, times, isWanted) }
   }
 
   get(id: string): string | null {
@@ -131,32 +137,54 @@ export class CursorCache {
 
 export const threadCursors = new CursorCache()
 
-function* search(
-  { command, key }: Scan,
-  shard: number,
-  first: Bytes,
-  isWanted: (position: Bytes) => boolean,
-): CursorSearch['pages'] {
-  const options = ['COUNT', String(cursorLimits.searchedNamesPerPage)].map(fromLatin1)
-  if (command === 'HSCAN') options.push(fromLatin1('NOVALUES'))
-  for (let at = first; ; ) {
-    const page = yield key === null ? [at, ...options] : [key, at, ...options]
-    if (page.kind !== 'list' || page.cursor === undefined || rejectionIn(page) !== undefined) return first
+/** The shard that must run a page of a search for a cursor of SCAN. */
+export const shardOfPage = (args: readonly Bytes[]): number => readKeyCursor(args[0]!).shard
+
+type IsWanted = (position: Bytes) => boolean
+
+const countOption = () => ['COUNT', String(cursorLimits.searchedNamesPerPage)].map(fromLatin1)
+
+const isPage = (reply: Reply): reply is Reply & { kind: 'list'; cursor: Bytes } =>
+  reply.kind === 'list' && reply.cursor !== undefined && rejectionIn(reply) === undefined
+
+/** Searches the descendants of one of the first shards, for a position under any count that the cluster has had. */
+function* searchKeys(ancestor: number, doublings: number, isWanted: IsWanted): CursorSearch['pages'] {
+  for (const shard of descendantsOf([ancestor], doublings))
+    for (
+      let at = writeKeyCursor({ shard, after: null });
+      !equalBytes(at, scanEnd) && shardOfPage([at]) === shard;
+    ) {
+      const page = yield [at, ...countOption()]
+      if (!isPage(page)) break
+      for (const { key } of page.items)
+        for (let since = doublings; since >= 0; since--) {
+          const position = writeKeyCursor({
+            shard: shard >> (doublings - since),
+            after: key!,
+            doublings: since,
+          })
+          if (isWanted(position)) return position
+        }
+      at = page.cursor
+    }
+  return writeKeyCursor({ shard: ancestor, after: null })
+}
+
+function* searchElements(command: Scan['command'], key: Bytes, isWanted: IsWanted): CursorSearch['pages'] {
+  const options = command === 'HSCAN' ? [...countOption(), fromLatin1('NOVALUES')] : countOption()
+  for (let at = scanEnd; ; ) {
+    const page = yield [key, at, ...options]
+    if (!isPage(page)) return scanEnd
     for (const { key: name } of page.items) {
-      const position =
-        key === null
-          ? writeKeyCursor({ shard, after: name! })
-          : writeElementCursor(fromLatin1(rowNameOfBytes(name!)))
+      const position = writeElementCursor(fromLatin1(rowNameOfBytes(name!)))
       if (isWanted(position)) return position
     }
     at = page.cursor
-    if (equalBytes(at, scanEnd) || (key === null && readKeyCursor(at).shard !== shard)) return first
+    if (equalBytes(at, scanEnd)) return scanEnd
   }
 }
 
-function shardsOf({ key, database }: Scan, shardCount: number): number {
-  return key === null && database === 0 ? shardCount : 1
-}
+const spansShards = ({ key, database }: Scan) => key === null && database === 0
 
 function cursorOf(position: Bytes, shard: number, shards: number, salt = 0): number {
   const hash = Number.parseInt(sha1Hex(position).slice(0, 13), 16) + salt

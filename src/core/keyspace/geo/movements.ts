@@ -1,4 +1,4 @@
-import { type Bytes, latin1Of } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromLatin1, latin1Of, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Position } from '../../geometry/cells.ts'
 import { bytesOf, type RowValue } from '../rows/long-row.ts'
 import type { RowStore } from '../rows/row-store.ts'
@@ -29,6 +29,10 @@ export class MovementRing extends ChangeRing {
     const flags = (value === null ? 0 : 1) | (from === null ? 0 : 2)
     const movement = `${positionText(value)}${positionText(from)}${String.fromCharCode(flags)}`
     this.add(row + movement, value !== null ? 'set' : isOver ? 'expire' : 'delete', 'thing', timeMs, null)
+  }
+
+  protected override placingKey(key: Bytes): Bytes {
+    return fromLatin1(readMovement(toLatin1(key)).id)
   }
 }
 

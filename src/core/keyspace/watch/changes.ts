@@ -142,10 +142,10 @@ class Columns {
     this.numbers[fields * slot + at] = value
   }
 
-  /** Copies the change at `sequence` from other columns. */
-  take(from: Columns, sequence: number): void {
+  /** Copies the change at `sequence` from other columns, to the sequence number `to`. */
+  take(from: Columns, sequence: number, to = sequence): void {
     const source = sequence & from.mask
-    const slot = sequence & this.mask
+    const slot = to & this.mask
     for (let at = 0; at < fields; at++) this.set(slot, at, from.get(source, at))
     this.events[slot] = from.events[source]!
     this.row.share(slot, from.row, source)
@@ -247,6 +247,35 @@ export class ChangeRing {
   limit(bytesMax: number, bytesMin: number = changeLimits.bytesMin): void {
     this.bytesMax = Math.min(changeLimits.bytesMax, Math.max(bytesMin, Math.floor(bytesMax)))
     this.trim()
+  }
+
+  /** Lets the ring grow without ever being full. */
+  unlimit(): void {
+    this.bytesMax = Number.POSITIVE_INFINITY
+  }
+
+  /** Replaces the contents with the changes of a parent shard that belong to this child, so that a watch can continue in it. */
+  inherit(parent: ChangeRing, isOwn: (key: Bytes, database: number) => boolean): void {
+    this.reset(this.entry.index)
+    this.trimmedIndex = parent.trimmedIndex
+    this.trimmed = [...parent.trimmed]
+    this.lastGapIndex = parent.lastGapIndex
+    this.lastGaps = [...parent.lastGaps]
+    const { slots } = parent
+    for (let at = parent.first; at < parent.next; at++) {
+      const slot = at & slots.mask
+      const database = databaseAt(slots.row, slot)
+      if (!isOwn(this.placingKey(slots.row.bytes(slot)!.subarray(keyOffset(database))), database)) continue
+      if (this.next - this.first > this.slots.mask) this.grow()
+      this.slots.take(slots, at, this.next++)
+      this.bytes += slots.get(slot, field.bytes)
+      this.valueBytes += slots.header.length(slot)
+    }
+  }
+
+  /** Returns the part of a change's key whose slot decides its shard. */
+  protected placingKey(key: Bytes): Bytes {
+    return key
   }
 
   // --- Recording -----------------------------------------------------------------------------------------------------

@@ -36,6 +36,7 @@ class Bench {
     const geoWatches = new GeoWatches({
       clock: systemClock,
       shardCount: () => 1,
+      doublings: () => 0,
       timeoutMsMax: 1_000,
       router: targetOf(async ({ command, args }: Call) => {
         const found = this.machine.read(commands.get(command)!, args, { wallNowMs: null })
@@ -51,7 +52,11 @@ class Bench {
           const update: WatchResult[] = [
             { kind: 'changes', shard: 0, changes, position: this.machine.revision },
           ]
-          return { cursor: new Map(), close: () => {}, next: async () => update.shift() ?? { kind: 'idle' } }
+          return {
+            cursor: new Map([[0, position]]),
+            close: () => {},
+            next: async () => update.shift() ?? { kind: 'idle' },
+          }
         },
       },
     })

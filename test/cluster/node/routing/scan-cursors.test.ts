@@ -6,7 +6,7 @@ import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
 import type { Call } from '../../../../src/cluster/node/ports.ts'
 import { ScanCursors } from '../../../../src/cluster/node/routing/scan-cursors.ts'
 import { encodeEnvelope } from '../../../../src/core/commands/machine/envelope.ts'
-import { CursorCache, type Scan } from '../../../../src/core/commands/shared/numeric-cursors.ts'
+import { CursorCache, type Scan, shardOfPage } from '../../../../src/core/commands/shared/numeric-cursors.ts'
 import { parseCall } from '../../../../src/core/commands/table.ts'
 import { Shard } from '../../../core/commands/shard.ts'
 
@@ -40,6 +40,7 @@ class Nodes {
     cache.reset(cacheBytesMax)
     return new ScanCursors({
       shardCount: () => 1,
+      doublings: () => 0,
       timeoutMsMax: 1_000,
       cache,
       others: () => ['0', '1', '2'].filter(other => other !== String(id)),
@@ -132,7 +133,10 @@ describe('a foreign cursor', () => {
     for (const shards of [2, 64, 4_096]) {
       const cursor = 2 ** 32 + 987_654_321 * shards + 1
       const found = cache.resolve(scans[0]!, shards, cursor)
-      assert.deepEqual('pages' in found && [found.shard, found.id], [1, `${cursor} `])
+      assert.deepEqual('pages' in found && [shardOfPage(found.pages.next().value as Bytes[]), found.id], [
+        1,
+        `${cursor} `,
+      ])
       assert.equal((cache.issue(scans[0]!, shards, fromLatin1('1.YQ')) - 2 ** 32) % shards, 1)
     }
   })

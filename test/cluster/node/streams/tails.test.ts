@@ -305,7 +305,11 @@ describe('waiting at the tail of a replica that hears no leader', () => {
     const bench = new Bench()
     bench.ends.set(1, 5)
     const codes: string[] = []
-    bench.tails.listen(location, { reached: () => {}, failed: ({ code }) => codes.push(code) })
+    bench.tails.listen(location, {
+      reached: () => {},
+      doubled: () => {},
+      failed: ({ code }) => codes.push(code),
+    })
     const ended = assert.rejects(bench.tails.wait(location, 5, 60_000), { code: 'NO_LEADER' })
     bench.contact = 'lost'
     await bench.clock.pass(tailLimits.pollMs)

@@ -1,4 +1,5 @@
 /** A node's script service on top of pure state machines, without Raft or a network. */
+
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { isError } from '../../../../src/base/errors.ts'
@@ -7,6 +8,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes
 import type { Clock } from '../../../../src/base/lib/clock.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Call, type CallResult, plainCall } from '../../../../src/cluster/node/ports.ts'
+import { CallGate } from '../../../../src/cluster/node/routing/call-gate.ts'
 import { Scripts, type ScriptsOptions } from '../../../../src/cluster/node/scripts/scripts.ts'
 import type { Interaction } from '../../../../src/cluster/node/transactions/transactions.ts'
 import type { Command, Plan, Reply } from '../../../../src/core/commands/command.ts'
@@ -49,6 +51,7 @@ export class ScriptedNode implements RedisTarget {
       clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
       shardCount: () => this.shards.length,
       doublings: () => 0,
+      gate: new CallGate(() => 0),
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
       interact: interaction => this.interact(interaction),

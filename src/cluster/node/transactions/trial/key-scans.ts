@@ -7,10 +7,10 @@ import { firstWhere } from '../../../../base/lib/bisect.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import { readKeyCursor, scanEnd } from '../../../../core/commands/shared/cursor.ts'
-import { rejectCursor } from '../../../../core/commands/shared/errors.ts'
 import { Glob } from '../../../../core/commands/shared/glob.ts'
 import { parseScanOptions } from '../../../../core/commands/shared/paging.ts'
 import { count as countReply } from '../../../../core/commands/shared/replies.ts'
+import { shardsOfCursor } from '../../../../core/commands/shared/scan-doubling.ts'
 import type { Request } from '../../../../core/commands/transactions/spanning.ts'
 import { trialLimits } from './limits.ts'
 import { type NamePage, positionOf } from './listings.ts'
@@ -27,6 +27,7 @@ export interface KeyScan {
 
 export interface ScannedPass {
   readonly shardCount: number
+  readonly doublings: number
   /** Returns undefined if the page has yet to be fetched. The pass then does not count. */
   pageAt(scan: KeyScan, shard: number, after: string): NamePage | undefined
   writtenKeysOf(shard: number): ReadonlySet<string>
@@ -34,13 +35,20 @@ export interface ScannedPass {
 }
 
 /** `args` have passed the command's check. Throws INVALID_ARGUMENT. */
-export function keyScanOf(name: string, args: readonly Bytes[], shardCount: number): KeyScan {
+export function keyScanOf(
+  name: string,
+  args: readonly Bytes[],
+  shardCount: number,
+  doublings: number,
+): KeyScan {
   if (name === 'KEYS') {
     const count = Number.POSITIVE_INFINITY
     return { pattern: toLatin1(args[0]!), type: null, count, isWhole: true, shard: 0, after: '' }
   }
-  const { shard, after } = readKeyCursor(args[0]!)
-  if (shard >= shardCount) rejectCursor(args[0]!)
+  const cursor = readKeyCursor(args[0]!)
+  // If the cursor's shard has split, the scan may repeat keys, because only the first descendant continues at `after`.
+  const shard = shardsOfCursor(cursor, shardCount, doublings)[0]!
+  const { after } = cursor
   const { count, type } = parseScanOptions(args, 1, ['MATCH', 'COUNT', 'TYPE'])
   const at = args.findLastIndex((arg, i) => i % 2 === 1 && toUpperName(arg) === 'MATCH')
   const pattern = at === -1 ? '*' : toLatin1(args[at + 1]!)
@@ -77,7 +85,11 @@ export class KeyScans {
       else if (!scan.isWhole) break
     }
     if (scan.isWhole) return { kind: 'list', items }
-    return { kind: 'list', items, cursor: shard === pass.shardCount ? scanEnd : positionOf(shard, after) }
+    return {
+      kind: 'list',
+      items,
+      cursor: shard === pass.shardCount ? scanEnd : positionOf(shard, after, pass.doublings),
+    }
   }
 
   private writtenIn(shard: number, pattern: string, isStart: boolean, cost: Cost): readonly string[] {

@@ -84,6 +84,6 @@ export class Listings {
   }
 }
 
-export function positionOf(shard: number, after: string): Bytes {
-  return writeKeyCursor({ shard, after: after === '' ? null : fromLatin1(after) })
+export function positionOf(shard: number, after: string, doublings = 0): Bytes {
+  return writeKeyCursor({ shard, doublings, after: after === '' ? null : fromLatin1(after) })
 }

@@ -86,6 +86,7 @@ export class Pass implements Trial {
   readonly nowMs: number
   readonly level: number
   readonly shardCount: number
+  readonly doublings: number
   readonly pieces = new Map<number, TrialPiece>()
   /** An error that has passed through the procedure, but is not its result. */
   failure: unknown = null
@@ -104,6 +105,7 @@ export class Pass implements Trial {
     this.scope = scope
     this.sources = sources
     this.shardCount = scope.steps.options.shardCount()!
+    this.doublings = scope.steps.options.doublings()
     this.nowMs = sources.nowMs
     this.level = sources.level
   }
@@ -156,13 +158,14 @@ export class Pass implements Trial {
     let scan: KeyScan
     try {
       parseSpanningCall(name, args, this.scope.steps.options.commands)
-      scan = keyScanOf(name, args, this.shardCount)
+      scan = keyScanOf(name, args, this.shardCount, this.doublings)
     } catch (error) {
       if (!isRejection(error)) throw error
       return errorReply(error)
     }
     this.scans ??= new KeyScans({
       shardCount: this.shardCount,
+      doublings: this.doublings,
       pageAt: (scan, shard, after) => this.sources.pageAt(scan, shard, after),
       writtenKeysOf: shard => this.pieces.get(shard)?.writtenKeys ?? noKeys,
       request: (request, guess) => this.request(request, guess),
@@ -171,11 +174,7 @@ export class Pass implements Trial {
   }
 
   findPosition(search: CursorSearch, recall: RecallPosition): Bytes {
-    return this.sources.findPosition(
-      search.key === null ? search.shard : this.shardOf(search.key),
-      search,
-      recall,
-    )
+    return this.sources.findPosition(search.key && this.shardOf(search.key), search, recall)
   }
 
   get mayPause(): boolean {

@@ -12,6 +12,7 @@ export interface Trial {
   /** The feature level at which its commands run. */
   readonly level: number
   readonly shardCount: number
+  readonly doublings: number
   /** False while the paused procedures of this node hold too much memory. */
   readonly mayPause: boolean
   /** The following commands are one call of a stepwise batch (commands/server/stepwise.ts). */

@@ -5,7 +5,11 @@ import { type Bytes, emptyBytes } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
 import { scan } from '../../../../core/commands/server/scan.ts'
-import type { CursorSearch, RecallPosition } from '../../../../core/commands/shared/numeric-cursors.ts'
+import {
+  type CursorSearch,
+  type RecallPosition,
+  shardOfPage,
+} from '../../../../core/commands/shared/numeric-cursors.ts'
 import { elementsOf } from '../../../../core/commands/shared/replies.ts'
 import { readPiece } from '../../../../core/commands/transactions/commands.ts'
 import { encodeRead, readResponse } from '../../../../core/commands/transactions/messages.ts'
@@ -124,13 +128,14 @@ export class Sources {
     return undefined
   }
 
-  findPosition(shard: number, { id, command, pages }: CursorSearch, recall: RecallPosition): Bytes {
+  /** `shard` is that of the scanned key, if there is one. */
+  findPosition(shard: number | null, { id, command, pages }: CursorSearch, recall: RecallPosition): Bytes {
     const { positions, steps, state } = this.scope
     const known = positions.get(id)
     if (known !== undefined) return known
     const read = async (args: readonly Bytes[]) => {
       this.scope.checkTime()
-      if (command === scan.name) return (await steps.send(shard, scan, args, state)).reply
+      if (shard === null) return (await steps.send(shardOfPage(args), scan, args, state)).reply
       return (await this.readAtLeader(shard, [{ command, args, position: 0 }], true)).replies[0]!
     }
     const search = async () => {
