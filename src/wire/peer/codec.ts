@@ -8,9 +8,11 @@
  * The input is untrusted. The decoder rejects local-only message kinds, numbers above 2^53 - 1, nonconsecutive entries
  * and invalid lengths.
  */
+import { ConfState as ProtoConfState } from '../../base/gen/roundhouse/v1/peer.ts'
 import { BrokenInvariant } from '../../base/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../base/lib/bytes.ts'
 import { varintBytes } from '../../base/lib/varint.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { PeerMessage } from '../../cluster/shard/ports.ts'
 import type { ConfState, Entry, Message, MessageKind, Snapshot } from '../../core/raft/types.ts'
 import { apartBytesMin, type ByteSink } from './byte-sink.ts'
@@ -49,8 +51,8 @@ for (const [kind, number] of Object.entries(numberOfKind)) {
   if (number !== null) kindOfNumber[number] = kind as MessageKind
 }
 
-/** Groups are small, so a longer list cannot be a valid configuration. */
-const replicasMax = 1000
+/** Groups are small, so a longer configuration cannot be valid. */
+const confStateBytesMax = 4 * 1024
 const groupMax = 2 ** 32 - 1
 /** Far more than Raft puts in one message, whose size limit counts 24 bytes per entry in addition to the data. */
 const entriesMax = 2 ** 18
@@ -65,7 +67,7 @@ const noMessages: readonly Message[] = []
 const numberBytes = (value: number): number => (value === 0 ? 0 : 1 + varintBytes(value))
 /** Every kind's number is below 128. */
 const kindBytes = 2
-const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
+export const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
 const blobBytes = (value: Bytes): number => (value.length === 0 ? 0 : lengthed(value.length))
 
 export function messageBytes({ group, message: m }: PeerMessage): number {
@@ -110,21 +112,8 @@ function snapshotBytes({ meta, data }: Snapshot): number {
   return (
     numberBytes(meta.index) +
     numberBytes(meta.term) +
-    lengthed(confStateBytes(meta.confState)) +
+    lengthed(encodeConfState(meta.confState).length) +
     blobBytes(data)
-  )
-}
-
-const packedBytes = (ids: readonly number[]): number => ids.reduce((sum, id) => sum + varintBytes(id), 0)
-const listBytes = (ids: readonly number[]): number => (ids.length === 0 ? 0 : lengthed(packedBytes(ids)))
-
-function confStateBytes(state: ConfState): number {
-  return (
-    listBytes(state.voters) +
-    listBytes(state.votersOutgoing) +
-    listBytes(state.learners) +
-    listBytes(state.learnersNext) +
-    (state.autoLeave ? 2 : 0)
   )
 }
 
@@ -180,22 +169,27 @@ function writeEntry(sink: ByteSink, entry: Entry): void {
 }
 
 function writeSnapshot(sink: ByteSink, { meta, data }: Snapshot): void {
-  const { confState } = meta
   putNumber(sink, 1, meta.index)
   putNumber(sink, 2, meta.term)
-  putLength(sink, 3, confStateBytes(confState))
-  putList(sink, 1, confState.voters)
-  putList(sink, 2, confState.votersOutgoing)
-  putList(sink, 3, confState.learners)
-  putList(sink, 4, confState.learnersNext)
-  putNumber(sink, 5, confState.autoLeave ? 1 : 0)
+  sink.byte((3 << 3) | lengthDelimited)
+  sink.bytes(encodeConfState(meta.confState))
   putBlob(sink, 4, data)
 }
 
-function putList(sink: ByteSink, field: number, ids: readonly number[]): void {
-  if (ids.length === 0) return
-  putLength(sink, field, packedBytes(ids))
-  for (const id of ids) sink.varint(id)
+/** A configuration is rare and small, so it uses the generated codec. */
+const encodeConfState = (state: ConfState) => encodeMessage(ProtoConfState, withIds(state, BigInt))
+
+function withIds<From, To>(
+  state: Record<Exclude<keyof ConfState, 'autoLeave'>, readonly From[]> & Pick<ConfState, 'autoLeave'>,
+  convert: (id: From) => To,
+) {
+  return {
+    voters: state.voters.map(convert),
+    votersOutgoing: state.votersOutgoing.map(convert),
+    learners: state.learners.map(convert),
+    learnersNext: state.learnersNext.map(convert),
+    autoLeave: state.autoLeave,
+  }
 }
 
 // --- Reading ----------------------------------------------------------------------------------------------------------
@@ -353,7 +347,7 @@ function readSnapshot(source: ByteSource, end: number): Snapshot {
   source.fields(end, tag => {
     if (tag === ((1 << 3) | varint)) index = source.number()
     else if (tag === ((2 << 3) | varint)) term = source.number()
-    else if (tag === ((3 << 3) | lengthDelimited)) confState = readConfState(source, source.lengthWithin(end))
+    else if (tag === ((3 << 3) | lengthDelimited)) confState = decodeConfState(source.bytesWithin(end))
     else if (tag === ((4 << 3) | lengthDelimited)) data = source.bytesWithin(end)
     else return false
     return true
@@ -362,26 +356,12 @@ function readSnapshot(source: ByteSource, end: number): Snapshot {
   return { meta: { index, term, confState }, data }
 }
 
-function readConfState(source: ByteSource, end: number): ConfState {
-  const lists: number[][] = [[], [], [], []]
-  let autoLeave = false
-  source.fields(end, tag => {
-    const list = lists[(tag >>> 3) - 1]
-    if (tag === ((5 << 3) | varint)) autoLeave = source.number() !== 0
-    else if (list === undefined) return false
-    else if ((tag & 7) === varint) putReplica(list, source.number())
-    else if ((tag & 7) === lengthDelimited) {
-      const to = source.lengthWithin(end)
-      while (source.at < to) putReplica(list, source.number())
-      source.expectEnd(to)
-    } else return false
-    return true
-  })
-  const [voters, votersOutgoing, learners, learnersNext] = lists as [number[], number[], number[], number[]]
-  return { voters, votersOutgoing, learners, learnersNext, autoLeave }
-}
-
-function putReplica(list: number[], replica: number): void {
-  if (list.length === replicasMax) throw malformedFrame(`at most ${replicasMax} replicas in a list`)
-  list.push(replica)
+function decodeConfState(bytes: Bytes): ConfState {
+  if (bytes.length > confStateBytesMax)
+    throw malformedFrame(`a configuration of at most ${confStateBytesMax} bytes`)
+  try {
+    return withIds(decodeMessage(ProtoConfState, bytes), id => toSafeInteger(id, 'replica ID'))
+  } catch {
+    throw malformedFrame('a configuration with replica IDs up to 2^53 - 1')
+  }
 }

@@ -37,7 +37,6 @@ import {
   type MemberRecord,
   memberStates,
   movesCells,
-  noLoad,
   type OverdueLocks,
   paceCells,
   pullStages,
@@ -61,7 +60,7 @@ export function writeMember(record: MemberRecord): Node {
 }
 
 function nodeOf(record: MemberRecord): Node {
-  const { load, leads, state, disk = 'ok', isStopping = false, redisClusterPort = 0, rules = '' } = record
+  const { load, leads, state, disk = 'ok' } = record
   const pairs: number[] = []
   for (const { shard, term } of leads) pairs.push(shard, term)
   return {
@@ -78,22 +77,10 @@ function nodeOf(record: MemberRecord): Node {
     hints: JSON.stringify({
       load: [load.replicas, load.leaders, load.storedBytes, load.freeBytes, load.operationsPerSecond],
       leads: pairs,
-      ...(disk === 'ok' ? {} : { disk }),
-      ...(isStopping ? { stops: true } : {}),
-      ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
-      ...(record.releaseLevel === undefined ? {} : { release: record.releaseLevel }),
-      ...(rules === '' ? {} : { rules }),
-      sentinel: record.isSentinelQueried || undefined,
-      quiet: record.hasQuietClients || undefined,
-      version: record.version,
-      expires: record.certificateExpiresMs,
-      memory: record.memoryBytes,
+      disk: disk === 'ok' ? undefined : disk,
+      ...Object.fromEntries(plainHints.map(([hint, field]) => [hint, record[field] || undefined])),
       backups: record.backups,
-      unloaded: record.failedReloads || undefined,
       failures: record.failures?.length ? record.failures : undefined,
-      duplicate: record.duplicateAddress || undefined,
-      diverged: record.divergedReplicas || undefined,
-      doublings: record.doublings || undefined,
       stuck: record.stuckGroups?.length ? record.stuckGroups : undefined,
       locks: record.overdueLocks?.length
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
@@ -184,39 +171,19 @@ function hintsIn(text: string): Hints {
 
 function readHints(text: string): Hints {
   const hints = text !== '' && text.length <= hintsCharsMax ? tryJsonObject(text) : null
-  const [replicas, leaders, storedBytes, freeBytes, operationsPerSecond] = numbers(hints?.load, 5, 5) ?? []
+  const [replicas = 0, leaders = 0, storedBytes = 0, freeBytes = 0, operationsPerSecond = 0] =
+    numbers(hints?.load, 5, 5) ?? []
   const pairs = numbers(hints?.leads, 0, 2 * leadsMax) ?? []
   const leads: Leadership[] = []
   for (let i = 0; i + 1 < pairs.length; i += 2) leads.push({ shard: pairs[i]!, term: pairs[i + 1]! })
-  const load =
-    replicas === undefined
-      ? noLoad
-      : {
-          replicas,
-          leaders: leaders!,
-          storedBytes: storedBytes!,
-          freeBytes: freeBytes!,
-          operationsPerSecond: operationsPerSecond!,
-        }
+  const plain = plainHints.filter(([hint, , isValid]) => isValid(hints?.[hint]))
   const disk = diskStates.find(each => each === hints?.disk && each !== 'ok')
   return {
-    load,
+    load: { replicas, leaders, storedBytes, freeBytes, operationsPerSecond },
     leads,
     ...(disk === undefined ? {} : { disk }),
-    ...(hints?.stops === true ? { isStopping: true } : {}),
-    ...(hints?.sentinel === true ? { isSentinelQueried: true } : {}),
-    ...(hints?.quiet === true ? { hasQuietClients: true } : {}),
-    ...(isPort(hints?.redis) ? { redisClusterPort: hints.redis } : {}),
-    ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
-    ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
-    ...(isVersion(hints?.version) ? { version: hints.version } : {}),
-    ...(isCount(hints?.memory) ? { memoryBytes: Number(hints?.memory) } : {}),
-    ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
-    ...(isText(hints?.unloaded) ? { failedReloads: hints.unloaded } : {}),
+    ...Object.fromEntries(plain.map(([hint, field]) => [field, hints![hint]])),
     ...(isFailures(hints?.failures) ? { failures: hints.failures } : {}),
-    ...(isText(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
-    ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
-    ...(isReplicaCount(hints?.doublings) ? { doublings: hints.doublings } : {}),
     ...readBackups(hints?.backups),
     ...readStuck(hints?.stuck),
     ...readLocks(hints?.locks),
@@ -271,29 +238,32 @@ function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {
   return { overdueLocks }
 }
 
-function isText(value: unknown): value is string {
-  return typeof value === 'string' && value.length > 0 && value.length <= textCharsMax
-}
-
-function isDigest(value: unknown): value is string {
-  return typeof value === 'string' && value.length > 0 && value.length <= rulesCharsMax
-}
-
-function isVersion(value: unknown): value is string {
-  return typeof value === 'string' && value.length <= versionCharsMax && /^[\w.+-]+$/.test(value)
-}
-
-/** Returns a check for the integers from 1 to `max`. */
-const upTo =
+const isTrue = (value: unknown) => value === true
+const textUpTo =
   (max: number) =>
-  (value: unknown): value is number =>
-    isCount(value) && value !== 0 && (value as number) <= max
+  (value: unknown): value is string =>
+    typeof value === 'string' && value.length > 0 && value.length <= max
+const isText = textUpTo(textCharsMax)
+/** Returns a check for the integers from 1 to `max`. */
+const upTo = (max: number) => (value: unknown) => isCount(value) && value !== 0 && (value as number) <= max
 
-const isReplicaCount = upTo(2 ** 32 - 1)
-const isLevel = upTo(255)
-const isPort = upTo(65_535)
-/** The last time that a Date can hold. */
-const isTime = upTo(8.64e15)
+/** The hints that are a field of the record as it is. One that is false, 0 or empty is omitted. */
+const plainHints: readonly [hint: string, field: keyof Hints, isValid: (value: unknown) => boolean][] = [
+  ['stops', 'isStopping', isTrue],
+  ['sentinel', 'isSentinelQueried', isTrue],
+  ['quiet', 'hasQuietClients', isTrue],
+  ['redis', 'redisClusterPort', upTo(65_535)],
+  ['release', 'releaseLevel', upTo(255)],
+  ['rules', 'rules', textUpTo(rulesCharsMax)],
+  ['version', 'version', value => textUpTo(versionCharsMax)(value) && /^[\w.+-]+$/.test(value)],
+  ['memory', 'memoryBytes', isCount],
+  // The last time that a Date can hold.
+  ['expires', 'certificateExpiresMs', upTo(8.64e15)],
+  ['unloaded', 'failedReloads', isText],
+  ['duplicate', 'duplicateAddress', isText],
+  ['diverged', 'divergedReplicas', upTo(2 ** 32 - 1)],
+  ['doublings', 'doublings', upTo(2 ** 32 - 1)],
+]
 
 /** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */
 function numbers(value: unknown, min: number, max: number): number[] | null {

@@ -8,9 +8,11 @@
  */
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { appended } from '../../base/lib/short-list.ts'
-import { varintBytes, writeVarint } from '../../base/lib/varint.ts'
+import { varintBytes } from '../../base/lib/varint.ts'
 import type { Confirmation, RoundFrame } from '../../cluster/shard/ports.ts'
+import { ByteSink } from './byte-sink.ts'
 import { ByteSource, malformedFrame } from './byte-source.ts'
+import { lengthed } from './codec.ts'
 import { frameLimits } from './frames.ts'
 
 const roundTag = 0x1a
@@ -20,13 +22,6 @@ const cellsTag = 0x1a
 const agreedTag = 0x22
 
 export const isRoundFrame = (bytes: Bytes): boolean => bytes[0] === roundTag
-
-const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
-
-function writeTagged(out: Bytes, at: number, tag: number, value: number): number {
-  out[at] = tag
-  return writeVarint(out, at + 1, value)
-}
 
 export function encodeRound(frame: RoundFrame): Buffer {
   const { epoch, number } = frame
@@ -38,29 +33,27 @@ export function encodeRound(frame: RoundFrame): Buffer {
     agreedBytes = lengthed(frame.agreed.length)
   }
   const bytes = 2 + varintBytes(epoch) + varintBytes(number) + lengthed(cellsBytes) + agreedBytes
-  const out = Buffer.allocUnsafe(lengthed(bytes))
-  let at = writeTagged(out, 0, roundTag, bytes)
-  at = writeTagged(out, at, epochTag, epoch)
-  at = writeTagged(out, at, numberTag, number)
-  at = writeTagged(out, at, cellsTag, cellsBytes)
-  if (frame.kind === 'request') for (const cell of frame.cells) at = writeVarint(out, at, cell)
+  const sink = new ByteSink(lengthed(bytes))
+  sink.tagged(roundTag, bytes)
+  sink.tagged(epochTag, epoch)
+  sink.tagged(numberTag, number)
+  sink.tagged(cellsTag, cellsBytes)
+  if (frame.kind === 'request') for (const cell of frame.cells) sink.varint(cell)
   else {
-    for (const each of frame.confirmations) at = writeConfirmation(out, at, each)
-    at = writeTagged(out, at, agreedTag, frame.agreed.length)
-    for (const byte of frame.agreed) out[at++] = byte
+    for (const { position, commit, configurationIndex, stampMs } of frame.confirmations) {
+      sink.varint(position)
+      sink.varint(commit)
+      sink.varint(configurationIndex)
+      sink.varint(stampMs)
+    }
+    sink.tagged(agreedTag, frame.agreed.length)
+    for (const byte of frame.agreed) sink.byte(byte)
   }
-  return out
+  return sink.finish()
 }
 
 function confirmationBytes({ position, commit, configurationIndex, stampMs }: Confirmation): number {
   return varintBytes(position) + varintBytes(commit) + varintBytes(configurationIndex) + varintBytes(stampMs)
-}
-
-function writeConfirmation(out: Bytes, from: number, confirmation: Confirmation): number {
-  let at = writeVarint(out, from, confirmation.position)
-  at = writeVarint(out, at, confirmation.commit)
-  at = writeVarint(out, at, confirmation.configurationIndex)
-  return writeVarint(out, at, confirmation.stampMs)
 }
 
 /** Throws INVALID_ARGUMENT. */
