@@ -1,11 +1,12 @@
 import type { Clock } from '../../../base/lib/clock.ts'
+import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { type SpanSink, spanOf } from '../../shard/loop/delays.ts'
 
 /** Lets a backup's barrier pause the transactions that this node coordinates (backup/shard-copies.ts). */
 export class Admission {
   private readonly clock: Clock
   private attempts = 0
-  private current: { readonly ended: Promise<void>; readonly end: () => void } | null = null
+  private current: { readonly ended: Deferred<void>; readonly cancel: () => void } | null = null
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -20,7 +21,7 @@ export class Admission {
   async admit<Result>(attempt: () => Promise<Result>, trace?: SpanSink): Promise<Result> {
     if (this.current !== null) {
       const sinceMs = this.clock.now()
-      await this.current.ended
+      await this.current.ended.promise
       trace?.add(spanOf('backup', null, sinceMs, this.clock.now()))
     }
     this.attempts++
@@ -34,20 +35,12 @@ export class Admission {
   /** Holds new attempts until `resume`, or for at most `ms`. */
   pause(ms: number): void {
     this.resume()
-    const cancel = this.clock.after(ms, () => this.resume())
-    let resolve = () => {}
-    const ended = new Promise<void>(done => {
-      resolve = done
-    })
-    const end = () => {
-      cancel()
-      resolve()
-    }
-    this.current = { ended, end }
+    this.current = { ended: deferred(), cancel: this.clock.after(ms, () => this.resume()) }
   }
 
   resume(): void {
-    this.current?.end()
+    this.current?.cancel()
+    this.current?.ended.resolve()
     this.current = null
   }
 }

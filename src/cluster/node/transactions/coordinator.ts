@@ -30,12 +30,11 @@ import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
 import { Attempt, isSmall, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
-import { Contention, queueKeysOf } from './contention.ts'
 import { withDraws } from './draws.ts'
 import type { Finisher } from './finisher.ts'
 import { HotKeys } from './hot-keys.ts'
 import { RecentWrites } from './recent-writes.ts'
-import { readRevisions, readSnapshot } from './snapshot.ts'
+import { readSnapshot } from './snapshot.ts'
 import { Rejected, type StepScope, type Steps } from './steps.ts'
 import { usableReplica } from './trial/local-shard.ts'
 import type { Procedure } from './trial/ports.ts'
@@ -65,7 +64,7 @@ export interface SplitResult {
 
 export interface ProcedureRun extends StepScope {
   readonly procedure: Procedure
-  /** The keys that the caller has declared (contention.ts). */
+  /** The keys that the caller has declared. */
   readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly primary: number } | null
@@ -83,6 +82,8 @@ const optimisticAttemptsMax = 2
 const optimisticArgumentsMax = 16_384
 /** Its attempts that lock only its first key. */
 const firstKeyAttemptsMax = 2
+/** The declared keys that it reads before its trial if it has locked its first key. */
+const readKeysMax = 32
 /** The attempts that commit in the shard of a hot key. They cannot wait for a lock there, and so could starve. */
 const hotKeyAttemptsMax = 3
 /** The attempts of a connection's batch before it locks its keys first. Until then, it fails at the lock of a later transaction. */
@@ -93,7 +94,9 @@ export class Coordinator {
   /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
   onStage: (stage: Stage) => void | Promise<void> = () => {}
   readonly recent: RecentWrites
-  readonly contention = new Contention()
+  /** An interactive transaction with such a first key locks it before its trial, so that nodes take turns instead of aborting each other. */
+  readonly contention = new HotKeys()
+  /** The keys at which a parallel commit has met a lock. A transaction with one commits last in its shard, and so never locks it. */
   readonly hotKeys = new HotKeys()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   readonly admission: Admission
@@ -270,14 +273,17 @@ export class Coordinator {
 
   /**
    * Runs the procedure as a trial and commits its commands if every leader repeats their replies. After a conflict it queues
-   * behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
+   * behind other nodes (`contention`). If that does not help, it locks all keys that the trials so far have used before
    * it runs the procedure again, so that it cannot starve.
    */
   runProcedure(run: ProcedureRun): Promise<CallOutcome> {
     const state = this.progressOf(run)
     const scope = new TrialScope(this.steps, this.recent, state)
     const footprint: Footprint = new Map()
-    const keys = queueKeysOf(run.keys ?? [])
+    // A script may also declare names that no key can have.
+    const keys = (run.keys ?? [])
+      .slice(0, readKeysMax)
+      .filter(({ length }) => length > 0 && length <= limits.keyBytesMax)
     const [first] = keys
     let firstKeyAttempts = 0
     let isLocking = false
@@ -295,7 +301,7 @@ export class Coordinator {
       }
       try {
         const isContended = isLocking || isLarge || count >= optimisticAttemptsMax
-        if (first !== undefined && isContended) this.contention.note(first)
+        if (first !== undefined && isContended) this.contention.note([toLatin1(first)])
         const locksFirstKey =
           first !== undefined &&
           !isLarge &&
@@ -340,7 +346,16 @@ export class Coordinator {
     const others = this.piecesOf(new Split([new ResolvedCall(command, keys, keys)], shardCount), true).filter(
       each => each.shard !== shard,
     )
-    await readRevisions(this.steps, attempt.transactionState, others)
+    const state = attempt.transactionState
+    // These reads wait for transactions that are being finished, but not for other locks, which are left for the pieces to meet.
+    const reads = others.map(async ({ shard, piece }) => {
+      try {
+        state.revisions.set(shard, (await this.steps.read(shard, { piece, isDry: true }, state)).revision)
+      } catch (error) {
+        if (!hasCode(error, 'CONFLICT')) throw error
+      }
+    })
+    await Promise.all(reads)
   }
 
   private async catchUp({ revisions }: TransactionState): Promise<void> {

@@ -43,7 +43,10 @@ export interface HeldFinishes {
   releaseAll(shard: number): boolean
 }
 
-interface Needs {
+/** The rank of a parallel commit is its ID. Any other PREPARE has the highest, and a request that takes no locks the lowest. */
+const ranks = { lowest: '', highest: '\uffff' } as const
+
+interface Waiter extends GatedCall {
   readonly locks: Map<string, boolean>
   /** The transaction that the request belongs to, or ''. */
   readonly id: string
@@ -53,12 +56,6 @@ interface Needs {
   readonly rank: string
   /** It is a piece of a parallel commit that waits only for those of a lower rank. */
   readonly waitsForEarlier: boolean
-}
-
-/** The rank of a parallel commit is its ID. Any other PREPARE has the highest, and a request that takes no locks the lowest. */
-const ranks = { lowest: '', highest: '\uffff' } as const
-
-interface Waiter extends GatedCall, Needs {
   readonly arrival: number
   readonly term: number
   readonly isRead: boolean
@@ -200,30 +197,39 @@ class ShardQueue {
 
   enter(call: GatedCall): void {
     if (call.located.command === finish) this.finish(call)
-    else this.admit(call)
+    else this.admit(this.waiterOf(call))
   }
 
-  private admit(call: GatedCall): void {
-    const { command } = call.located
+  private waiterOf({ located, orderKey, submit, done }: GatedCall): Waiter {
+    const { command, args, call, readSession } = located
     // A read in a bundle runs like a write, and has its place among them.
-    const isRead = command.access === 'read' && call.located.readSession === null
-    this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
-    const { database = 0 } = call.located.call
+    const isRead = command.access === 'read' && readSession === null
+    const request = pieceRequestOf(located)
     // Only database 0 has locks.
-    const needs = database === 0 ? needsOf(call.located, this.table, isRead) : noNeeds()
+    const mayLock = (call.database ?? 0) === 0 && !stepsByName.has(command.name)
+    const own = mayLock ? (command.operations?.(args) ?? [{ command: command.name, args }]) : []
+    const operations = request?.piece.operations ?? own
+    const locks = addLocksOf(operations, this.table)
+    // An ordinary entry waits for every lock, whatever it does with the key.
+    if (request === null || request.isDry || command === readPiece)
+      for (const key of locks.keys()) locks.set(key, request === null && !isRead)
+    if (request !== null && 'locks' in request)
+      for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
+    const isParallel = request !== null && 'step' in request && request.step === pieceSteps.parallel
     // Copied field by field, because spreading would cost more than the rest of the gate.
-    const waiter: Waiter = {
-      located: call.located,
-      submit: call.submit,
-      done: call.done,
-      locks: needs.locks,
-      id: needs.id,
-      mayWait: needs.mayWait,
-      touchesAnyKey: needs.touchesAnyKey,
-      rank: needs.rank,
-      waitsForEarlier: needs.waitsForEarlier,
+    return {
+      located,
+      submit,
+      done,
+      locks,
+      id: request?.id ?? '',
+      mayWait: request?.mayWait ?? true,
+      touchesAnyKey: operations.some(each => mayTouchAnyKey(this.table.get(each.command)!, each.args)),
+      rank: command !== prepare ? ranks.lowest : isParallel ? request.id : ranks.highest,
+      // After a wait, a trial's piece would probably give other replies.
+      waitsForEarlier: isParallel && hasFlag(args, 'isOfBatch') && request.piece.isTried !== true,
       awaitedRank: ranks.lowest,
-      orderKey: isRead ? undefined : call.orderKey,
+      orderKey: isRead ? undefined : orderKey,
       arrival: ++this.arrivals,
       term: this.replica.raft.term,
       isRead,
@@ -232,6 +238,11 @@ class ShardQueue {
       isAborted: false,
       sinceMs: null,
     }
+  }
+
+  private admit(waiter: Waiter): void {
+    const { command } = waiter.located
+    this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
     // A write follows the transactions that were acknowledged before it (finisher.ts).
     if (command === prepare) this.gate.finishes?.releaseReady(this.replica.group)
     else if (changesKeys(command)) this.hurry()
@@ -243,10 +254,7 @@ class ShardQueue {
     } else if (!this.isBlocked(waiter) || (this.hurry() && !this.isBlocked(waiter)))
       this.submit(waiter, false)
     // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
-    else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
-      this.gate.counters.waits++
-      this.wait(waiter)
-    } else if (this.mayWaitInRank(waiter)) {
+    else if (waiter.mayWait || !this.isBlocked(waiter, true) || this.mayWaitInRank(waiter)) {
       this.gate.counters.waits++
       this.wait(waiter)
     } else waiter.done(lockConflict())
@@ -494,39 +502,6 @@ export function needsGate(command: Command): boolean {
 }
 
 export const isOnStream = ({ dataKind }: Command) => dataKind === 'stream'
-
-const noNeeds = (): Needs => ({
-  locks: new Map(),
-  id: '',
-  mayWait: true,
-  touchesAnyKey: false,
-  rank: ranks.lowest,
-  waitsForEarlier: false,
-})
-
-function needsOf(located: LocatedCall, table: CommandTable, isRead: boolean): Needs {
-  const { command, args } = located
-  const request = pieceRequestOf(located)
-  const own = stepsByName.has(command.name) ? [] : [{ command: command.name, args }]
-  const operations = request?.piece.operations ?? command.operations?.(args) ?? own
-  const locks = addLocksOf(operations, table)
-  // An ordinary entry waits for every lock, whatever it does with the key.
-  if (request === null || request.isDry || command === readPiece)
-    for (const key of locks.keys()) locks.set(key, request === null && !isRead)
-  if (request !== null && 'locks' in request)
-    for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
-  const isParallel = request !== null && 'step' in request && request.step === pieceSteps.parallel
-  const rank = command !== prepare ? ranks.lowest : isParallel ? request.id : ranks.highest
-  return {
-    locks,
-    rank,
-    // After a wait, a trial's piece would probably give other replies.
-    waitsForEarlier: isParallel && hasFlag(args, 'isOfBatch') && request.piece.isTried !== true,
-    id: request?.id ?? '',
-    mayWait: request?.mayWait ?? true,
-    touchesAnyKey: operations.some(each => mayTouchAnyKey(table.get(each.command)!, each.args)),
-  }
-}
 
 export function mayTouchAnyKey(
   { dataKind, rights, touchesAnyKey }: Command,

@@ -1,14 +1,9 @@
-import { hasCode } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { readPiece } from '../../../core/commands/transactions/commands.ts'
-import { encodeRead, readResponse } from '../../../core/commands/transactions/messages.ts'
 import type { ShardPiece, TransactionState } from './attempt.ts'
 import { Rejected, type Steps } from './steps.ts'
 import { usableReplica } from './trial/local-shard.ts'
 import { argumentsOf, extendDeadline, widthOf } from './width.ts'
-
-const noId = '\0'.repeat(16)
 
 /**
  * Reads several shards at one instant without locks or entries, and returns each piece's encoded replies. Returns null if
@@ -40,17 +35,7 @@ export async function readSnapshot(
     let isConsistent = true
     const read = async ({ shard, piece }: ShardPiece, i: number) => {
       if (isLarge) await steps.pause()
-      const request = {
-        id: noId,
-        mayWait,
-        isDry: false,
-        frees: false,
-        takes: false,
-        piece,
-        ...since[i]!,
-      }
-      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), state)
-      const response = readResponse(reply, 3)
+      const { response, revision } = await steps.read(shard, { mayWait, piece, ...since[i]! }, state)
       if (response instanceof Error) throw new Rejected(response)
       const [, logClockMs = 0, changed] = response.numbers
       since[i] = { sinceRevision: revision, sinceMs: logClockMs }
@@ -65,34 +50,4 @@ export async function readSnapshot(
     if (isConsistent || pieces.length === 1) return replies
   }
   return null
-}
-
-/**
- * Runs the pieces only to record the current revision of each shard in `state`. It waits for transactions that are being
- * finished, but not for other locks, which are left for the caller's own pieces to meet.
- */
-export async function readRevisions(
-  steps: Steps,
-  state: TransactionState,
-  pieces: readonly ShardPiece[],
-): Promise<void> {
-  const reads = pieces.map(async ({ shard, piece }) => {
-    const request = {
-      id: noId,
-      mayWait: false,
-      isDry: true,
-      frees: false,
-      takes: false,
-      piece,
-      sinceRevision: 0,
-      sinceMs: 0,
-    }
-    try {
-      const { revision } = await steps.send(shard, readPiece, encodeRead(request), state)
-      state.revisions.set(shard, revision)
-    } catch (error) {
-      if (!hasCode(error, 'CONFLICT')) throw error
-    }
-  })
-  await Promise.all(reads)
 }

@@ -28,8 +28,10 @@ import {
   encodeDecide,
   encodeFinish,
   encodeIds,
+  encodeRead,
   type Finish,
   markAsOfBatch,
+  type Read,
   readResponse,
   standings,
 } from '../../../core/commands/transactions/messages.ts'
@@ -86,13 +88,22 @@ export interface StepScope {
   readonly renewedDeadline?: (() => number) | undefined
   trace?: Trace | undefined
   readonly batch?: BatchReport | undefined
-  /** How long an attempt waits for a shard to prepare, before it releases its locks in the others (scheduler.ts). */
+  /** How long an attempt waits for a shard to read or prepare, before it releases its locks in the others (scheduler.ts). */
   readonly patienceMs?: number | undefined
   /** It has the batches of connections that may have no key in common, and so must not wait for one of those keys for long. */
   readonly isNodeWide?: boolean
 }
 
 const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
+const plainRead = {
+  id: '\0'.repeat(16),
+  mayWait: false,
+  isDry: false,
+  frees: false,
+  takes: false,
+  sinceRevision: 0,
+  sinceMs: 0,
+}
 /** A step with less time may have failed only because earlier steps have used the rest. */
 const conclusiveMsMin = 1_000
 const drainPollMs = 10
@@ -176,9 +187,25 @@ export class Steps {
     args: readonly Bytes[],
     scope?: StepScope,
   ): Promise<CallResult> {
-    const outcome = await this.call(shard, command, args, scope)
+    const outcome = await new Promise<CallOutcome>((resolve, reject) => {
+      const { patienceMs } = scope ?? unscoped
+      const giveWay = () => resolve(notSent(stalledError(shard)))
+      const cancel = patienceMs === undefined ? null : this.options.clock.after(patienceMs, giveWay)
+      this.call(shard, command, args, scope).finally(cancel).then(resolve, reject)
+    })
     if (outcome.status !== 'unknown') return unwrap(outcome)
     throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
+  }
+
+  /** Runs a piece at its leader without locking. See `Participant.read` for the response. */
+  async read(shard: number, given: Partial<Read> & Pick<Read, 'piece'>, scope: StepScope) {
+    const { reply, revision } = await this.send(
+      shard,
+      readPiece,
+      encodeRead({ ...plainRead, ...given }),
+      scope,
+    )
+    return { response: readResponse(reply, 3), revision }
   }
 
   /** Waits until the budget of a turn has time for the next increment of a transaction. */

@@ -11,8 +11,6 @@ import {
   shardOfPage,
 } from '../../../../core/commands/shared/numeric-cursors.ts'
 import { elementsOf } from '../../../../core/commands/shared/replies.ts'
-import { readPiece } from '../../../../core/commands/transactions/commands.ts'
-import { encodeRead, readResponse } from '../../../../core/commands/transactions/messages.ts'
 import { decodeReplies, type PieceOperation } from '../../../../core/commands/transactions/piece.ts'
 import type { Replica } from '../../../shard/replica/replica.ts'
 import { drawInShard, hasDraw } from '../draws.ts'
@@ -31,7 +29,6 @@ class Interruption {}
 /** `isNeeded`: the procedure has asked for it without having seen a guess. */
 type Fetch = (isNeeded: boolean) => Promise<void>
 
-const noId = '\0'.repeat(16)
 /** A pass may run through this many times as many commands on guesses as the last rounds have made certain. */
 const guessesPerProgress = 8
 /** One wrong guess can cost this many rounds: a listed key that is gone takes EXISTS, TYPE and the command on the other keys. */
@@ -293,19 +290,10 @@ export class Sources {
     mayWait: boolean,
   ): Promise<{ readonly timeMs: number; readonly replies: Reply[] }> {
     const { steps, state } = this.scope
-    const args = encodeRead({
-      id: this.holder ?? noId,
-      // Waiting while holding locks in other shards could deadlock.
-      mayWait: mayWait && this.holder === null,
-      isDry: false,
-      frees: false,
-      takes: false,
-      piece: { ...this.headerOf(shard), operations },
-      sinceRevision: 0,
-      sinceMs: 0,
-    })
-    const { reply, revision } = await steps.send(shard, readPiece, args, state)
-    const response = readResponse(reply, 3)
+    const piece = { ...this.headerOf(shard), operations }
+    // Waiting while holding locks in other shards could deadlock.
+    const request = this.holder === null ? { piece, mayWait } : { piece, id: this.holder }
+    const { response, revision } = await steps.read(shard, request, state)
     if (response instanceof Error) throw response
     const [timeMs = 0, logClockMs = 0] = response.numbers
     state.leaderStates ??= new Map()
