@@ -414,12 +414,27 @@ export class Attempt {
     const shards = this.mayBeWithdrawn ? responded : []
     const shard =
       shards.find(each => steps.leaderOf(each) === steps.options.nodeId) ?? shards.at(-1) ?? primary
-    let outcome = await steps.decide(shard, id, aborted, trace)
-    // Recovery has counted that piece, or the response was lost. An abort there leaves no way to commit, so both shards agree.
-    if (shard !== primary && (outcome.status !== 'applied' || outcome.result.prepared !== null))
-      outcome = await steps.decide(primary, id, aborted, trace)
+    const first = this.withdraw(shard, trace)
+    // That shard may have failed since it responded. Any other can record the abort as well.
+    const spare = [...this.responsive].find(each => steps.leaderOf(each) !== steps.leaderOf(shard))
+    const { patienceMs } = this.transactionState
+    const outcome = await new Promise<CallOutcome<Resolution>>((resolve, reject) => {
+      const askSpare = () =>
+        this.withdraw(spare!, trace).then(each => each.status === 'applied' && resolve(each), reject)
+      const mayAsk = shards.length > 0 && spare !== undefined && patienceMs !== undefined
+      first.finally(mayAsk ? steps.options.clock.after(patienceMs, askSpare) : null).then(resolve, reject)
+    })
     if (outcome.status === 'applied') this.participants = outcome.result.participants
     return outcome
+  }
+
+  private async withdraw(shard: number, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    const { id, primary, steps } = this
+    const outcome = await steps.decide(shard, id, aborted, trace)
+    if (shard === primary || (outcome.status === 'applied' && outcome.result.prepared === null))
+      return outcome
+    // Recovery has counted that piece, or the response was lost. An abort there leaves no way to commit, so both shards agree.
+    return await steps.decide(primary, id, aborted, trace)
   }
 
   /** Runs in the background. A piece that it fails to reach is left to the leader that holds it (resolver.ts). */

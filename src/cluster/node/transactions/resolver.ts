@@ -25,8 +25,9 @@ const resolutionsInFlightMax = 1_000
 const overdueMs = 3_000
 
 interface PieceAge {
-  /** When the piece was first seen, on the monotonic clock. */
+  /** When the piece was first seen, on the monotonic clock and on the replica's log clock. */
   readonly seenMs: number
+  readonly seenLogMs: number
   /** The time since its PREPARE was first seen, or since its lease was renewed. */
   silentMs: number
   /** At the last review, this node was the leader and tried to resolve it. */
@@ -121,10 +122,15 @@ export class Resolver {
 
   /** Whether a replica on this node had held one of the keys locked for this long at the last review. */
   isLockedFor(locks: KeyLocks, ms: number): boolean {
-    for (const { group, locks: held } of this.withOldPieces) {
-      const ageOf = (id: string) =>
-        this.reviewedMs - (this.pieces.get(`${group} ${id}`)?.seenMs ?? this.reviewedMs)
-      if (held.keys.excludesAny(locks, id => ageOf(id) < ms)) return true
+    for (const replica of this.withOldPieces) {
+      // A follower applies entries late, so the FINISH may be among those that wait. Only its log clock proves an age then.
+      const isCurrent = replica.isLeader || replica.appliedIndex === replica.raft.lastIndex
+      const isRecent = (id: string) => {
+        const age = this.pieces.get(`${replica.group} ${id}`)
+        if (age === undefined) return true
+        return (isCurrent ? this.reviewedMs - age.seenMs : replica.logClockMs - age.seenLogMs) < ms
+      }
+      if (replica.locks.keys.excludesAny(locks, isRecent)) return true
     }
     return false
   }
@@ -155,7 +161,11 @@ export class Resolver {
       if (replica.group === metaGroup || replica.halted !== null) continue
       for (const [id, holder] of replica.locks.holders.entries()) {
         const name = `${replica.group} ${id}`
-        const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: this.waits.get(name) ?? -elapsedMs }
+        const age = this.pieces.get(name) ?? {
+          seenMs: nowMs,
+          seenLogMs: replica.logClockMs,
+          silentMs: this.waits.get(name) ?? -elapsedMs,
+        }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
         if (age.seenMs < nowMs) this.withOldPieces.add(replica)
