@@ -30,6 +30,8 @@ export interface OrderHost extends CallTarget {
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
   level(): number
+  /** What a write waits for the disk and the network without any queue. */
+  commitMs(): number
   isUnreachable(shard: number): boolean
   /** This node's replica if its rows can be read, however stale they are. */
   replicaOf(shard: number): Pick<Replica, 'revision' | 'logClockMs' | 'hasChanged'> | null

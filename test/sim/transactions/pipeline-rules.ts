@@ -7,7 +7,9 @@
  * A second fault could excuse any wait, so this runs on its own cluster.
  */
 
+import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
+import { sha1Hex } from '../../../src/base/lib/digest.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Call, execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
@@ -24,8 +26,14 @@ const shardCount = 8
 const timeoutMs = 5_000
 /** Half of the shortest election timeout, and a quarter of a lease. */
 const waitMsMax = 500
-const faults = ['none', 'crash', 'freeze', 'lost quorum', 'stuck lock'] as const
-const script = `redis.call('INCRBY', KEYS[1], 5) return redis.call('DECRBY', KEYS[1], 4)`
+const faults = ['stuck lock', 'none', 'crash', 'lost quorum', 'freeze'] as const
+
+/** A script also needs the shard that stores it, so this returns one that is stored in one of the given shards. */
+function scriptIn(shards: readonly number[], number = 0): string {
+  const script = `redis.call('INCRBY', KEYS[1], 5) return redis.call('DECRBY', KEYS[1], 4) -- ${number}`
+  const sha = fromUtf8(sha1Hex(fromUtf8(script)))
+  return shards.includes(shardOfSlot(slotOf(sha), shardCount)) ? script : scriptIn(shards, number + 1)
+}
 
 interface Increment {
   readonly shard: number
@@ -54,6 +62,7 @@ class PipelineRules {
   /** The shards that the fault may keep waiting. */
   private affected = new Set<number>()
   private faultMs = Number.POSITIVE_INFINITY
+  private script = ''
   private isOver = false
   private running = 0
   private pipelines = 0
@@ -73,6 +82,7 @@ class PipelineRules {
     await world.runPatiently(world.nowMs + 10_000, () => victim.node!.status().rebalance.leadersToMove === 0)
     const all = Array.from({ length: shardCount }, (_, shard) => shard)
     const others = all.filter(shard => victim.node!.host.group(shard)?.isLeader !== true)
+    this.script = scriptIn(others)
     if (fault === 'freeze' || fault === 'lost quorum')
       this.affected = new Set(all.filter(shard => !others.includes(shard)))
     // The locks of a coordinator that only falls silent last for its lease.
@@ -80,26 +90,47 @@ class PipelineRules {
     for (let i = 0; i < 24; i++)
       void this.connect(coordinators[i % coordinators.length]!, i, i % 4 < 2 ? all : others)
     await world.run(world.nowMs + 60 + 40 * this.random.next())
+    await world.run(world.nowMs + 500, () => this.pipelines >= 100)
     const commits = machines.reduce((sum, { node }) => sum + node!.stats().transactions_committed!, 0)
-    if (commits > 0.75 * this.pipelines) return `${this.pipelines} pipelines took ${commits} commits`
+    if (commits > 0.5 * this.pipelines) return `${this.pipelines} pipelines took ${commits} commits`
     this.fail(all)
     await world.run(world.nowMs + (fault === 'none' ? 150 : 800), () => this.wrong !== null)
     this.isOver = true
     if (!(await world.run(world.nowMs + 4 * timeoutMs, () => this.running === 0)))
       return 'a pipeline did not end'
-    await world.run(world.nowMs + 300)
+    if (fault === 'none') void this.crashAtReply(all)
+    await world.run(world.nowMs + (fault === 'none' ? 1_000 : 300))
     return this.wrong ?? all.map(shard => this.checkChanges(shard)).find(each => each !== null) ?? null
   }
 
   private fail(shards: readonly number[]): void {
-    const { world, network } = this.cluster
+    const { world } = this.cluster
     const { victim, fault } = this
     this.faultMs = world.nowMs
     if (fault === 'freeze' || fault === 'lost quorum') victim.clock.isPaused = true
     if (fault === 'stuck lock') void this.contendForStuckKey(shards)
-    if (fault !== 'crash') return
-    victim.crash()
-    network.resetConnections(victim.endpoint)
+    if (fault === 'crash') this.crash()
+  }
+
+  private crash(): void {
+    this.victim.crash()
+    this.cluster.network.resetConnections(this.victim.endpoint)
+  }
+
+  /** A leader crashes with the FINISH of an acknowledged batch, and the next write reaches its successor before the repeated FINISH. */
+  private async crashAtReply(shards: readonly number[]): Promise<void> {
+    const coordinator = this.survivors[0]!
+    const send = openConnection(this.cluster, coordinator)
+    const incrementAll = (name: string, of: readonly number[]) =>
+      Promise.all(of.map(shard => this.increment(send, shard, keyOf(shard, name), false, false)))
+    const lost = shards.find(shard => this.victim.node!.host.group(shard)?.isLeader)!
+    await this.pause(50)
+    await incrementAll('earlier', shards)
+    this.crash()
+    const { steps } = coordinator.node!.router.transactions
+    const { finish } = steps
+    steps.finish = (...args) => this.pause(100).then(() => finish.apply(steps, args))
+    await incrementAll('later', [lost])
   }
 
   /** A transaction keeps a key locked, and one more connection on each node pipelines that key and a popular one. */
@@ -171,7 +202,7 @@ class PipelineRules {
     const words = oneOf<Words>(this.random, [
       ['INCR', key],
       multi,
-      mayBeScript ? ['EVAL', script, '1', key] : ['INCR', key],
+      mayBeScript ? ['EVAL', this.script, '1', key] : ['INCR', key],
     ])
     try {
       const { reply } = await send(words)

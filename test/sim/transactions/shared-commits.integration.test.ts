@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { levelMin } from '../../../src/base/feature-levels.ts'
-import { finish, prepare, resolve } from '../../../src/core/commands/transactions/commands.ts'
+import { pairLimits } from '../../../src/cluster/node/total-order/total-order.ts'
+import { decide, finish, prepare, resolve } from '../../../src/core/commands/transactions/commands.ts'
 import { decodeFinish, decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
 import { conflict } from '../../../src/core/commands/transactions/participant.ts'
 import { pieceSteps } from '../../../src/core/keyspace/transactions/rows.ts'
@@ -10,6 +11,10 @@ import { textOf } from '../client.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { keyOf, openConnection } from './pipeline-rules.ts'
 import type { Words } from './scene.ts'
+
+const { commitMsMax } = pairLimits
+// Most scenes need a batch of exactly two shards.
+pairLimits.commitMsMax = 0
 
 const shards = [0, 1, 2, 3, 4, 5, 6, 7]
 const ledBy = ({ node }: SimMachine) => shards.filter(shard => node!.host.group(shard)?.isLeader)
@@ -69,6 +74,20 @@ describe('a pipeline on healthy shards', () => {
 })
 
 describe('a pipeline', () => {
+  for (const [syncMs, commits] of [
+    [0.1, 0],
+    [5, 1],
+  ] as const)
+    it(`of two calls takes ${commits} transactions if a sync takes ${syncMs} ms`, async context => {
+      pairLimits.commitMsMax = commitMsMax
+      context.after(() => (pairLimits.commitMsMax = 0))
+      const { world, own, pipeline } = await start({ diskDelay: { minMs: syncMs, meanMs: 0.01 } })
+      await pipeline(increments('first', ledBy(own)[0]!))()
+      await world.run(world.nowMs + 100)
+      assert.deepEqual((await pipeline(increments('a', 0, 7))()).texts, ['1', '1'])
+      assert.equal(own.node!.stats().transactions_committed, commits)
+    })
+
   for (const ahead of [0, 7])
     it(`commits although the log clock of shard ${ahead} is beyond the deadline of its first attempt`, async () => {
       const { machines, pipeline } = await start()
@@ -81,6 +100,23 @@ describe('a pipeline', () => {
       assert.deepEqual(texts, ['1', '1'])
       assert.ok(ms < 500, `${ms} ms`)
     })
+
+  it('releases its keys although the shard that should record its abort does not respond', async () => {
+    const { own, other, pipeline } = await start()
+    const [mine, theirs] = [ledBy(own)[0]!, ledBy(other)[0]!]
+    const { steps } = own.node!.router.transactions
+    const { call } = steps
+    let isAborted = false
+    steps.call = async (shard, command, ...rest) => {
+      if (command === decide && shard === 7) isAborted = true
+      if (command === decide && shard === 7) return await new Promise(() => {})
+      if (shard === 7 && !isAborted) return { status: 'rejected', error: conflict('a key is locked') }
+      return await call.call(steps, shard, command, ...rest)
+    }
+    const { texts, ms } = await pipeline(increments('a', mine, theirs, 7))()
+    assert.deepEqual(texts, ['1', '1', '1'])
+    assert.ok(ms < 500, `${ms} ms`)
+  })
 
   it('is applied once if recovery has started while it held only locks', async () => {
     const { world, machines, pipeline, pass } = await start()

@@ -37,6 +37,8 @@ export interface OrderedConnection {
 /** Each shard also bounds the work and the replies of its piece (shard/writes/brief-steps.ts). */
 export const orderedBatchLimits = { callsMax: 1_024, bytesMax: 1024 * 1024 } as const
 
+export const pairLimits = { commitMsMax: 1.5 }
+
 /** The most reads that are taken out of a batch whose replies were too large. */
 const suspectsMax = 3
 
@@ -141,7 +143,9 @@ export class TotalOrder implements CallQueue {
     const members = this.waiting.length === 1 ? [first] : this.nextMembers(first)
     this.planner.noteStarted()
     if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
-    else if (!this.startReads(members)) this.startBatch(members)
+    else if (this.startReads(members)) return true
+    else if (this.isFasterInTurn(members)) this.startEach([first])
+    else this.startBatch(members)
     return true
   }
 
@@ -187,6 +191,12 @@ export class TotalOrder implements CallQueue {
   private areInOneShard(members: readonly Member[]): boolean {
     const shard = members[0]!.shape!.onlyShard
     return shard !== null && members.every(({ shape }) => shape!.onlyShard === shard)
+  }
+
+  /** A transaction saves two calls one wait for the disk, but doubles their entries and adds a round trip. */
+  private isFasterInTurn(members: readonly Member[]): boolean {
+    const isPair = members.length === 2 && members.every(({ shape }) => shape!.onlyShard !== null)
+    return isPair && this.host!.commitMs() < pairLimits.commitMsMax
   }
 
   private startEach(members: readonly Member[]): void {

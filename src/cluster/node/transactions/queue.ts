@@ -1,6 +1,9 @@
+import type { Clock } from '../../../base/lib/clock.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
 import type { KeyLocks } from '../../../core/keyspace/transactions/rows.ts'
+import { Gathering } from './gathering.ts'
 
 export interface Queued {
   /** The declared keys. */
@@ -35,6 +38,7 @@ export interface QueueOwner<Job> {
   noteProgress(job: Job): void
   /** The most node-wide commits that run at a time. */
   nodeWideMax(): number
+  usualCommitMs(): number
 }
 
 /**
@@ -55,9 +59,11 @@ export class TransactionQueue<Job extends Queued> {
   private isSolitaryRunning = false
   /** The first transaction of each node-wide commit that runs and is not slow. */
   private readonly nodeWide = new Set<Job>()
+  private readonly gathering: Gathering
 
-  constructor(owner: QueueOwner<Job>) {
+  constructor(owner: QueueOwner<Job>, clock: Clock) {
     this.owner = owner
+    this.gathering = new Gathering(clock, () => this.advance())
   }
 
   get size(): number {
@@ -67,6 +73,7 @@ export class TransactionQueue<Job extends Queued> {
   add(job: Job): void {
     if (this.isBlocked(job) || this.wanted.excludesAny(job.locks) || !this.mayOpen(job)) this.wait(job)
     else this.start([job])
+    if (job.commitKind === nodeWideKind) this.gathering.noteArrival()
   }
 
   /** Removes the waiting transactions for which `isOver` returns true. */
@@ -89,7 +96,7 @@ export class TransactionQueue<Job extends Queued> {
     const { commitKind, isSolitary } = job
     if (isSolitary === true) this.isSolitaryRunning = true
     if (commitKind !== nodeWideKind) return true
-    if (this.nodeWide.size >= this.owner.nodeWideMax()) return false
+    if (this.gathering.isWaiting || this.nodeWide.size >= this.owner.nodeWideMax()) return false
     this.nodeWide.add(job)
     return true
   }
@@ -120,6 +127,8 @@ export class TransactionQueue<Job extends Queued> {
       for (const job of this.waiting)
         if (job.commitKind === nodeWideKind && !this.running.excludesAny(job.locks)) successors.add(job)
     if (isApplied) for (const job of successors) this.owner.noteProgress(job)
+    if (isNodeWide && isApplied && this.owner.nodeWideMax() === 1 && mayShare([...jobs, ...successors]))
+      this.gathering.start(jobs.length, this.owner.usualCommitMs())
     if (isSolitary || this.isFull || successors.size > 0) this.advance()
   }
 
@@ -131,7 +140,7 @@ export class TransactionQueue<Job extends Queued> {
     const starting = new KeyClaims<Job>()
     const passing = new Set<Job>()
     const mayJoin = (job: Job, commit: SharedCommit<Job>) =>
-      fits(job, commit) &&
+      fits(commit.operations + job.operations, commit.bytes + job.bytes) &&
       !starting.excludesAny(job.locks, other => commitOf.get(other) === commit) &&
       // Otherwise two kinds that take turns on a key would never share a commit.
       !this.wanted.excludesAny(job.locks, other => !this.passed.has(other) && Boolean(passing.add(other)))
@@ -161,9 +170,10 @@ export class TransactionQueue<Job extends Queued> {
   }
 }
 
-function fits(job: Queued, { operations, bytes }: SharedCommit<Queued>): boolean {
-  return (
-    operations + job.operations <= sharedCommitLimits.operationsMax &&
-    bytes + job.bytes <= sharedCommitLimits.bytesMax
-  )
+function mayShare(jobs: readonly Queued[]): boolean {
+  const total = (field: 'operations' | 'bytes') => sum(jobs.map(job => job[field]))
+  return jobs.length > 1 && fits(total('operations'), total('bytes'))
 }
+
+const fits = (operations: number, bytes: number) =>
+  operations <= sharedCommitLimits.operationsMax && bytes <= sharedCommitLimits.bytesMax

@@ -16,7 +16,7 @@ import { isPatient } from '../routing/busy-shards.ts'
 import { type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { Coordinator, SplitRun } from './coordinator.ts'
 import { type Job, runJobs } from './jobs.ts'
-import { nodeWideKind, TransactionQueue } from './queue.ts'
+import { nodeWideKind, type QueueOwner, TransactionQueue } from './queue.ts'
 import type { Resolver } from './resolver.ts'
 import { isOutage, type Steps } from './steps.ts'
 
@@ -45,12 +45,7 @@ export class Scheduler {
   private readonly steps: Steps
   private readonly resolver: Pick<Resolver, 'isLockedFor'>
   private readonly options: Steps['options']
-  private readonly queue = new TransactionQueue<Job>({
-    run: (jobs, onSlow) => this.run(jobs, onSlow).catch(error => failAll(jobs, error)),
-    noteProgress: job => this.renew(job),
-    // Behind a slow disk or link, one commit at a time would leave the thread idle.
-    nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
-  })
+  private readonly queue: TransactionQueue<Job>
   /** The jobs of running commits whose short timeout may end before the commit does. */
   private readonly sharing = new Set<Job>()
   private readonly parked = new Set<Parked>()
@@ -68,6 +63,14 @@ export class Scheduler {
     this.steps = steps
     this.resolver = resolver
     this.options = steps.options
+    const owner: QueueOwner<Job> = {
+      run: (jobs, onSlow) => this.run(jobs, onSlow).catch(error => failAll(jobs, error)),
+      noteProgress: job => this.renew(job),
+      // Behind a slow disk or link, one commit at a time would leave the thread idle.
+      nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
+      usualCommitMs: () => this.usualCommitMs,
+    }
+    this.queue = new TransactionQueue(owner, this.options.clock)
   }
 
   get queued(): number {
@@ -166,7 +169,9 @@ export class Scheduler {
   /** Resolves with whether anything was applied. */
   private run(queued: readonly Job[], onSlow: () => void): Promise<boolean> {
     for (const job of queued) this.dequeued(job)
-    const committing = this.commit(queued.filter(job => !this.failIfOver(job)))
+    // A shard may have become slow while the job was in the queue.
+    const isParked = (job: Job) => isOfConnection(job) && this.park(job, this.slowShards)
+    const committing = this.commit(queued.filter(job => !this.failIfOver(job) && !isParked(job)))
     if (queued[0]!.commitKind !== nodeWideKind) return committing
     // The abort of an attempt may have to wait for a failed shard too.
     return committing.finally(this.options.clock.after(1.25 * this.patienceMs, onSlow))

@@ -7,18 +7,29 @@ import {
   TransactionQueue,
 } from '../../../../src/cluster/node/transactions/queue.ts'
 import { transactionLimits } from '../../../../src/core/keyspace/transactions/limits.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 
 type Job = Queued & { readonly name: string }
 
-const queueOf = (owner: Partial<QueueOwner<Job>> & Pick<QueueOwner<Job>, 'run'>) =>
-  new TransactionQueue<Job>({ noteProgress: () => {}, nodeWideMax: () => 1, ...owner })
+const commitMs = 10
+
+const queueOf = (owner: Partial<QueueOwner<Job>> & Pick<QueueOwner<Job>, 'run'>, clock = new ManualClock()) =>
+  new TransactionQueue<Job>(
+    { noteProgress: () => {}, nodeWideMax: () => 1, usualCommitMs: () => commitMs, ...owner },
+    clock,
+  )
 
 /** Adds the jobs in order, and returns the names in each commit in the order of their start. */
 async function commitsOf(...jobs: readonly Job[]): Promise<string[]> {
   const started: string[] = []
-  const queue = queueOf({ run: async shared => started.push(shared.map(({ name }) => name).join('+')) > 0 })
+  const clock = new ManualClock()
+  const queue = queueOf(
+    { run: async shared => started.push(shared.map(({ name }) => name).join('+')) > 0 },
+    clock,
+  )
   for (const each of jobs) queue.add(each)
   await new Promise(setImmediate)
+  await clock.pass(commitMs)
   return started
 }
 
@@ -69,6 +80,28 @@ describe('the queue of a coordinator', () => {
   it('runs one node-wide commit at a time, for all that have waited whatever their keys', async () => {
     const jobs = ['A', 'B', 'C', 'CD'].map(name => job(name, nodeWideKind))
     assert.deepEqual(await commitsOf(...jobs, job('E')), ['A', 'E', 'B+C+CD'])
+  })
+
+  it('waits for the clients of a node-wide commit to return, but rarely if they do not', async () => {
+    const started: string[] = []
+    const clock = new ManualClock()
+    const queue = queueOf(
+      { run: async jobs => started.push(jobs.map(({ name }) => name).join('+')) > 0 },
+      clock,
+    )
+    const startedAfter = async (...names: string[]) => {
+      for (const name of names) queue.add(job(name, nodeWideKind))
+      await new Promise(setImmediate)
+      return started.splice(0)
+    }
+    assert.deepEqual(await startedAfter('A', 'B', 'C'), ['A'])
+    assert.deepEqual(await startedAfter('A'), ['B+C+A'])
+    assert.deepEqual(await startedAfter('A', 'B'), [])
+    assert.deepEqual(await startedAfter('C'), ['A+B+C'])
+    assert.deepEqual(await startedAfter('A'), [])
+    await clock.pass(commitMs)
+    assert.deepEqual(await startedAfter(), ['A'])
+    assert.deepEqual(await startedAfter('A', 'B'), ['A', 'B'])
   })
 
   it('reports progress to those behind an applied transaction, and to no others', async () => {

@@ -1,0 +1,50 @@
+import type { Clock } from '../../../base/lib/clock.ts'
+
+export const gatheringLimits = {
+  waitMsMax: 50,
+  /** The most commits that start at once after a wait has timed out. */
+  skippedMax: 31,
+}
+
+/**
+ * Delays the next commit until the clients of the last one have sent their next transactions. They would otherwise form two halves
+ * that take turns, and each would wait for the other's commit anyway. Waits that time out make further ones rarer, so
+ * clients that do not return at once hardly pay for this.
+ */
+export class Gathering {
+  private readonly clock: Clock
+  private readonly onEnd: () => void
+  private expected = 0
+  private skipped = 0
+  private backoff = 0
+  private cancel = () => {}
+
+  constructor(clock: Clock, onEnd: () => void) {
+    this.clock = clock
+    this.onEnd = onEnd
+  }
+
+  get isWaiting(): boolean {
+    return this.expected > 0
+  }
+
+  /** Waits for `count` arrivals, but no longer than a commit takes. */
+  start(count: number, commitMs: number): void {
+    if (this.isWaiting || this.skipped++ < this.backoff) return
+    this.expected = count
+    this.cancel = this.clock.after(Math.min(commitMs, gatheringLimits.waitMsMax), () =>
+      this.end(Math.min(2 * this.backoff + 1, gatheringLimits.skippedMax)),
+    )
+  }
+
+  noteArrival(): void {
+    if (this.isWaiting && --this.expected === 0) this.end(0)
+  }
+
+  private end(backoff: number): void {
+    this.cancel()
+    this.expected = this.skipped = 0
+    this.backoff = backoff
+    this.onEnd()
+  }
+}
