@@ -22,7 +22,7 @@ const many = Array.from({ length: 300 }, (_, i) => `member ${i}`)
 const count = { command: 'DATABASE.COUNT', args: [fromLatin1('100000')] }
 
 /** These commands draw from the whole shard, or change what all its keys or groups share. */
-const ofWholeShard = /RAND|RAISE|KAFKA\.END|GROUP\.DELETE|SCRIPT|IMAGE|PRODUCER\.(LIST|EXPIRE)/
+const ofWholeShard = /RAND|SAMPLE|RAISE|KAFKA\.END|GROUP\.DELETE|SCRIPT|IMAGE|PRODUCER\.(LIST|EXPIRE)/
 
 const isRead = ({ operations }: Call) =>
   operations.length === 1 && commands.get(operations[0]!.command)!.access === 'read'
