@@ -134,6 +134,67 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       assert.deepEqual(valuesOf(store.open(1)), named(0, 22))
     })
 
+    /** The child has a checkpoint of the parent's rows, but no records yet. */
+    async function startChild(replica: number): Promise<ReplicaState> {
+      const child = store.open(replica)
+      for (const [row, value] of store.open(1).range('p', 'q')) child.put(row, value)
+      await child.checkpoint(meta(0))
+      return child
+    }
+
+    it('shares the records of a parent with its child, which alone appends to them', async () => {
+      const parent = store.open(1)
+      for (let i = 0; i < 30; i++) at(parent, 5).append(one, key, [pack(some(i, i + 1))])
+      at(parent, 5).trim(one, 12)
+      at(parent, 5).append(other, key, [pack(some(0, 3))])
+      at(parent, 5).trim(other, 3)
+      const child = await startChild(2)
+      await assert.rejects(child.inheritRecords(parent), /before its last entry is in a checkpoint/)
+      await parent.checkpoint(meta(5))
+      await child.inheritRecords(parent)
+      await child.checkpoint(meta(5))
+      for (const id of [one, other]) at(child, 6).append(id, key, [pack(some(30, 32))])
+      await child.checkpoint(meta(6))
+      // The parent finds the child's records after the end of its last file, and must leave them there when it closes.
+      for (let starts = 0; starts < 2; starts++) {
+        await reopen()
+        assert.deepEqual([valuesOf(store.open(1)), valuesOf(store.open(1), other)], [named(12, 30), []])
+      }
+      await store.destroy(1)
+      await reopen()
+      const again = store.open(2)
+      assert.deepEqual([valuesOf(again), valuesOf(again, other)], [named(12, 32), named(30, 32)])
+    })
+
+    it('splits a parent again whose child was left unfinished', async () => {
+      at(store.open(1), 5).append(one, key, [pack(some(0, 20))])
+      await store.open(1).checkpoint(meta(5))
+      await (await startChild(2)).inheritRecords(store.open(1))
+      await reopen()
+      store.open(2).openRecords()
+      await store.destroy(2)
+      const child = await startChild(2)
+      await child.inheritRecords(store.open(1))
+      await child.checkpoint(meta(5))
+      await reopen()
+      assert.deepEqual([valuesOf(store.open(1)), valuesOf(store.open(2))], [named(0, 20), named(0, 20)])
+    })
+
+    it('tells an observer of every write, and of a snapshot that replaces its rows', async () => {
+      const [source, state] = [store.open(1), store.open(2)]
+      const seen: (string | null)[] = []
+      state.observe(row => seen.push(row))
+      for (const row of ['ka', 'fa']) {
+        state.put(row, key)
+        state.delete(row)
+      }
+      await source.checkpoint(meta(5))
+      await moved(source, state)
+      state.observe(null)
+      state.put('kb', key)
+      assert.deepEqual(seen, ['ka', 'ka', 'fa', 'fa', null])
+    })
+
     it('finds timestamps in its files and after them, across a restart and a trim', async () => {
       const state = store.open(1)
       for (let index = 1; index <= 30; index++)

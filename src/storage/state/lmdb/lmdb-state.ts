@@ -21,7 +21,7 @@ import { type BaseLoad, type BaseStaged, firstEdition, LayeredStateStore, type S
 import type { RepackJob } from '../upkeep/state-repack.ts'
 import type { PunchResult, StateUsage } from '../upkeep/state-space.ts'
 import { LmdbReader, type ReaderOptions } from './lmdb-reader.ts'
-import { chooseMapBytes } from './map-size.ts'
+import { chooseMapBytes, nodeReplicasMax } from './map-size.ts'
 import { imagesInTurns, packInTurns } from './pack-rows.ts'
 import type { ViewSource } from './read-view.ts'
 import { StateWork } from './state-work.ts'
@@ -76,7 +76,12 @@ class LmdbBase extends LmdbReader implements StateBase {
   private readonly opening = new Set<{ readonly replica: number; readonly opened: Promise<void> }>()
 
   constructor(options: LmdbStateOptions) {
-    const { directory, replicasMax = 4096, isTemporary = false, loader = new FileLoader() } = options
+    const {
+      directory,
+      replicasMax = nodeReplicasMax,
+      isTemporary = false,
+      loader = new FileLoader(),
+    } = options
     const path = join(directory, 'state')
     mkdirSync(path, { recursive: true })
     const environment = { path, replicasMax, isTemporary, mapBytes: chooseMapBytes(path) }

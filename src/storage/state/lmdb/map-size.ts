@@ -2,6 +2,7 @@
  * Chooses the size of LMDB's memory map. The map reserves address space, not memory or disk, and it is the maximum size
  * of the state file. Many arm64 kernels give a process only 512 GiB of addresses, and `ulimit -v` may leave fewer.
  */
+
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -34,3 +35,6 @@ function probe(bytes: number): boolean {
   system.munmap(address, bytes)
   return true
 }
+
+/** Each replica is a database. A node can have all shards, the parents of their last doubling, and the meta shard. */
+export const nodeReplicasMax = 4_096 + 2_048 + 1

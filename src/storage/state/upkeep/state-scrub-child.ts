@@ -66,7 +66,9 @@ for (const replica of task.replicas) {
           if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
         }
       }
-      readCheckpoint(root, directory, replica, () => visit, 'cursor')
+      const { index } = readCheckpoint(root, directory, replica, () => visit, 'cursor')
+      // A child of a doubling gets its records last.
+      if (index === 0) partitions.clear()
       const baseDir = editionDirectory(replica, edition)
       for (const [row, value] of partitions)
         bytes += scrubRecords(disk, baseDir, row, value, () => rowNow(replica, row))

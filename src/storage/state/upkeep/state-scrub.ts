@@ -3,6 +3,7 @@ import { constants, setPriority } from 'node:os'
 import { extname } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
+import { nodeReplicasMax } from '../lmdb/map-size.ts'
 
 /**
  * Verifies whole checkpoints, including their records. LMDB trusts its pages and can crash on a corrupt one, so the
@@ -86,7 +87,7 @@ async function runChild(
   const extension = extname(import.meta.url)
   const entry = fileURLToPath(new URL(`./state-scrub-child${extension}`, import.meta.url))
   const loader = extension === '.ts' ? ['--import', import.meta.resolve('tsx')] : []
-  const { replicasMax = 4096, bytesPerSecond = null } = options
+  const { replicasMax = nodeReplicasMax, bytesPerSecond = null } = options
   const { directory } = options
   const task: ScrubTask = { directory, replicas, replicasMax, bytesPerSecond }
   const child = spawn(process.execPath, [...loader, entry, JSON.stringify(task)], {
