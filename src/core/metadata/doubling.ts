@@ -13,6 +13,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Member } from '../raft/member.ts'
 import { appendEvent } from './event-log/append.ts'
 import { durationText } from './event-log/changes.ts'
+import { fenceObstacle, spreadFenceStreams } from './fence-streams.ts'
 import {
   type ChildIds,
   type ClusterRow,
@@ -72,6 +73,8 @@ const setCount = define<ShardCountRequest>(
     const { isShardCountAuto: _, ...cluster } = loadCluster(keyspace)
     const { doubling, settings } = cluster
     if (count !== 'auto') checkShardCount(count, settings.shardCount)
+    const obstacle = count === 'auto' ? null : fenceObstacle(keyspace, count)
+    if (obstacle !== null) throw rejection(`raise the shard count to ${count}`, obstacle)
     if (count === 'auto') storeCluster(keyspace, { ...cluster, isShardCountAuto: true })
     else if (doubling === undefined)
       storeCluster(keyspace, count > settings.shardCount ? started(keyspace, cluster, count, cause) : cluster)
@@ -94,7 +97,8 @@ const start = define<DoublingStep & { cause: string }>(
     const cluster = loadCluster(keyspace)
     const count = 2 * cluster.settings.shardCount
     const isDue = cluster.isShardCountAuto === true && doublings === (cluster.doublings ?? 0)
-    if (isDue && cluster.doubling === undefined && count <= shardCountMax)
+    const isPossible = count <= shardCountMax && fenceObstacle(keyspace, count) === null
+    if (isDue && cluster.doubling === undefined && isPossible)
       storeCluster(keyspace, started(keyspace, cluster, count, cause))
     return json({})
   },
@@ -158,6 +162,7 @@ const hold = define<DoublingStep>('META.DOUBLING.HOLD', { doublings: id }, (keys
     record.operation === null && membersOf(record).every(({ replica }) => replica in children)
   if (cluster.restore !== undefined || !loadShards(keyspace, cluster).every(isSettled))
     return json({ hold: 0 })
+  if (fenceObstacle(keyspace, 2 * cluster.settings.shardCount) !== null) return json({ hold: 0 })
   // A time, unlike a counter, also exceeds the numbers that a forced meta shard has lost.
   const lastHold = Math.max((cluster.lastHold ?? 0) + 1, keyspace.nowMs)
   const doubling: DoublingRecord = {
@@ -202,6 +207,7 @@ const decide = define<HoldStep>('META.DOUBLING.DECIDE', { hold: id }, (keyspace,
     doublings: (cluster.doublings ?? 0) + 1,
     doubling: { ...doubling, phase: 'splitting' },
   })
+  spreadFenceStreams(keyspace, 2 * cluster.settings.shardCount)
   return json({ isDecided: true })
 })
 

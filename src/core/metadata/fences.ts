@@ -6,6 +6,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
+import { shardsWithout } from './partition-slots.ts'
 import {
   define,
   fencesKey,
@@ -68,8 +69,11 @@ const create = defineGuarded<CreateFenceRequest>(
     const cluster = loadCluster(keyspace)
     const { namespace, name, stream, streamId } = request
     rejectIfStaged(keyspace, stream)
-    const streams = new StreamCatalog(keyspace).all()
-    if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+    const events = new StreamCatalog(keyspace).all().find(each => each.id === streamId)
+    if (events === undefined) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+    // The shards have doubled since the node checked this.
+    if (cluster.doublings !== undefined && shardsWithout(events, cluster.settings.shardCount).length > 0)
+      throw new RoundhouseError('DOUBLING', {})
     const { version, nextFence, fences } = loadFences(keyspace)
     const known = fences.find(each => each.namespace === namespace && each.name === name)
     if (known !== undefined) {

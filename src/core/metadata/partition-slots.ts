@@ -1,7 +1,8 @@
 import { hashTag, shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../base/api/slot.ts'
 import type { Compression } from '../../base/api/streams/compression.ts'
-import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import type { Random } from '../../base/lib/prng.ts'
+import type { Fence } from '../keyspace/geo/fences.ts'
 import type { StreamRecord } from './metadata.ts'
 
 /**
@@ -29,6 +30,20 @@ export function partitionIn(stream: StreamRecord, shard: number, shardCount: num
   for (let partition = 0; partition < stream.partitions; partition++)
     if (shardOfSlot(slotOfPartition(stream, partition), shardCount) === shard) return partition
   return null
+}
+
+/** Where a shard's fences write their events to the stream. Null if the stream has no partition there. */
+export function eventsIn(stream: StreamRecord, shard: number, shardCount: number): Fence['events'] | null {
+  const partition = partitionIn(stream, shard, shardCount)
+  if (partition === null) return null
+  return { stream: stream.id, partition, key: toLatin1(partitionKey(stream, partition)) }
+}
+
+export function shardsWithout(stream: StreamRecord, shardCount: number): number[] {
+  const missing = new Set(Array(shardCount).keys())
+  for (let partition = 0; partition < stream.partitions; partition++)
+    missing.delete(shardOfSlot(slotOfPartition(stream, partition), shardCount))
+  return [...missing]
 }
 
 /** Chooses one slot in each shard. */

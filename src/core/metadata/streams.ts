@@ -346,12 +346,23 @@ const extend = define<ExtendStreamRequest>(
     const catalog = new StreamCatalog(keyspace)
     // Below feature level 6, this fails in a cluster that cannot take another stream.
     checkCapacity(catalog, catalog.isPaged ? 0 : 1, slots.length)
-    const knownSlots = known.slots ?? slotsByName(name, partitions)
-    const extended = { ...known, partitions: partitions + slots.length, slots: [...knownSlots, ...slots] }
-    const growths = [...(known.growths ?? []), { atMs: keyspace.nowMs, from: partitions }]
-    return storeChanged(keyspace, cluster, catalog.isPaged ? { ...extended, growths } : extended)
+    return storeExtended(keyspace, cluster, known, slots)
   },
 )
+
+export function storeExtended(
+  keyspace: Keyspace,
+  cluster: ClusterRow,
+  known: StreamRecord,
+  slots: readonly number[],
+): Reply {
+  const { name, partitions } = known
+  const knownSlots = known.slots ?? slotsByName(name, partitions)
+  const extended = { ...known, partitions: partitions + slots.length, slots: [...knownSlots, ...slots] }
+  const growths = [...(known.growths ?? []), { atMs: keyspace.nowMs, from: partitions }]
+  const { isPaged } = new StreamCatalog(keyspace)
+  return storeChanged(keyspace, cluster, isPaged ? { ...extended, growths } : extended)
+}
 
 /**
  * Returns the stream. Only this linearizable read may report that a stream does not exist, because local metadata may

@@ -10,6 +10,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { shardOpen, shardSplit } from '../../../core/commands/doubling/steps.ts'
 import type { ChildMembers } from '../../../core/keyspace/doubling/steps.ts'
+import { fenceEventsOfChildren } from '../../../core/metadata/fence-streams.ts'
 import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import { type Children, firstIdAt } from '../../shard/doubling/children.ts'
 import type { Parent } from '../../shard/loop/replicas.ts'
@@ -94,8 +95,9 @@ export class Splits {
       // The records change only after a child has had a leader, and so after an earlier copy of this entry was committed.
       const { voters, learners } = shards.get(2 * replica.group)!
       const shardCount = settings.shardCount / 2
+      const fenceEvents = fenceEventsOfChildren(metadata, replica.group)
       const children: ChildMembers = { shardCount, doublings: replica.doublings, voters, learners }
-      this.proposeOnce(replica, shardSplit.name, JSON.stringify(children))
+      this.proposeOnce(replica, shardSplit.name, JSON.stringify({ ...children, fenceEvents }))
     } else if (closedBy !== null && replica.doublings === doublings) {
       // The hold has ended, and this copy of the metadata would have another count if it had ended in a decision.
       const isReleased = closedBy < lastHold || (closedBy === lastHold && doubling?.phase !== 'holding')

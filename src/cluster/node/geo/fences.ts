@@ -9,7 +9,7 @@ import type { Shape } from '../../../core/geometry/area.ts'
 import { checksumOf, type Fence, type FenceChanges } from '../../../core/keyspace/geo/fences.ts'
 import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../../core/metadata/fences.ts'
 import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
-import { partitionIn, partitionKey } from '../../../core/metadata/partition-slots.ts'
+import { eventsIn } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
@@ -168,10 +168,8 @@ export class Fences {
     const byId = new Map(streams.map(each => [each.id, each]))
     const own = (changes?.added ?? fences).flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
       const stream = byId.get(streamId)
-      const partition = stream === undefined ? null : partitionIn(stream, shard, shardCount)
-      if (stream === undefined || partition === null) return []
-      const key = toLatin1(partitionKey(stream, partition))
-      return [{ ...fence, events: { stream: streamId, partition, key } }]
+      const events = stream === undefined ? null : eventsIn(stream, shard, shardCount)
+      return events === null ? [] : [{ ...fence, events }]
     })
     const words = [
       version,

@@ -8,9 +8,10 @@
  * children are therefore a function of the parent's rows, whatever the order of steps and writes was.
  */
 import { assert } from '../../../base/lib/assert.ts'
-import { type Bytes, equalBytes } from '../../../base/lib/bytes.ts'
+import { type Bytes, equalBytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { type Fence, redirectFences } from '../geo/fences.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { elementPrefixes, endOf, prefixes } from '../rows/rows.ts'
+import { elementPrefixes, endOf, prefixes, systemRows } from '../rows/rows.ts'
 import { type Children, generationsOf, isMark, mayOwn, Owners } from './owners.ts'
 import { type Divider, dividerOf, neither, type Parent, type Sides, sidesOf } from './rules.ts'
 import { isCounter, Totals } from './totals.ts'
@@ -94,8 +95,18 @@ export class Halves {
   /** Writes the computed rows. The parent must not have changed since `step` returned true. */
   finish(): void {
     assert(this.isCurrent, 'the children are finished before they have all rows')
-    for (const [child, totals] of this.totals.entries())
-      totals.finish(this.parent, each => this.divider.ofDatabase(each) === 1 << child, !this.owners.hasShared)
+    const { parent, divider } = this
+    const added = fenceEventsIn(parent)
+    for (const [child, rows] of this.children.entries()) {
+      const side = 1 << child
+      this.totals[child]!.finish(parent, each => divider.ofDatabase(each) === side, !this.owners.hasShared)
+      const own = new Map(
+        added.filter(({ key }) => divider.ofName(key) === side).map(each => [each.stream, each]),
+      )
+      redirectFences(rows, ({ events }) =>
+        divider.ofName(events.key) === side ? events : own.get(events.stream),
+      )
+    }
   }
 
   private get isCurrent(): boolean {
@@ -208,6 +219,12 @@ export class Halves {
       this.moved.set(generation, this.owners.sidesOf(generation))
     this.owners.add(generation, child, change)
   }
+}
+
+/** The parent's last entry names a partition in each child for each stream of a fence. */
+function fenceEventsIn(parent: RowStore): readonly Fence['events'][] {
+  const row = parent.get(systemRows.children)
+  return (row && JSON.parse(toUtf8(row)).fenceEvents) ?? []
 }
 
 /** Divides all rows at once. */

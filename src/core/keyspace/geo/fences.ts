@@ -5,6 +5,7 @@ import { groupBy } from '../../../base/lib/lists.ts'
 import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
 import type { Position } from '../../geometry/cells.ts'
 import type { Keys } from '../keys.ts'
+import type { RowStore } from '../rows/row-store.ts'
 import { endOf, numberKey, prefixes, readNumber, systemRows, writeCount, writeNumber } from '../rows/rows.ts'
 import { lockOf, type PartitionId, type Partitions } from '../streams/partitions.ts'
 import { encodeRecords } from '../streams/record.ts'
@@ -309,6 +310,30 @@ export function checksumOf(fences: readonly Pick<Fence, 'id'>[]): number {
   const bytes = new Uint8Array(8 * fences.length)
   for (const [i, { id }] of fences.entries()) writeNumber(bytes, 8 * i, id)
   return crc32(bytes)
+}
+
+/**
+ * Gives each fence in a child of a doubling its partition there. A fence without one is dropped: the metadata no longer has it,
+ * or its stream would have been extended.
+ */
+export function redirectFences(
+  rows: RowStore,
+  eventsOf: (fence: Fence) => Fence['events'] | undefined,
+): void {
+  const redirected = (fences: readonly Fence[]) =>
+    fences.flatMap(fence => {
+      const events = eventsOf(fence)
+      if (events === undefined) rows.delete(creationRow(fence.id))
+      return events === undefined ? [] : [{ ...fence, events }]
+    })
+  const list = rows.get(prefixes.fence)
+  if (list !== undefined)
+    rows.put(prefixes.fence, fromUtf8(JSON.stringify(redirected(JSON.parse(toUtf8(list))))))
+  for (const [row, bytes] of [...rows.range(definitionPrefix, endOf(definitionPrefix))]) {
+    const [fence] = redirected([JSON.parse(toUtf8(bytes))])
+    if (fence === undefined) rows.delete(row)
+    else rows.put(row, fromUtf8(JSON.stringify(fence)))
+  }
 }
 
 const withArea = (fence: Fence): Known => ({ ...fence, area: areaOfShape(fence.shape) })
