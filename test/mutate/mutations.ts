@@ -1050,14 +1050,14 @@ export const mutations: readonly Mutation[] = [
     name: 'session-table-unbounded',
     reason: 'Every new client gets a session row for an hour, without a limit.',
     file: 'src/core/keyspace/sessions.ts',
-    find: 'if (count >= limits.sessionsPerOriginMax)',
+    find: 'if (count >= originMax)',
     replace: 'if (count < 0)',
   },
   {
     name: 'receipts-unbounded',
     reason: 'Every idempotency key is kept for an hour, without a limit.',
     file: 'src/core/keyspace/receipts.ts',
-    find: 'if (count > limits.receiptsMax)',
+    find: 'if (count > max)',
     replace: 'if (count < 0)',
   },
   {
@@ -1079,7 +1079,7 @@ export const mutations: readonly Mutation[] = [
     name: 'session-forgets-lost-receipts',
     reason: 'A session row created after its receipt was evicted accepts the first write again.',
     file: 'src/core/keyspace/sessions.ts',
-    find: 'if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()',
+    find: 'if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost(this.rows)',
     replace: '',
   },
   {

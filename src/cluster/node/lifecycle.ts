@@ -10,6 +10,7 @@ import { dueCheckMs } from './control/verifier.ts'
 import { Evictor } from './eviction/evictor.ts'
 import type { NodeParts } from './feature-parts.ts'
 import { Fences } from './geo/fences.ts'
+import { scaleCheckMs, scaleLimits } from './limit-scales.ts'
 import type { NodeEnd } from './node-options.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
@@ -191,6 +192,7 @@ function startPeriodicTasks(parts: NodeParts): void {
   intervals.every(SizeSurvey.intervalMs / (options.surveySpeedup ?? 1), () => parts.sizes.tick())
   intervals.every(ClusterClock.tickMs, () => parts.clusterClock.tick())
   intervals.every(SessionPressure.checkMs, () => parts.sessionPressure.check())
+  intervals.every(scaleCheckMs, () => scaleLimits(parts.host, controller.metadata))
   intervals.every(Streams.retainMs, () => parts.streams.maintenance.startRound())
   intervals.every(Streams.sweepMs, () => parts.streams.maintenance.sweep())
   intervals.every(ProducerTimeouts.checkMs, () => parts.producerTimeouts.check())

@@ -17,6 +17,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../base/lib/bytes.ts'
 import { limits } from './limits.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { endOf, numberKey, prefixes, readCount, readNumberKey, systemRows, writeCount } from './rows/rows.ts'
+import { scaled } from './scale.ts'
 
 const end = endOf(prefixes.receipt)
 const sequencePosition = 17
@@ -55,7 +56,8 @@ export class Receipts {
     this.rows.put(rowOf(id, sequence), reply)
     const count = this.count + 1
     writeCount(this.rows, systemRows.receipts, count)
-    if (count > limits.receiptsMax) this.removeOldest(count - limits.receiptsMax, Number.POSITIVE_INFINITY)
+    const max = scaled(this.rows, limits.receiptsMax, count)
+    if (count > max) this.removeOldest(count - max, Number.POSITIVE_INFINITY)
   }
 
   /** The log time at which the oldest receipt expires, or null if there is none. */

@@ -5,6 +5,7 @@ import { limits } from './limits.ts'
 import { Receipts } from './receipts.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { dueKey, emptyRow, prefixes, readCount, systemRows, writeCount } from './rows/rows.ts'
+import { scaled, scaleOf } from './scale.ts'
 import {
   encodeSession,
   newSession,
@@ -98,7 +99,8 @@ export class SessionTable {
       level < featureLevels.sessionReceipts
         ? count / limits.sessionsMax
         : Math.max(count / limits.sessionsTotalMax, ofOrigin / limits.sessionsPerOriginMax)
-    return { sessions, receipts: this.receipts.count / limits.receiptsMax }
+    const scale = scaleOf(this.rows)
+    return { sessions: sessions / scale, receipts: this.receipts.count / limits.receiptsMax / scale }
   }
 
   /** Decides what happens to a write in an entry of feature level `level`. Changes no row. */
@@ -116,7 +118,7 @@ export class SessionTable {
       const result = this.store.replyAt(row, position)
       if (result !== undefined) return { kind: 'repeated', result }
     }
-    if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
+    if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost(this.rows)
     if (row.sequences.length - lowerBound(row.sequences, mark) >= limits.sessionSequencesMax)
       return windowFull()
     return isNew
@@ -144,7 +146,7 @@ export class SessionTable {
         }),
       )
     if (use.sequence < use.ackedBelow) return stale(use, use.ackedBelow)
-    if (mayBeReceipted && this.receipts.mayHaveRemoved(id, use.sequence)) return receiptLost()
+    if (mayBeReceipted && this.receipts.mayHaveRemoved(id, use.sequence)) return receiptLost(this.rows)
     if (level < featureLevels.sessionReceipts)
       return this.count >= limits.sessionsMax ? full('sessions in this shard', limits.sessionsMax) : isNew
     if (isSingleUse(use)) return this.admitReceipt(aheadMs)
@@ -161,21 +163,20 @@ export class SessionTable {
 
   /** Receipts from the future are removed last. If they filled the table, the horizon would pass every correct clock. */
   private admitReceipt(aheadMs: number): SessionCheck {
-    const max = Math.ceil(limits.receiptsMax / 2)
-    return aheadMs > limits.receiptAheadMs && this.receipts.count >= max
-      ? full("idempotency keys that are ahead of the cluster's clock", max)
-      : isNew
+    if (aheadMs <= limits.receiptAheadMs) return isNew
+    const { count } = this.receipts
+    const max = scaled(this.rows, Math.ceil(limits.receiptsMax / 2), count)
+    return count >= max ? full("idempotency keys that are ahead of the cluster's clock", max) : isNew
   }
 
   private admitSession(id: string): SessionCheck {
     const origin = originRow(id)
     const count = readCount(this.rows, origin)
     if (count >= readCount(this.rows, this.largestOrigin)) this.largestOrigin = origin
-    if (count >= limits.sessionsPerOriginMax)
-      return full('sessions of this client in this shard', limits.sessionsPerOriginMax)
-    return this.count >= limits.sessionsTotalMax
-      ? full('sessions in this shard', limits.sessionsTotalMax)
-      : isNew
+    const originMax = scaled(this.rows, limits.sessionsPerOriginMax, count)
+    if (count >= originMax) return full('sessions of this client in this shard', originMax)
+    const totalMax = scaled(this.rows, limits.sessionsTotalMax, this.count)
+    return this.count >= totalMax ? full('sessions in this shard', totalMax) : isNew
   }
 
   /**
@@ -306,8 +307,9 @@ function windowFull(): SessionCheck {
   return full('unacknowledged sequences of this session', limits.sessionSequencesMax)
 }
 
-function receiptLost(): SessionCheck {
-  const why = `the idempotency key or session is older than the last ${limits.receiptsMax} that this shard remembers`
+function receiptLost(rows: RowStore): SessionCheck {
+  const max = limits.receiptsMax * scaleOf(rows)
+  const why = `the idempotency key or session is older than the last ${max} that this shard remembers`
   return rejection(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
 }
 

@@ -18,7 +18,7 @@ const admitted: ReadonlySet<string> = new Set([
   // A doubling that was released before the rewind.
   'SHARD.OPEN',
   // Upkeep, which deletes only what is due in either state. Eviction is missing, because a database is larger until it is pruned.
-  'SWEEP', 'CLOCK', 'VERIFY', 'SHARD.CHECK', 'GROUP.EXTEND', 'DATABASE.LIMIT', 'DATABASE.COUNT', 'DATABASE.USAGE',
+  'SWEEP', 'CLOCK', 'VERIFY', 'SHARD.CHECK', 'SHARD.SCALE', 'GROUP.EXTEND', 'DATABASE.LIMIT', 'DATABASE.COUNT', 'DATABASE.USAGE',
   'STREAM.REVISE', 'STREAM.RETAIN', 'STREAM.TRIM.CHECKED', 'STREAM.COMPACTABLE', 'STREAM.COMPACT.CHECKED',
 ])
 

@@ -11,6 +11,7 @@ import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { isLimitError } from '../server/limit-errors.ts'
+import { shardScale } from '../server/scale.ts'
 import { stepwise } from '../server/stepwise.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
@@ -36,7 +37,9 @@ export type Applied = EntryResult & {
 }
 
 /** Commands that replicas propose themselves. Every state machine supports them. */
-const internalCommands: CommandTable = new Map([sweep, clock, verify].map(command => [command.name, command]))
+const internalCommands: CommandTable = new Map(
+  [sweep, clock, verify, shardScale].map(command => [command.name, command]),
+)
 
 export class OperationRunner {
   readonly inner: InnerCalls

@@ -16,6 +16,7 @@
 import { type Bytes, fromLatin1, latin1Of } from '../../../base/lib/bytes.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { endOf, numberKey, prefixes, readNumber } from '../../keyspace/rows/rows.ts'
+import { scaleOf } from '../../keyspace/scale.ts'
 import type { ScriptSource } from './source.ts'
 
 /** They are enforced while entries are applied, so changing one needs a feature level. */
@@ -56,7 +57,7 @@ export function storeScript(rows: RowStore, { sha, digest, body }: ScriptSource,
   rows.put(infoRow(sha), fromLatin1(digest + queueKey))
   rows.put(queueRows + queueKey, fromLatin1(sha + numberKey(bytes.length)))
   count(rows, queue, 1, bytes.length)
-  while (isOverfull(usageOf(rows, queue))) {
+  while (isOverfull(rows, queue)) {
     const [oldest] = rows.range(queueRows + queue, endOf(queueRows + queue))
     remove(rows, oldest![0].slice(queueRows.length))
   }
@@ -90,6 +91,15 @@ function count(rows: RowStore, queue: string, scripts: number, bytes: number): v
   rows.put(usageRow(queue), fromLatin1(numbers.map(numberKey).join('')))
 }
 
-function isOverfull({ scripts, bytes }: Usage): boolean {
-  return scripts > storeLimits.scriptsMax || bytes > storeLimits.bytesMax
+/** How full a queue is, as a share of its unscaled limits. */
+function shareOf(rows: RowStore, queue: string): number {
+  const { scripts, bytes } = usageOf(rows, queue)
+  return Math.max(scripts / storeLimits.scriptsMax, bytes / storeLimits.bytesMax)
+}
+
+export const scriptsUsage = (rows: RowStore) => Math.max(shareOf(rows, 'l'), shareOf(rows, 'e'))
+
+function isOverfull(rows: RowStore, queue: string): boolean {
+  const share = shareOf(rows, queue)
+  return share > 1 && share > scaleOf(rows)
 }

@@ -70,6 +70,7 @@ const systemRules: Record<keyof typeof systemRows, Rule> = {
   gone: toBoth,
   fences: toBoth,
   limit: toBoth,
+  scale: toBoth,
   // The shards' counts are added up.
   evicted: () => 1,
   keys: computed,

@@ -15,6 +15,7 @@ import {
   systemRows,
   writeCount,
 } from '../rows/rows.ts'
+import { scaled, scaleOf } from '../scale.ts'
 import { Partitions } from '../streams/partitions.ts'
 import type { Strategy } from './assignment.ts'
 import { groupLock } from './group-lock.ts'
@@ -73,7 +74,7 @@ export class GroupStore {
   /** Throws GROUP_FULL, GROUPS_FULL. */
   create(name: string, strategy: Strategy): GroupRow {
     if (!this.isLarge && this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
-    if (this.count >= largeGroupLimits.groupsMax) this.evictAbandoned()
+    if (this.count >= scaled(this.keys.rows, largeGroupLimits.groupsMax, this.count)) this.evictAbandoned()
     writeCount(this.keys.rows, systemRows.groups, this.count + 1)
     const row: GroupRow = {
       incarnation: this.keys.birth(),
@@ -93,18 +94,19 @@ export class GroupStore {
   /** Deletes the empty groups that are closest to their expiry. A group that lost its offsets would skip or repeat records. */
   private evictAbandoned(): void {
     const { groupsMax, evictedGroups } = largeGroupLimits
+    const scale = scaleOf(this.keys.rows)
     const keepsOffsets = this.keys.level >= featureLevels.keptOffsets
     const empty = [...this.all()].filter(
       ([name, row]) =>
         row.emptySinceMs !== null && !(keepsOffsets && row.offsets > 0) && this.openTransactions(name) === 0,
     )
-    if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax })
+    if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax * scale })
     const expiryMs = ({ emptySinceMs, offsets }: GroupRow) =>
       emptySinceMs! + (offsets > 0 ? limits.groupEmptyMs : limits.kafkaUnusedGroupMs)
     // The sort is stable and the groups are in name order, so every replica chooses the same ones.
     empty.sort(([, a], [, b]) => expiryMs(a) - expiryMs(b))
     // If most groups are active, the few empty ones may only be restarting.
-    const count = Math.min(evictedGroups, Math.ceil(empty.length / 10))
+    const count = Math.min(evictedGroups * scale, Math.ceil(empty.length / 10))
     for (const [name, row] of empty.slice(0, count)) this.drop(name, row)
   }
 

@@ -16,6 +16,7 @@ import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import { emptyRow, endOf, numberKey, readCount, writeCount } from '../rows/rows.ts'
+import { scaled } from '../scale.ts'
 import { expireEnded } from './ended.ts'
 import {
   type AddRequest,
@@ -167,8 +168,10 @@ export class TransactionalIds {
   /** Counts a new ID. */
   private reserve(): void {
     const { rows, logNowMs } = this.keys
-    const { idsMax, idleMs, evictableMs } = transactionalLimits
-    if (readCount(rows, producerKeys.count) >= idsMax) {
+    const { idleMs, evictableMs } = transactionalLimits
+    const count = readCount(rows, producerKeys.count)
+    const idsMax = scaled(rows, transactionalLimits.idsMax, count)
+    if (count >= idsMax) {
       const [oldest] = dueIn(rows, producerKeys.idle, logNowMs + idleMs - evictableMs, 1)
       this.remove(oldest ?? throwFull('transactional IDs in use in a shard', idsMax))
     }

@@ -35,6 +35,7 @@ import { PackedItems } from './packed-items.ts'
  *  'c' image                       the ID of the last image that was loaded, see image.ts
  *  'c' open                        the image that a restore is adding, see open-image.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
+ *  'c' scale                       the factor of the shard's limits (8), see scale.ts
  *  'c' settings stream(8)          the lowest revision of its settings that may delete records, see streams/partitions.ts
  *  'c' streams | gone …            deleted streams, see streams/deleted-streams.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
@@ -146,6 +147,7 @@ export const systemRows = {
   gone: prefixes.clock + 'gone',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
+  scale: prefixes.clock + 'scale',
   image: prefixes.clock + 'image',
   openImage: prefixes.clock + 'open',
   hold: prefixes.clock + 'hold',

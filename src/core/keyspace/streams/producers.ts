@@ -14,6 +14,7 @@ import {
   writeCount,
   writeNumber,
 } from '../rows/rows.ts'
+import { scaled } from '../scale.ts'
 import type { PartitionId } from './partitions.ts'
 
 /**
@@ -83,7 +84,7 @@ export const transactionalSide = ({ stream, partition }: PartitionId): Partition
 const headerBytes = 12
 const batchBytes = 16
 
-const countKey = `${prefixes.producer}\xfe`
+export const producerCountRow = `${prefixes.producer}\xfe`
 const usePrefix = `${prefixes.producer}\xff`
 const useKey = (timeMs: number, name: string) => usePrefix + numberKey(timeMs) + name
 
@@ -184,8 +185,8 @@ export class Producers {
     const createdMs = producerCreatedMs(producer)
     const mayHaveExpired = logNowMs - createdMs >= producerLimits.youngMs
     if (mayHaveExpired && level < featureLevels.producerEviction) return
-    // A removed row was last used before every row that remains.
-    const isFull = readCount(rows, countKey) >= this.rowsMax
+    // A removed row was last used before every row that remains. The table may have been full before its limit was scaled.
+    const isFull = readCount(rows, producerCountRow) >= this.rowsMax
     const mayBeRemoved = isFull && createdMs <= this.leastRecent().timeMs + producerLimits.precisionMs
     // A batch whose row was removed may be a duplicate. One that was sent to an earlier stream cannot be.
     if (resumes && !mayBeRemoved) return
@@ -199,9 +200,9 @@ export class Producers {
   private noteUse(name: string, usedMs: number | null): number {
     const { rows, logNowMs } = this.keys
     if (usedMs !== null && logNowMs < usedMs + producerLimits.precisionMs) return usedMs
-    const count = readCount(rows, countKey)
+    const count = readCount(rows, producerCountRow)
     if (usedMs !== null) rows.delete(useKey(usedMs, name))
-    else if (count < this.rowsMax) writeCount(rows, countKey, count + 1)
+    else if (count < scaled(rows, this.rowsMax, count)) writeCount(rows, producerCountRow, count + 1)
     else {
       const oldest = this.leastRecent()
       rows.delete(useKey(oldest.timeMs, oldest.name))
