@@ -1,13 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { call, deadMs, settleMs, wait } from '../by-hand.ts'
+import { sessionId } from '../../../src/base/api/sessions.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { type Call, execute, plainCall } from '../../../src/cluster/node/ports.ts'
+import type { Reply } from '../../../src/core/commands/command.ts'
+import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
+import { call, deadMs, finish, settleMs, wait } from '../by-hand.ts'
+import { textOf } from '../client.ts'
+import { keyIn } from '../fork.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { doubleShards, hasShards, requestShards } from './double-shards.ts'
 
 const keys = Array.from({ length: 40 }, (_, i) => `key:${i}`)
 
 async function boot(nodes = 3, seed = 1): Promise<SimCluster> {
-  const cluster = new SimCluster(seed, { shardCount: 2, isWatched: false })
+  const cluster = new SimCluster(seed, { shardCount: 2, isWatched: true })
   assert.ok(await cluster.boot(nodes))
   await wait(cluster, 1_000)
   await call(cluster, cluster.machines[0]!, 'MSET', ...keys.flatMap(key => [key, `value of ${key}`]))
@@ -43,6 +50,49 @@ describe('a doubling', () => {
     first.crash()
     await wait(cluster, 5_000)
     await assertIntact(cluster, last)
+  })
+
+  it('gives a retry the replies of the call that was applied before it', async () => {
+    const cluster = await boot()
+    const node = cluster.machines[0]!.node!
+    const id = sessionId(Math.floor(cluster.world.wallMs), new Uint8Array(10))
+    /** The keys are in these shards once there are 8. */
+    const keysIn = (name: string, ...shards: number[]) => shards.map(shard => `{${keyIn(shard, 8)}}${name}`)
+    const atomic = (...calls: string[][]) => {
+      const operations = calls.map(([command, ...args]) => ({ command: command!, args: args.map(fromUtf8) }))
+      return { command: 'ATOMIC', args: atomicArgs(operations[0]!.args[0]!, operations) }
+    }
+    const plain = (command: string, ...args: string[]) => ({ command, args: args.map(fromUtf8) })
+    const increments = (keys: string[]) => keys.map((key, i) => ['INCRBY', key, String(i + 1)])
+    const writes = [
+      [0, 1, 2, 3],
+      [3, 0, 7, 4, 2],
+    ].flatMap((shards, i) => {
+      const [a, b, c] = keysIn(`${i}`, ...shards) as [string, string, string]
+      return [
+        atomic(...increments([a, b, c, ...keysIn('more', ...shards)])),
+        atomic(['INCR', c], ['RENAME', a, b], ['INCR', b]),
+        plain('MSET', a, '1', b, '2', c, '3'),
+        plain('SINTERSTORE', a, ...keysIn('missing', ...shards)),
+        atomic(['DEL', a, b]),
+        plain('DEL', a, b, c),
+        plain('INCR', a),
+      ]
+    })
+    let sequence = 0
+    const sent: [call: Call, reply: Reply][] = []
+    const send = async (call: Call) => (await finish(cluster, execute(node, call))).reply
+    for (const count of [4, 8]) {
+      for (const { command, args } of writes) {
+        const call = plainCall(command, args, 5_000, { id, sequence: ++sequence, ackedBelow: 1 })
+        sent.push([call, await send(call)])
+      }
+      const before = await call(cluster, cluster.machines[0]!, 'GET', keysIn('more', 3)[0]!)
+      await doubleShards(cluster, count)
+      const texts = (reply: Reply) => (reply.kind === 'list' ? repliesOf(reply) : [reply]).map(textOf)
+      for (const [call, reply] of sent) assert.deepEqual(texts(await send(call)), texts(reply), call.command)
+      assert.equal(await call(cluster, cluster.machines[0]!, 'GET', keysIn('more', 3)[0]!), before)
+    }
   })
 
   it('leaves nothing behind if it is canceled', async () => {

@@ -190,7 +190,9 @@ function resultOf(
   { replies, index, isDuplicate }: Settled & { readonly ok: true },
   stamper: Replica | null,
 ): CallResult {
-  const reply = command.operations === undefined ? (replies[0] as Reply) : atomicReply(replies)
+  // The session of a transaction's retry may have the replies of the whole call, if one shard had all its keys then.
+  const isOne = command.operations === undefined && replies.length === 1
+  const reply = isOne ? (replies[0] as Reply) : atomicReply(replies)
   if (stamper === null) return { reply, revision: index, lagMs: 0 }
   return { reply, revision: index, lagMs: 0, stampMs: isDuplicate === true ? 0 : stamper.logClockMs }
 }

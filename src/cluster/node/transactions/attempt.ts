@@ -12,6 +12,7 @@ import {
   encodePrepare,
   type Read,
   readResponse,
+  withDoublings,
 } from '../../../core/commands/transactions/messages.ts'
 import { conflict } from '../../../core/commands/transactions/participant.ts'
 import type { Piece } from '../../../core/commands/transactions/piece.ts'
@@ -243,11 +244,12 @@ export class Attempt {
     const { id, transactionState } = this
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
     this.participants = participants
-    const args = encodeCommit(Object.assign({ id, participants }, request))
+    const note = withDoublings(request.note, this.steps.options.doublings())
+    const args = encodeCommit(Object.assign({ id, participants }, request, { note }))
     const facts = { hasSession: session !== null, needsReplies: request.expected.length === 0 }
     transactionState.mayBeApplied = !request.isDry
     const state = await this.run({ name: 'committing' }, facts, ({ name }) => [
-      name === 'resolving' ? this.resolve(request.note) : this.sendCommit(args, session),
+      name === 'resolving' ? this.resolve(note) : this.sendCommit(args, session),
     ])
     return state.name === 'done' ? this.result : this.withoutResult(state)
   }

@@ -3,7 +3,7 @@ import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { incrementItems, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
+import { incrementItems, type Pausable } from '../../../base/lib/pausable.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { rejectedReply } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
@@ -48,6 +48,8 @@ export interface SplitRun extends StepScope {
   readonly session: Session | null
   /** The caller may send the transaction again, so its session must store the result, even a rejection. */
   readonly isRetried: boolean
+  /** Rebuilds the replies from what the session has stored for an earlier attempt (stored-replies.ts). */
+  readonly repliesIn?: ((stored: Reply) => readonly Reply[] | null) | undefined
   /** The session stores the replies in full. */
   readonly takes: boolean
   /** See `BatchForm`. */
@@ -68,6 +70,8 @@ export interface ProcedureRun extends StepScope {
   readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly primary: number } | null
+  /** Like `SplitRun.repliesIn`. Without it, the session has the procedure's result as it is. */
+  readonly replyIn?: ((stored: Reply) => Reply) | undefined
 }
 
 /** The locks that an interactive transaction takes before its trial, by shard. */
@@ -162,7 +166,7 @@ export class Coordinator {
         const retried = run.isRetried &&
           run.session !== null && { session: run.session, primary: attempt.primary }
         const stored = await this.reject(error.error, retried || null, state)
-        return stored && storedResultOf(split, stored)
+        return stored && storedResultOf(run, stored)
       } finally {
         attempt.abandon()
         for (const { shard, piece } of attempt.conflicting)
@@ -227,7 +231,7 @@ export class Coordinator {
     const result = await attempt.commit(request, shards, session)
     if (result === null) return null
     const committed = committedIn(result.reply)
-    if (committed?.id !== attempt.id) return storedResultOf(split, result)
+    if (committed?.id !== attempt.id) return storedResultOf(run, result)
     // A read whose reply was lost can simply be repeated.
     if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
       return null
@@ -320,7 +324,7 @@ export class Coordinator {
         if (!(error instanceof Rejected)) throw error
         ;(attempt as Attempt | null)?.abandon()
         const stored = await this.reject(error.error, run.retried, state)
-        return stored && { ...stored, reply: unwrapCommitted(stored.reply) }
+        return stored && storedReplyOf(run, stored)
       } finally {
         ;(attempt as Attempt | null)?.abandon()
       }
@@ -368,13 +372,14 @@ export class Coordinator {
 
   /** An error is validated like a reply, because the trial may have read a state that never existed. */
   private async commitTrial(
-    { retried }: ProcedureRun,
+    run: ProcedureRun,
     trial: TrialRun,
     result: Reply | RoundhouseError,
     state: TransactionState,
     start: (shards: Iterable<number>) => Attempt,
     isLocked: boolean,
   ): Promise<CallResult | null> {
+    const { retried } = run
     const note = retried === null ? emptyBytes : noteOf(result)
     // The note must fit in the entry of COMMIT.
     if (note.length > transactionLimits.pieceBytesMax) {
@@ -439,7 +444,7 @@ export class Coordinator {
     const stored = await attempt.commit(request, shards, retried?.session ?? null)
     if (stored === null) return null
     const committed = committedIn(stored.reply)
-    if (committed?.id !== attempt.id) return { ...stored, reply: unwrapCommitted(stored.reply) }
+    if (committed?.id !== attempt.id) return storedReplyOf(run, stored)
     if (isDry) throw result
     this.noteCommitted(attempt, pieces, stored.revision)
     return { ...stored, reply: result }
@@ -580,15 +585,10 @@ function* combine(split: Split, replies: ReadonlyMap<number, Bytes>): Pausable<R
 }
 
 /** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
-function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
-  const own = committedIn(reply)?.replies ?? emptyBytes
-  const others = unwrapCommitted(reply)
-  if (others.kind !== 'value' || own.length === 0) return { replies: null, revision }
-  const all = [...decodeReplies(others.value), ...decodeReplies(own)]
-  const replies = new Map([...split.pieces].map(([shard, { length }]) => [shard, all.splice(0, length)]))
-  // A caller that reuses a sequence number for another transaction gets no replies of that one.
-  const isSame =
-    all.length === 0 &&
-    replies.get(split.primaryShard)!.length === split.pieces.get(split.primaryShard)!.length
-  return { replies: isSame ? runToEnd(split.combine(replies)) : null, revision }
+function storedResultOf({ repliesIn }: SplitRun, { reply, revision }: CallResult): SplitResult {
+  return { replies: repliesIn?.(reply) ?? null, revision }
+}
+
+function storedReplyOf({ replyIn = unwrapCommitted }: ProcedureRun, stored: CallResult): CallResult {
+  return { ...stored, reply: replyIn(stored.reply) }
 }

@@ -32,6 +32,7 @@ import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
 import { type StepScope, Steps, type TransactionOptions } from './steps.ts'
+import { storedReplies } from './stored-replies.ts'
 import type { Procedure, Trial } from './trial/ports.ts'
 import { extendDeadline } from './width.ts'
 
@@ -140,7 +141,7 @@ export class Transactions {
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
         for (const ticket of tickets) ticket.startAttempt()
-        return this.runSplit(parsed.command, split, call, deadline, isRead)
+        return this.runSplit(parsed, split, call, deadline, isRead)
       }
       const outcome = await (isRead
         ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
@@ -184,13 +185,14 @@ export class Transactions {
 
   /** `isRead`: the call changes nothing, not even its session. */
   private async runSplit(
-    command: Command,
+    parsed: ResolvedCall,
     split: Split,
     call: Call,
     deadline: number,
     isRead: boolean,
   ): Promise<CallOutcome<SplitResult>> {
     const { statements } = split
+    const { command } = parsed
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
     // The retry of an MSET or DEL must get the reply that it would get in one shard.
@@ -204,6 +206,7 @@ export class Transactions {
       isIndependent,
       session: isRead ? null : call.session,
       isRetried,
+      repliesIn: isRetried ? (stored: Reply) => storedReplies(stored, parsed, call, this.options) : undefined,
       takes,
       deadline,
       renewedDeadline: this.renewalOf(call),
@@ -265,8 +268,12 @@ export class Transactions {
     const primary = isStore
       ? shardOfSlot(slotOf(destinationOf(command, parsed.args)), this.options.shardCount()!)
       : primaryShard
+    const replyIn = (stored: Reply) => {
+      const replies = storedReplies(stored, parsed, call, this.options) ?? statements.map(() => done)
+      return transaction === null ? replies[0]! : atomicReply(replies)
+    }
     return this.enqueueProcedure(
-      { procedure, primary },
+      { procedure, primary, replyIn },
       runToEnd(locksOf(statements)),
       unsessioned,
       deadline,
@@ -287,7 +294,7 @@ export class Transactions {
       if (writesKeyTwice(exec.operations!(call.args), this.options.commands))
         return Promise.reject(notStepwise())
     const { operations, bytes } = sizeOf(statements ?? [], call)
-    const { procedure, primary, keys = [] } = run
+    const { procedure, primary, keys = [], replyIn } = run
     const session = retriedSessionOf(call)
     const shardCount = this.options.shardCount()!
     return new Promise((resolve, reject) =>
@@ -296,6 +303,7 @@ export class Transactions {
         run: {
           procedure,
           keys,
+          replyIn,
           retried: session && { session, primary },
           deadline,
           trace: call.trace,

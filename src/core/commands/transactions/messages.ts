@@ -26,7 +26,16 @@ import {
 } from '../../keyspace/transactions/rows.ts'
 import type { Reply } from '../command.ts'
 import { rejectionIn } from '../server/exec.ts'
-import { decodeReplies, type Piece, readNames, readPiece, writeNames, writePiece } from './piece.ts'
+import { count, nil } from '../shared/replies.ts'
+import {
+  decodeReplies,
+  encodeReplies,
+  type Piece,
+  readNames,
+  readPiece,
+  writeNames,
+  writePiece,
+} from './piece.ts'
 
 export interface PieceRequest {
   readonly id: string
@@ -367,6 +376,17 @@ export function unwrapCommitted(reply: Reply): Reply {
   if (committed === undefined) return reply
   // Like any reply that is too long for a session, an omitted result becomes a plain success.
   const [result = { kind: 'success', success: true }, error] = decodeReplies(committed.note)
-  if (error !== undefined) throw rejectionIn(error)!
+  if (error !== undefined && error.kind !== 'nil') throw rejectionIn(error)!
   return result
+}
+
+/** Appends the number of doublings to a note, because the division of a transaction into pieces depends on it. */
+export function withDoublings(note: Bytes, doublings: number): Bytes {
+  if (doublings === 0 || note.length === 0) return note
+  return Buffer.concat([note, encodeReplies([nil, count(doublings)])])
+}
+
+export function doublingsIn({ note }: Committed): number {
+  const last = decodeReplies(note).slice(2).at(-1)
+  return last?.kind === 'count' ? Number(last.count) : 0
 }

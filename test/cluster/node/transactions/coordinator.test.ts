@@ -59,6 +59,7 @@ class TwoShards {
         delays: { shortestWaitMs: 0 },
       },
       shardCount: () => this.shards.length,
+      doublings: () => 0,
       metadata: () => ({ level: 4, nodes: [] }),
       timeoutMsMax: 5_000,
       nodeId: 'node1',
