@@ -118,6 +118,24 @@ describe('a pipeline', () => {
     assert.ok(ms < 500, `${ms} ms`)
   })
 
+  it('does not wait for a trial that has a key in common and reads a silent shard', async () => {
+    const { world, own, other, pipeline } = await start()
+    const healthy = [ledBy(own)[0]!, ledBy(other)[0]!]
+    const { host, router } = own.node!
+    const [{ readable }, { call }] = [host, router.transactions.steps]
+    host.readable = (shard, ...rest) => (shard === 7 ? null : readable.call(host, shard, ...rest))
+    router.transactions.steps.call = (shard, ...rest) =>
+      shard === 7 ? new Promise(() => {}) : call.call(router.transactions.steps, shard, ...rest)
+    pipeline([
+      ['EVAL', "return redis.call('GET', KEYS[1])", '1', keyOf(7, 'a')],
+      ...increments('a', ...healthy),
+    ])
+    await world.run(world.nowMs + 30)
+    const { texts, ms } = await pipeline(increments('a', ...healthy))()
+    assert.deepEqual(texts, ['1', '1'])
+    assert.ok(ms > 30 && ms < 500, `${ms} ms`)
+  })
+
   it('is applied once if recovery has started while it held only locks', async () => {
     const { world, machines, pipeline, pass } = await start()
     const until = async (isMet: () => boolean) => {

@@ -64,6 +64,15 @@ describe('the scheduler of transactions', () => {
     assert.equal(state.events.at(-1), 'second applied')
   })
 
+  it('parks a queued transaction whose shard has become slow', async () => {
+    const { state, add, end } = scheduling()
+    for (const name of ['first', 'queued']) add(name, 0, 1)
+    add('other', 0, 2)
+    await end(notSent(stalledError(1)))
+    await end()
+    assert.deepEqual(state.events, ['run first', 'run other', 'other applied'])
+  })
+
   it('never runs a transaction that it has reported as not applied', async () => {
     const { state, add, end } = scheduling()
     for (const name of ['first', 'late']) add(name, 0, 1)
