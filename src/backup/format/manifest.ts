@@ -94,6 +94,8 @@ export interface StreamEntry {
   readonly restored?: true
   /** The number of partitions that it had at first, if it has gained some. */
   readonly first_partitions?: number
+  /** What its Kafka topic ID derives from. Absent in earlier releases. */
+  readonly origin?: NonNullable<StreamRecord['origin']>
 }
 
 interface LimitEntry {
@@ -120,11 +122,12 @@ export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry,
 }
 
 export function streamEntryOf(stream: StreamRecord): StreamEntry {
-  const { name, id, partitions, slots } = stream
+  const { name, id, partitions, slots, nonce, origin = { id, nonce } } = stream
   return {
     name,
     id,
     partitions,
+    origin,
     retention_ms: stream.retentionMs,
     retention_bytes: stream.retentionBytes,
     compact_after_ms: stream.compactAfterMs ?? null,

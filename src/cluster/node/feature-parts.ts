@@ -220,6 +220,7 @@ function createAdminParts(
     ...context,
     clientHold,
     pops,
+    tails: streams.tails,
     storage: options,
     router,
     catchUp: () => streams.catchUp(),

@@ -273,7 +273,7 @@ export interface StreamRecord {
   readonly restoreId?: string
   /** The stream that had its name when it was staged. A resumed restore still has to evict that stream's readers. */
   readonly replacedId?: number
-  /** The first of the streams that rewinds have replaced with this one. Kafka clients know the topic by that one's ID. */
+  /** The first of the streams that rewinds have replaced or brought back with this one. Kafka clients know the topic by that one's ID. */
   readonly origin?: { readonly id: number; readonly nonce: number }
 }
 

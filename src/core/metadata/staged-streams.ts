@@ -46,6 +46,8 @@ export interface StreamToStage {
   readonly configs?: TopicConfigs | undefined
   /** The number of partitions that the original had at first, if it has gained some. */
   readonly firstPartitions?: number | undefined
+  /** That of the original. A rewind that brings the stream back keeps it. */
+  readonly origin?: StreamRecord['origin'] | undefined
   /** Otherwise an existing stream of that name causes STREAM_EXISTS. */
   readonly isReplacing: boolean
 }
@@ -90,6 +92,7 @@ const isToStage = fits<StreamToStage>({
   partitioner: optional(isPartitioner),
   configs: optional(isTopicConfigs),
   firstPartitions: optional(id),
+  origin: optional(fits({ id, nonce: id })),
   isReplacing: flag,
 })
 
@@ -102,8 +105,16 @@ const stage = define<StageRequest>(
     const [catalog, staged] = [new StreamCatalog(keyspace), new StreamCatalog(keyspace, 'staged')]
     let nextStream = nextStreamOf(cluster)
     const keepsTopicIds = cluster.restore!.rewind !== undefined && keyspace.level >= featureLevels.liveRewinds
+    const originOf = ({ id, nonce, origin = { id, nonce } }: StreamRecord) => origin
+    const taken = new Set(
+      keepsTopicIds ? [...catalog.all(), ...staged.all()].map(each => originOf(each).id) : [],
+    )
+    // The backup may be that of another cluster, whose IDs this one has used or will use.
+    const unusedOf = ({ origin }: StreamToStage) =>
+      origin && origin.id < nextStream && taken.size < taken.add(origin.id).size ? origin : undefined
     const add = (given: StreamToStage, replaced: StreamRecord | undefined) => {
       const { name, partitions, slots, compactAfterMs, partitioner, configs, firstPartitions } = given
+      const origin = !keepsTopicIds ? undefined : replaced ? originOf(replaced) : unusedOf(given)
       const stream: StreamRecord = {
         name,
         id: pastLostIds(keyspace, Math.max(nextStream, leastId)),
@@ -119,10 +130,10 @@ const stage = define<StageRequest>(
         nonce: 0,
         restoreId,
         ...(replaced && { replacedId: replaced.id }),
-        ...(replaced &&
-          keepsTopicIds && { origin: replaced.origin ?? { id: replaced.id, nonce: replaced.nonce } }),
+        ...(origin && { origin }),
       }
       nextStream = stream.id + 1
+      taken.add(originOf(stream).id)
       staged.put(stream)
       return stream
     }

@@ -183,6 +183,9 @@ export const backupCalls = {
         ...checkedPartitioner(settings.partitioner),
         configs: settings.kafkaConfigs,
         firstPartitions: settings.firstPartitions,
+        ...(settings.originId !== undefined && {
+          origin: { id: Number(settings.originId), nonce: Number(settings.originNonce ?? 0) },
+        }),
         isReplacing: settings.replace,
       }))
       const staged = await node.staging.stage({ restoreId, leastId: Number(leastId), streams })

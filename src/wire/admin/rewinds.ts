@@ -39,6 +39,7 @@ export const rewindCalls = {
           journalBytes: BigInt(journalBytes),
           isNearlyFull,
         })),
+        fetchedStreamIds: [...new Set(reports.flatMap(each => each.fetchedStreams))].map(BigInt),
         waitingCount: sum(reports.map(each => each.waitingCount)),
         waiting: reports.flatMap(({ nodeId, waiting }) =>
           waiting.map(({ address, user, name, database, key }) => ({

@@ -202,6 +202,8 @@ function writeStream({
   partitioner,
   restoreId,
   growths,
+  nonce,
+  origin = { id, nonce },
   ...retention
 }: StreamRecord): ProtoStream {
   const { retentionMs, retentionBytes, compactAfterMs } = retention
@@ -211,6 +213,8 @@ function writeStream({
     partitions,
     createdMs: BigInt(Math.round(createdMs)),
     slots: [...slots],
+    originNonce: BigInt(origin.nonce),
+    originId: BigInt(origin.id),
     kafkaConfigs: { ...retention.configs },
     ...partitionerField(partitioner),
     ...compressionField(compressionOf(retention)),

@@ -60,6 +60,28 @@ describe('a staged stream', () => {
     }
   })
 
+  it('gets the origin of a deleted stream back in a rewind, unless another stream has that ID or could get it', () => {
+    const meta = new Restoring(15)
+    const [deleted, other] = [meta.create('deleted'), meta.create('other')]
+    meta.run('META.STREAM.DELETE', deleted)
+    meta.note('first', null)
+    meta.run('META.REWIND.START', { restoreId: 'first', note: '{}', selection: 'all', resumeCommand: [] })
+    const ids = { deleted: deleted.id, twin: deleted.id, taken: other.id, future: 1_000 }
+    const streams = Object.entries(ids).map(([name, id]) => ({
+      name,
+      partitions: 1,
+      slots: [7],
+      isReplacing: true,
+      origin: { id, nonce: 5 },
+    }))
+    meta.run('META.STREAM.STAGE', { restoreId: 'first', leastId: 100, streams })
+    meta.publish(...Object.keys(ids))
+    assert.deepEqual(
+      Object.keys(ids).map(name => meta.metadata.streams.get(name)!.origin),
+      [{ id: deleted.id, nonce: 5 }, undefined, undefined, undefined],
+    )
+  })
+
   it('is invisible, keeps its ID and reserves its name until it is published', () => {
     const meta = new Restoring()
     const staged = meta.stage('orders')

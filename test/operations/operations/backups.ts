@@ -123,7 +123,7 @@ async function rewind(world: World, { path, copy }: Backup, selection: Selection
   const { model } = world
   const line = `restore ${path} ${selection.flags} --rewind --yes`
   const isEmptySelection = /neither it nor the cluster/
-  const hasMembers = new RegExp(`nothing was changed, because group "${consumerGroup}"`)
+  const hasMembers = new RegExp(`nothing was changed, because (group "${consumerGroup}"|a Kafka consumer)`)
   const mayFail = anyOf(
     isEmptySelection,
     hasMembers,

@@ -154,6 +154,7 @@ async function stage(
         partitions,
         partitioner,
         firstPartitions: entry.first_partitions,
+        origin: entry.origin,
         compactAfterMs: entry.compact_after_ms ?? undefined,
         configs:
           compression === undefined || 'compression.type' in configs

@@ -69,4 +69,6 @@ export interface RewindReport {
   readonly waitingCount: number
   /** Some of them. */
   readonly waiting: readonly WaitingClient[]
+  /** The IDs of the streams that its Kafka connections fetch. */
+  readonly fetchedStreams: readonly number[]
 }

@@ -5,17 +5,19 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { WaitingPops } from '../pubsub/waiting-pops.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { StreamTails } from '../streams/tails.ts'
 import type { KeySelection, RewindReport, WaitingClient } from './ports.ts'
 
 export interface ReportSources extends Pick<NodeContext, 'nodeId' | 'host'> {
   readonly storage: Pick<NodeOptions, 'spareBytes' | 'journal' | 'disk'>
   readonly pops: Pick<WaitingPops, 'all'>
+  readonly tails: Pick<StreamTails, 'fetchedStreams'>
 }
 
 const namedClientsMax = 100
 
 export function rewindReport(
-  { nodeId, host, storage, pops }: ReportSources,
+  { nodeId, host, storage, pops, tails }: ReportSources,
   selection: KeySelection,
 ): RewindReport {
   const waiting = pops.all().flatMap(({ keys, database = 0, origin }): WaitingClient[] => {
@@ -34,5 +36,6 @@ export function rewindReport(
     isNearlyFull: (storage.disk?.state ?? 'ok') !== 'ok',
     waitingCount: waiting.length,
     waiting: waiting.slice(0, namedClientsMax),
+    fetchedStreams: tails.fetchedStreams,
   }
 }

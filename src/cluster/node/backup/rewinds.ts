@@ -38,6 +38,8 @@ export interface Held {
 const shardsAtOnce = 32
 const pollMs = 20
 const reportMsMax = 3_000
+/** 30 s in all, which is six times the default for which a call waits without progress. */
+const drainRoundsMax = 15
 
 export class Rewinds {
   private readonly options: Options
@@ -81,13 +83,17 @@ export class Rewinds {
     return { rewind, timeMs, databases: [...new Set([0, ...drained.flatMap(each => each.databases)])] }
   }
 
-  /** A node that fails to drain costs its clients some errors, and nothing else. */
-  private drainNodes({ number }: RewindRecord): Promise<unknown> {
-    const { clientHold, peers, others } = this.options
-    return Promise.allSettled([
-      clientHold.drain(number),
-      ...others().map(address => callPeer(peers, address, 'hold-clients', { number }, drainMsMax)),
-    ])
+  /** Repeats until every node has drained in time. One that never does costs its clients some errors, and nothing else. */
+  private async drainNodes({ number }: RewindRecord): Promise<void> {
+    const { clientHold, peers, others, clock } = this.options
+    for (let round = 0; round < drainRoundsMax; round++) {
+      const startedMs = clock.now()
+      await Promise.allSettled([
+        clientHold.drain(number),
+        ...others().map(address => callPeer(peers, address, 'hold-clients', { number }, drainMsMax)),
+      ])
+      if (clock.now() - startedMs < drainMsMax - pollMs) return
+    }
   }
 
   private holdUntil({ number }: RewindRecord, isMet: (shard: HeldShard) => boolean, why: string) {

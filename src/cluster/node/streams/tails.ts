@@ -106,6 +106,11 @@ export class StreamTails {
     return this.waiters
   }
 
+  /** The IDs of the streams that Kafka connections fetch, also between their requests. */
+  get fetchedStreams(): number[] {
+    return [...new Set(this.all().flatMap(({ id, listeners }) => (listeners.size > 0 ? [id] : [])))]
+  }
+
   /**
    * Resolves with true when the visible end may be past `offset`, and with false after `timeoutMs` or an abort. Rejects
    * with OVERLOADED, NO_LEADER or SHUTTING_DOWN, because false would make the reader retry in a tight loop.

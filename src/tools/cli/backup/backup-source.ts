@@ -107,6 +107,8 @@ function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
       slots,
       restored,
       firstPartitions,
+      originId,
+      originNonce,
     }) => ({
       name,
       id: Number(id),
@@ -120,6 +122,7 @@ function entriesOf({ streams }: ListStreamsResponse): StreamEntry[] {
       ...(slots.length === 0 ? {} : { slots }),
       ...(restored && { restored }),
       ...(firstPartitions === undefined ? {} : { first_partitions: firstPartitions }),
+      ...(originId === undefined ? {} : { origin: { id: Number(originId), nonce: Number(originNonce) } }),
     }),
   )
 }

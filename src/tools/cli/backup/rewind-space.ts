@@ -1,4 +1,4 @@
-/** Estimates the disk space that a rewind needs. A write that failed for lack of it would leave the clients held, and nobody able to delete. */
+/** Estimates the disk space that a rewind needs. If a write failed for lack of it, the held clients could not delete any data. */
 
 import type { RestoreOptions } from '../../../backup/restore/restore.ts'
 import { RemoteError } from '../../../base/errors.ts'

@@ -117,8 +117,9 @@ export async function rewindTo(
     return await previewRewind(source, target, { ...options, ...sizes }, filter)
   }
   const check = async () => {
-    space.check((await inspect()).disks)
-    await checkStreams(target, filter)
+    const { disks, fetchedStreamIds } = await inspect()
+    space.check(disks)
+    await checkStreams(target, filter, fetchedStreamIds.map(Number))
   }
   if (unfinished === undefined) {
     const preview = await measure()

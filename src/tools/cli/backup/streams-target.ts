@@ -23,13 +23,17 @@ export function streamsTargetOf(
           : error
       }),
     async stage(restoreId, leastId, given) {
-      const streams = given.map(({ slots, compactAfterMs, configs = {}, isReplacing, ...others }) => ({
-        ...others,
-        slots: [...slots],
-        compactAfterMs: optionalBigInt(compactAfterMs),
-        kafkaConfigs: configs,
-        replace: isReplacing,
-      }))
+      const streams = given.map(
+        ({ slots, compactAfterMs, configs = {}, isReplacing, origin, ...others }) => ({
+          ...others,
+          originId: optionalBigInt(origin?.id),
+          originNonce: optionalBigInt(origin?.nonce),
+          slots: [...slots],
+          compactAfterMs: optionalBigInt(compactAfterMs),
+          kafkaConfigs: configs,
+          replace: isReplacing,
+        }),
+      )
       const request = { restoreId, leastId: BigInt(leastId), streams }
       // Both calls can be repeated, like reads.
       const response = await nodes.admin('stageStreams', request)

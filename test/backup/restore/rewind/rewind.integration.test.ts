@@ -207,18 +207,29 @@ describe('a rewind', () => {
     await client.streams.create('kept', { partitions: 1 })
     await client.produce('kept', 'old')
     const [{ topicId }, time] = [await describeTopic({ name: 'kept' }), await moment()]
-    for (let i = 0; i < 2; i++) {
-      await client.produce('kept', 'wrong')
-      await rewind(time, '--stream', 'kept')
+    const saved = join(root, 'by-hand')
+    assert.equal((await attempt('backup', saved)).status, 0)
+    const [atMoment, selection] = [
+      [directory, '--at', time],
+      ['--rewind', '--stream', 'kept', '--yes'],
+    ]
+    for (const [i, from] of [atMoment, atMoment, [saved]].entries()) {
+      await (i === 0 ? client.produce('kept', 'wrong') : client.streams.delete('kept'))
+      const { status, stderr } = await attempt('restore', ...from, ...selection)
+      assert.equal(status, 0, stderr)
       assert.deepEqual((await describeTopic({ name: 'kept' })).topicId, topicId)
       assert.equal((await describeTopic({ name: null, topicId })).name, 'kept')
-      const topics = [{ topicId, partitions: [{ partition: 0, fetchOffset: 0 }] }]
-      const read = async () => (await kafka.call(fetchSchema, { topics }, 13)).topics[0]!.partitions[0]!
-      // A connection that was reading the replaced stream is told to retry.
-      if (i > 0) assert.equal((await read()).errorCode, errorCodes.NOT_LEADER_OR_FOLLOWER)
-      const { errorCode, highWatermark } = await read()
-      assert.deepEqual([errorCode, Number(highWatermark)], [0, 1])
     }
+    const topics = [{ topicId, partitions: [{ partition: 0, fetchOffset: 0 }] }]
+    const { errorCode, highWatermark } = (await kafka.call(fetchSchema, { topics }, 13)).topics[0]!
+      .partitions[0]!
+    assert.deepEqual([errorCode, Number(highWatermark)], [errorCodes.NONE, 1])
+    // The connection is now that of a consumer without a group, which has no request in flight.
+    const { status, stderr } = await attempt('restore', ...atMoment, ...selection)
+    assert.match(
+      `${status} ${stderr}`,
+      /^1 .*nothing was changed, because a Kafka consumer reads stream kept/s,
+    )
   })
 
   it('names the connections that wait for jobs in the selected keys', async t => {

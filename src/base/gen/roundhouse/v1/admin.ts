@@ -949,6 +949,8 @@ export interface InspectRewindResponse {
   /** The connections that wait for an element of a selected key, and up to 100 of them per node. */
   waitingCount: number;
   waiting: WaitingClient[];
+  /** The IDs of the streams that open Kafka connections fetch. */
+  fetchedStreamIds: bigint[];
 }
 
 export interface RewindDisk {
@@ -1018,7 +1020,12 @@ export interface StreamToStage {
   /** If false, the call fails if a stream has this name. */
   replace: boolean;
   /** As in Stream. */
-  firstPartitions?: number | undefined;
+  firstPartitions?:
+    | number
+    | undefined;
+  /** As in Stream. A rewind uses them if no stream has this name. */
+  originNonce?: bigint | undefined;
+  originId?: bigint | undefined;
 }
 
 export interface StreamToStage_KafkaConfigsEntry {
@@ -9552,7 +9559,7 @@ export const InspectRewindRequest: MessageFns<InspectRewindRequest> = {
 };
 
 function createBaseInspectRewindResponse(): InspectRewindResponse {
-  return { disks: [], waitingCount: 0, waiting: [] };
+  return { disks: [], waitingCount: 0, waiting: [], fetchedStreamIds: [] };
 }
 
 export const InspectRewindResponse: MessageFns<InspectRewindResponse> = {
@@ -9565,6 +9572,16 @@ export const InspectRewindResponse: MessageFns<InspectRewindResponse> = {
     }
     for (const v of message.waiting) {
       WaitingClient.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.fetchedStreamIds.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.fetchedStreamIds) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field fetchedStreamIds of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -9606,6 +9623,24 @@ export const InspectRewindResponse: MessageFns<InspectRewindResponse> = {
             message.waiting.push(WaitingClient.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag === 32) {
+              message.fetchedStreamIds.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.fetchedStreamIds.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9626,6 +9661,7 @@ export const InspectRewindResponse: MessageFns<InspectRewindResponse> = {
     message.disks = object.disks?.map((e) => RewindDisk.fromPartial(e)) || [];
     message.waitingCount = object.waitingCount ?? 0;
     message.waiting = object.waiting?.map((e) => WaitingClient.fromPartial(e)) || [];
+    message.fetchedStreamIds = object.fetchedStreamIds?.map((e) => BigInt(e)) || [];
     return message;
   },
 };
@@ -10263,6 +10299,8 @@ function createBaseStreamToStage(): StreamToStage {
     kafkaConfigs: {},
     replace: false,
     firstPartitions: undefined,
+    originNonce: undefined,
+    originId: undefined,
   };
 }
 
@@ -10298,6 +10336,18 @@ export const StreamToStage: MessageFns<StreamToStage> = {
     }
     if (message.firstPartitions !== undefined) {
       writer.uint32(64).uint32(message.firstPartitions);
+    }
+    if (message.originNonce !== undefined) {
+      if (BigInt.asUintN(64, message.originNonce) !== message.originNonce) {
+        throw new globalThis.Error("value provided for field message.originNonce of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.originNonce);
+    }
+    if (message.originId !== undefined) {
+      if (BigInt.asUintN(64, message.originId) !== message.originId) {
+        throw new globalThis.Error("value provided for field message.originId of type uint64 too large");
+      }
+      writer.uint32(80).uint64(message.originId);
     }
     return writer;
   },
@@ -10392,6 +10442,22 @@ export const StreamToStage: MessageFns<StreamToStage> = {
             message.firstPartitions = reader.uint32();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.originNonce = reader.uint64() as bigint;
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.originId = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -10427,6 +10493,12 @@ export const StreamToStage: MessageFns<StreamToStage> = {
     );
     message.replace = object.replace ?? false;
     message.firstPartitions = object.firstPartitions ?? undefined;
+    message.originNonce = (object.originNonce !== undefined && object.originNonce !== null)
+      ? BigInt(object.originNonce)
+      : undefined;
+    message.originId = (object.originId !== undefined && object.originId !== null)
+      ? BigInt(object.originId)
+      : undefined;
     return message;
   },
 };

@@ -56,7 +56,12 @@ export interface Stream {
     | boolean
     | undefined;
   /** The number of partitions that it had at first. Absent unless it has gained some. */
-  firstPartitions?: number | undefined;
+  firstPartitions?:
+    | number
+    | undefined;
+  /** The two halves of its topic ID in the Kafka protocol. */
+  originNonce?: bigint | undefined;
+  originId?: bigint | undefined;
 }
 
 export interface Stream_KafkaConfigsEntry {
@@ -313,6 +318,8 @@ function createBaseStream(): Stream {
     kafkaConfigs: {},
     restored: undefined,
     firstPartitions: undefined,
+    originNonce: undefined,
+    originId: undefined,
   };
 }
 
@@ -375,6 +382,18 @@ export const Stream: MessageFns<Stream> = {
     }
     if (message.firstPartitions !== undefined) {
       writer.uint32(104).uint32(message.firstPartitions);
+    }
+    if (message.originNonce !== undefined) {
+      if (BigInt.asUintN(64, message.originNonce) !== message.originNonce) {
+        throw new globalThis.Error("value provided for field message.originNonce of type uint64 too large");
+      }
+      writer.uint32(112).uint64(message.originNonce);
+    }
+    if (message.originId !== undefined) {
+      if (BigInt.asUintN(64, message.originId) !== message.originId) {
+        throw new globalThis.Error("value provided for field message.originId of type uint64 too large");
+      }
+      writer.uint32(120).uint64(message.originId);
     }
     return writer;
   },
@@ -509,6 +528,22 @@ export const Stream: MessageFns<Stream> = {
             message.firstPartitions = reader.uint32();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.originNonce = reader.uint64() as bigint;
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.originId = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -553,6 +588,12 @@ export const Stream: MessageFns<Stream> = {
     );
     message.restored = object.restored ?? undefined;
     message.firstPartitions = object.firstPartitions ?? undefined;
+    message.originNonce = (object.originNonce !== undefined && object.originNonce !== null)
+      ? BigInt(object.originNonce)
+      : undefined;
+    message.originId = (object.originId !== undefined && object.originId !== null)
+      ? BigInt(object.originId)
+      : undefined;
     return message;
   },
 };
