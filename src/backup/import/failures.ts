@@ -1,5 +1,5 @@
-/** Keeps the failure of one stream, group or geo namespace from ending the copy of the others. */
-import { type ErrorCode, hasCode } from '../../base/errors.ts'
+/** Keeps the failure of one stream, group or geo namespace from ending the copy of the others, and collects what is left out. */
+import { type ErrorCode, hasCode, RemoteError } from '../../base/errors.ts'
 
 /** The errors that concern one item. Any other concerns a whole cluster, or is temporary. */
 const itemCodes: readonly ErrorCode[] = [
@@ -23,6 +23,8 @@ const retryMs = 10_000
 export class Failures {
   /** By item, such as "stream orders". */
   readonly current = new Map<string, { readonly error: Error; readonly atMs: number }>()
+  /** What is not copied although the copy is complete, by subject. Each completes "not imported: ". */
+  readonly notes = new Map<string, string>()
   private readonly logged = new Map<string, string>()
   private readonly log: (line: string) => void
 
@@ -43,15 +45,26 @@ export class Failures {
       return await work()
     } catch (error) {
       if (!hasCode(error, ...itemCodes)) throw error
-      if (this.current.has(item)) return undefined
-      this.current.set(item, { error, atMs: performance.now() })
-      if (this.logged.get(item) !== error.code) this.log(`cannot copy ${item}: ${error.message}`)
-      this.logged.set(item, error.code)
-      return undefined
+      return void this.add(item, error)
     }
   }
 
-  get texts(): string[] {
-    return Array.from(this.current, ([item, { error }]) => `${item}: ${error.message}`)
+  add(item: string, cause: string | (Error & { readonly code: string })): void {
+    if (this.current.has(item)) return
+    const error = typeof cause === 'string' ? new RemoteError('MIRROR', cause) : cause
+    this.current.set(item, { error, atMs: performance.now() })
+    if (this.logged.get(item) !== error.code) this.log(`cannot copy ${item}: ${error.message}`)
+    this.logged.set(item, error.code)
+  }
+
+  note(text: string, subject = text): void {
+    if (this.notes.size < this.notes.set(subject, this.notes.get(subject) ?? text).size)
+      this.log(`will not copy ${text}`)
+  }
+
+  /** See `ChangeSource.remarks`. */
+  get remarks() {
+    const failures = Array.from(this.current, ([item, { error }]) => `${item}: ${error.message}`)
+    return { notes: [...this.notes.values()], failures }
   }
 }

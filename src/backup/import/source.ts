@@ -45,6 +45,8 @@ export interface Changes {
   fail(error: unknown): void
   /** For work outside the calls of the subscription, which the caller retries. */
   readonly retry: Retry
+  /** The source must write nothing. It reads all that it would copy itself, and `remarks` then has what would fail. */
+  readonly isDryRun: boolean
 }
 
 export interface Subscription extends KeyReader {
@@ -72,10 +74,10 @@ export interface Difference {
   readonly detail?: string
 }
 
-/** What an import would copy. */
+/** The streams and groups that can be copied. */
 export interface Preview {
-  readonly json: object
-  readonly text: string
+  readonly topics: readonly { name: string; partitions: number; offsets: number; configs: object }[]
+  readonly groups: readonly string[]
 }
 
 export interface RecordCounts {
@@ -93,6 +95,8 @@ export interface ChangeSource {
    * which everything is copied. A source that cannot resume there calls `everything`.
    */
   subscribe(changes: Changes, position: string | null, signal: AbortSignal): Promise<Subscription>
+  /** Present after a dry run of a source with streams. */
+  readonly preview?: Preview | undefined
   /** Present if the source has no keys, so that its progress is reported in records. */
   records?(): RecordCounts
   /** Describes what was not copied besides keys. `failures` has all data that the destination may lack, and fails the copy. */
@@ -122,6 +126,4 @@ export interface Source extends ChangeSource {
   whyEmpty?(): string | null
   /** Compares everything other than keys. Each request goes through `retry`. */
   otherDifferences?(retry: Retry): AsyncIterable<Difference>
-  /** Writes nothing. Afterward, `remarks` has what would not be copied. */
-  preview?(retry: Retry): Promise<Preview>
 }

@@ -44,7 +44,11 @@ export class ChunkReader {
 
   /** The reader must not be used afterward. */
   async *rest(): AsyncGenerator<Buffer> {
-    yield* this.pending.splice(0)
-    yield* { [Symbol.asyncIterator]: () => this.chunks }
+    try {
+      yield* this.pending.splice(0)
+      yield* { [Symbol.asyncIterator]: () => this.chunks }
+    } finally {
+      await this.chunks.return?.()
+    }
   }
 }

@@ -7,6 +7,7 @@ import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { readLines } from '../format/shard-file.ts'
 import { readPart } from '../format/snapshot-file.ts'
+import { ChunkReader } from '../objects/chunk-reader.ts'
 import type { Storage } from '../objects/storage.ts'
 import { createTemporaryDirectory } from '../temporary-directory.ts'
 
@@ -74,18 +75,13 @@ export function copyIn({ snapshot, sha256, index }: ShardEntry): CopyOfShard {
 
 /** A state store reads each part once, from start to end. */
 export function readerOf(storage: Storage, shard: ShardEntry, signal: AbortSignal): ReadCopy {
-  const parts = new Map(shard.snapshot!.parts.map(part => [part.name, readPart(storage, shard, part)]))
-  let rest: Buffer = Buffer.alloc(0)
+  const parts = new Map(
+    shard.snapshot!.parts.map(part => [part.name, new ChunkReader(readPart(storage, shard, part))]),
+  )
   return async (_copy, name, _position, length) => {
     signal.throwIfAborted()
     // The frames of a part that has pieces do not end where the requested chunks do.
-    while (rest.length < length) {
-      const { value: frame } = await parts.get(name)!.next()
-      rest = rest.length === 0 ? frame : Buffer.concat([rest, frame])
-    }
-    const bytes = rest.subarray(0, length)
-    rest = rest.subarray(length)
-    return bytes
+    return await parts.get(name)!.take(length)
   }
 }
 

@@ -21,10 +21,13 @@ export interface Staging {
   remove(staged: Buffer): Promise<void>
 }
 
-/** With `new`, existing keys are kept, and with `marked` those that a client has written. */
+/** With `new`, existing keys are kept, with `marked` those that a client has written, and with `copied` also its deletions. */
 export type Existing = Exclude<WholeValue['how'], 'more'>
 
 export type KeyOutcome = 'keys' | 'kept' | 'expired'
+
+/** A value that needs the rights of any other, but has expired, and replaces nothing. */
+export const probe = encodeWhole({ type: 'string', how: 'new', expiresAtMs: 1, elements: [Buffer.alloc(0)] })
 
 /** Decodes the reply of KEY.LOAD. */
 export const outcomesOf = (letters: string): KeyOutcome[] =>
@@ -40,6 +43,8 @@ export interface KeyPart extends Pick<WholeValue, 'type' | 'expiresAtMs' | 'elem
   readonly bytes: number
   readonly isFirst: boolean
   readonly isLast: boolean
+  /** Replaces the writer's rule for this key. */
+  readonly existing?: Existing
 }
 
 /** Limits for one call. */
@@ -85,18 +90,10 @@ export class KeyWriter {
 
   /** `number` is the item's number in the CallWindow. Throws if a part of a large key fails. */
   async add(part: KeyPart, number: number): Promise<void> {
-    const { key, isFirst, isLast } = part
+    const { key, isFirst, isLast, type, expiresAtMs, elements, bytes, existing: how = this.existing } = part
     if (!isFirst || !isLast) return await this.addLong(part, number)
     await this.settleName(key)
     this.names.add(key.toString('latin1'))
-    await this.addWhole(part, number)
-  }
-
-  /** Adds a key for which no other write is pending. Unless the result is null, the caller must wait for it. */
-  private addWhole(
-    { key, type, expiresAtMs, elements, bytes }: Omit<KeyPart, 'isFirst' | 'isLast'>,
-    number: number,
-  ): Promise<void> | null {
     const range = Math.floor(slotOf(key) / this.slotsTogether)
     let batch = this.batches.get(range)
     if (batch === undefined) {
@@ -105,15 +102,12 @@ export class KeyWriter {
       this.calls.hold(number)
     }
     // The key may be a view of a large block, which the batch must not retain.
-    batch.keys.push([
-      Buffer.from(key),
-      encodeWhole({ type, how: this.existing, expiresAtMs, elements }, batch.arena),
-    ])
+    batch.keys.push([Buffer.from(key), encodeWhole({ type, how, expiresAtMs, elements }, batch.arena)])
     batch.bytes += keyBytes + bytes
     this.heldBytes += keyBytes + bytes
-    if (batch.keys.length >= keysMax || batch.bytes >= callBytesMax) return this.sendBatch(batch)
-    if (this.heldBytes <= heldBytesMax) return null
-    return this.sendBatch([...this.batches.values()].reduce((a, b) => (a.bytes < b.bytes ? b : a)))
+    if (batch.keys.length >= keysMax || batch.bytes >= callBytesMax) await this.sendBatch(batch)
+    else if (this.heldBytes > heldBytesMax)
+      await this.sendBatch([...this.batches.values()].reduce((a, b) => (a.bytes < b.bytes ? b : a)))
   }
 
   /** Sends all pending batches. `calls` tracks when they are written. */
@@ -146,8 +140,7 @@ export class KeyWriter {
   }
 
   private async addLong(part: KeyPart, number: number): Promise<void> {
-    const { key, isFirst, isLast, expiresAtMs } = part
-    const { existing } = this
+    const { key, isFirst, isLast, expiresAtMs, existing = this.existing } = part
     const { staging } = this.target
     if (isFirst) {
       await this.settleName(key)

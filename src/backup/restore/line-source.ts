@@ -11,13 +11,13 @@ import { fillArguments, inRuns, streamFill } from '../../core/commands/streams/s
 import { parseCall } from '../../core/commands/table.ts'
 import { encodeRecord } from '../../core/keyspace/streams/record.ts'
 import type { FenceLine } from '../format/lines.ts'
-import { type ShardEntry, sizeOf } from '../format/manifest.ts'
+import { physicalFormat, type ShardEntry, sizeOf } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
 import { outcomesOf } from './key-writer.ts'
 import { restoreGroup } from './restore-group.ts'
 import type { Run } from './run.ts'
 import type { StreamsSource } from './streams/ports.ts'
-import { type OfflineShard, withTemporaryBackup } from './temporary-backup.ts'
+import { OfflineShard, type TemporaryShards, withTemporaryShards } from './temporary-backup.ts'
 import { WriteBack, type WriteTarget } from './write-back.ts'
 
 /** Compresses records as a node does. Each run of records with one timestamp becomes one item. */
@@ -48,18 +48,26 @@ export function withLinesAsRows(
     hasGroups: true,
   }
   let fences: readonly FenceLine[] = []
-  const fill = async (entry: ShardEntry, shard: OfflineShard) => {
-    const target = targetOf(shard, entry, run, cluster, 0)
-    const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
-    const writer = new WriteBack(target, selection, 'replace', counts)
-    await writer.write(readLines(storage, entry.file))
-    // The offsets are limited to their partitions later, when all of them are known.
-    for (const group of writer.groups) await restoreGroup(group, target, ids, null)
-    if (writer.fences.length > fences.length) fences = writer.fences
-    run.report.expired += counts.expired
-    run.onProgress(sizeOf(entry))
+  const build = async ({ store, save }: TemporaryShards) => {
+    const shards: ShardEntry[] = []
+    for (const entry of manifest.shards) {
+      const { index, revision, time } = entry
+      const shard = new OfflineShard(store.open(entry.shard + 1))
+      const target = targetOf(shard, entry, run, cluster, 0)
+      const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
+      const writer = new WriteBack(target, selection, 'replace', counts)
+      await writer.write(readLines(storage, entry.file))
+      // The offsets are limited to their partitions later, when all of them are known.
+      for (const group of writer.groups) await restoreGroup(group, target, ids, null)
+      if (writer.fences.length > fences.length) fences = writer.fences
+      run.report.expired += counts.expired
+      run.onProgress(sizeOf(entry))
+      await shard.checkpoint(true)
+      shards.push({ ...(await save(entry.shard, manifest.streams)), index, revision, time })
+    }
+    return { ...manifest, format: physicalFormat, shards }
   }
-  return withTemporaryBackup(manifest, signal, fill, source => use(source, fences))
+  return withTemporaryShards(signal, build, source => use(source, fences))
 }
 
 /** The shard's clock is that of the backup, so that nothing expires here that was alive in it. */

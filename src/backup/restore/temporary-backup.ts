@@ -12,7 +12,7 @@ import { metaGroup } from '../../core/metadata/metadata.ts'
 import { fullSpeed } from '../dump/pace.ts'
 import { countsOf, positionOf } from '../dump/shard-facts.ts'
 import { writeSnapshot } from '../dump/write-snapshot.ts'
-import { type Manifest, physicalFormat, type ShardEntry, type StreamEntry } from '../format/manifest.ts'
+import type { Manifest, ShardEntry, StreamEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { directoryStorage } from '../objects/storage.ts'
 import { createTemporaryDirectory } from '../temporary-directory.ts'
@@ -44,27 +44,6 @@ export class OfflineShard {
     })
     return this.checkpointing
   }
-}
-
-/** The backup has the shards and streams of `manifest`, with the contents that `fill` gives each shard, until `use` ends. */
-export function withTemporaryBackup<Result>(
-  manifest: Manifest,
-  signal: AbortSignal,
-  fill: (entry: ShardEntry, shard: OfflineShard) => Promise<void>,
-  use: (source: StreamsSource) => Promise<Result>,
-): Promise<Result> {
-  const build = async ({ store, save }: TemporaryShards): Promise<Manifest> => {
-    const shards: ShardEntry[] = []
-    for (const entry of manifest.shards) {
-      const { shard: number, index, revision, time } = entry
-      const shard = new OfflineShard(store.open(number + 1))
-      await fill(entry, shard)
-      await shard.checkpoint(true)
-      shards.push({ ...(await save(number, manifest.streams)), index, revision, time })
-    }
-    return { ...manifest, format: physicalFormat, shards }
-  }
-  return withTemporaryShards(signal, build, use)
 }
 
 export interface TemporaryShards {

@@ -122,6 +122,19 @@ describe('a marked key', () => {
     assert.deepEqual([shard.call('GET', 'a'), shard.call('EXISTS', ...names)], ['own', 4])
   })
 
+  it('is not created again by a load or a guard that expects it', () => {
+    const shard = new Shard()
+    const copied = whole('string', ['2'], { how: 'copied' })
+    shard.call('KEY.LOAD', 'a', marked('1'), 'b', marked('1'))
+    shard.call('DEL', 'b')
+    assert.deepEqual(
+      [shard.call('KEY.LOAD', 'a', copied, 'b', copied), shard.call('KEY.MARKED', 'a', 'XX')],
+      ['wk', true],
+    )
+    assert.throws(() => shard.call('KEY.MARKED', 'b', 'XX'), rejection('CONDITION_NOT_MET'))
+    assert.throws(() => shard.call('KEY.MARKED', 'b', 'NX'), rejection('INVALID_ARGUMENT'))
+  })
+
   it('stays marked when a sweep removes one of its fields', () => {
     const shard = new Shard()
     const fields = ['a', '1', '', 'b', '2', `${shard.nowMs + 10}`]

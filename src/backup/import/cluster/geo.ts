@@ -2,9 +2,12 @@
  * Copies geo objects and fences. The streams of the fences are copied with the source's events, so the destination must have
  * no fence while objects are written: it would append each event a second time. Fences are therefore created last.
  *
- * The ledger has each copied object with its position and expiry. An object that differs from those was written by a client, and stays.
+ * The ledger has the position and expiry of each copied object, and while it is being replaced, the old and the new ones. An object
+ * that differs from those, or is missing before it is due, was changed by a client, and stays so.
  */
 
+import { randomUUID } from 'node:crypto'
+import { isDeepStrictEqual } from 'node:util'
 import { bytesOfJson } from '../../../base/api/json/bytes.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
@@ -13,12 +16,13 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
 import type { FenceLine } from '../../format/lines.ts'
 import { restoreFences } from '../../restore/fences.ts'
+import { clocksApartMs } from '../follow/copied-keys.ts'
 import type { Changes } from '../source.ts'
-import { namesIn, type StreamsContext } from '../streams/context.ts'
+import type { StreamsContext } from '../streams/context.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
 import { callsMax, run } from '../streams/reads.ts'
 import { Feed } from './feed.ts'
-import { idsOf, namespacesOf, objectsOf } from './reads.ts'
+import { fencesOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
 
 /** What the parts of one subscription share. */
 export type Context = Sides & StreamsContext
@@ -39,8 +43,12 @@ interface Followed {
 
 export const fenceEntry = ({ namespace, fence }: FenceLine) => Buffer.from(JSON.stringify([namespace, fence]))
 
-const objectEntry = (namespace: Buffer, id: Buffer, object: string) =>
-  Buffer.from(JSON.stringify([toLatin1(namespace), toLatin1(id), object]))
+const objectEntry = (namespace: Buffer, id: Buffer) =>
+  Buffer.from(JSON.stringify([toLatin1(namespace), toLatin1(id)]))
+
+/** Whether a copy that had this position and expiry can be missing by itself. The empty text stands for a missing object. */
+const mayBeGone = (object: string) =>
+  object === '' || Number(object.split(' ')[2]) <= Date.now() + clocksApartMs
 
 /** Returns the entries of the ledger whose objects do not exist. */
 export async function missingObjects(cluster: Cluster, entries: readonly Buffer[]): Promise<Buffer[]> {
@@ -132,48 +140,77 @@ export class GeoCopy {
     for (const some of partsOf(changed ?? [], geoLimits.idsAtOnce))
       await copy(some.map(id => Buffer.from(id, 'latin1')))
     if (kept === undefined) return
-    const why = `a client has written ${quote(kept)} in the destination with other contents (--overwrite replaces it)`
+    const why = `a client has written ${quote(kept)} in the destination with other contents, or deleted it (--overwrite replaces it)`
     throw new RemoteError('MIRROR', why)
   }
 
-  /** Returns the ID of an object that it has not copied, because a client has written it. */
+  /** Returns the ID of an object that it has not copied, because a client has changed it. */
   private async copyObjects(namespace: Buffer, ids: readonly Buffer[], overwrites: boolean) {
     const { source, target, ledger, signal } = this.context
     const [theirs, ours] = await Promise.all([source, target].map(side => objectsOf(side, namespace, ids)))
     signal.throwIfAborted()
-    const objects = ids.map((id, i) => ({ id, wanted: theirs![i], here: ours![i] }))
-    const entriesOf = (some: typeof objects, side: 'wanted' | 'here') =>
-      some.flatMap(each => (each[side] === undefined ? [] : objectEntry(namespace, each.id, each[side])))
+    const entries = ids.map(id => objectEntry(namespace, id))
+    const copies = await ledger.valuesOf('objects', entries)
+    const objects = ids.map((id, i) => {
+      const copied = (copies[i] ?? '').split(',')
+      return { id, entry: entries[i]!, wanted: theirs![i] ?? '', here: ours![i] ?? '', copied }
+    })
     const differing = objects.filter(({ wanted, here }) => wanted !== here)
-    const copies = new Set((await ledger.among('objects', entriesOf(differing, 'here'))).map(String))
-    const mayChange = ({ id, wanted, here }: (typeof objects)[number]) =>
-      here === undefined || copies.has(String(objectEntry(namespace, id, here))) || (overwrites && !!wanted)
+    const mayChange = ({ wanted, here, copied }: (typeof objects)[number]) =>
+      (here ? copied.includes(here) : copied.some(mayBeGone)) || (overwrites && wanted !== '')
     const changing = differing.filter(mayChange)
-    await ledger.add('objects', entriesOf(overwrites ? objects : changing, 'wanted'))
+    await ledger.put(
+      'objects',
+      changing.map(({ entry, here, wanted }) => [entry, `${here},${wanted}`]),
+    )
     // These calls have no condition, so a client's write can still fall between them and the read.
     await inParallel(changing, callsMax.narrow, ({ id, wanted }) => {
-      const words = wanted?.split(' ') ?? []
+      const words = wanted ? wanted.split(' ') : []
       if (words.length === 3) words.splice(2, 0, 'PXAT')
       return run(target, wanted ? 'GEO.SAVE' : 'GEO.DELETE', [namespace, id, ...words])
     })
-    await ledger.remove('objects', entriesOf(changing, 'here'))
+    // An object that is gone on both sides is forgotten, and one whose earlier write was interrupted is complete.
+    const equal = objects.filter(
+      each =>
+        each.wanted === each.here && each.copied.join() !== each.here && (!each.here || mayChange(each)),
+    )
+    const own = [...changing, ...equal]
+    await ledger.put(
+      'objects',
+      own.map(({ entry, wanted }) => [entry, wanted || null]),
+    )
     if (changing.length > 0) this.changes.copied(`geo namespace ${quote(namespace)}`)
     return differing.find(each => each.wanted && !mayChange(each))?.id
   }
 
-  async createFences(fences: readonly FenceLine[]): Promise<void> {
-    const { target, ledger, failures } = this.context
-    await ledger.add('fences', fences.map(fenceEntry))
-    for (const each of fences)
-      await failures.attempt(`fence ${each.fence} in ${JSON.stringify(each.namespace)}`, () =>
-        restoreFences([each], { run: (command, args) => run(target, command, args) }, 'replace'),
+  /** Adds the namespaces that the destination's user may not write to the failures. */
+  async checkRights(): Promise<void> {
+    for (const namespace of Array.from(this.followed.keys(), name => Buffer.from(name, 'latin1')))
+      await this.context.failures.attempt(`geo namespace ${quote(namespace)}`, () =>
+        run(this.context.target, 'GEO.DELETE', [namespace, randomUUID()]),
       )
+  }
+
+  /** The fences that exist are those of clients. */
+  async createFences(fences: readonly FenceLine[], overwrites: boolean): Promise<void> {
+    const { target, ledger, failures } = this.context
+    const existing = new Map(
+      (overwrites ? [] : await fencesOf(target)).map(each => [`${fenceEntry(each)}`, each]),
+    )
+    for (const each of fences)
+      await failures.attempt(`fence ${each.fence} in ${JSON.stringify(each.namespace)}`, async () => {
+        const here = existing.get(`${fenceEntry(each)}`)
+        if (isDeepStrictEqual(here, each)) return
+        if (here) throw new RemoteError('MIRROR', 'a client has created it here (--overwrite replaces it)')
+        await ledger.add('fences', [fenceEntry(each)])
+        await restoreFences([each], { run: (command, args) => run(target, command, args) }, 'replace')
+      })
   }
 
   /** Deletes the fences that an earlier drain has created. */
   async deleteFences(): Promise<void> {
     const { target, ledger } = this.context
-    for (const entry of await namesIn(ledger, 'fences')) {
+    for (const entry of await ledger.namesIn('fences')) {
       const [namespace, fence] = JSON.parse(String(entry))
       await run(target, 'GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
       await ledger.remove('fences', [entry])

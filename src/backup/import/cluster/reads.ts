@@ -5,6 +5,7 @@ import { AdminClient } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { areaWords } from '../../../client/geo/geo.ts'
 import type { FenceLine } from '../../format/lines.ts'
+import { pagesOf } from '../follow/ledger.ts'
 import type { Cluster } from '../streams/ports.ts'
 import { callsMax, describe, type Pairs, run } from '../streams/reads.ts'
 
@@ -38,12 +39,8 @@ export async function namespacesOf(...clusters: readonly Cluster[]): Promise<Set
 /** Yields pages with the IDs of a namespace. */
 export async function* idsOf(cluster: Cluster, namespace: Buffer): AsyncGenerator<Buffer[]> {
   const everywhere = [namespace, ...'BOX -90 -180 90 180 LIMIT 2000 CURSOR'.split(' ')]
-  let cursor = '0'
-  do {
-    const page = await run<{ cursor: string; items: Pairs }>(cluster, 'GEO.WITHIN', [...everywhere, cursor])
-    yield page.items.map(([id]) => id)
-    cursor = page.cursor
-  } while (cursor !== '0')
+  const read = (cursor: string) => run(cluster, 'GEO.WITHIN', [...everywhere, cursor])
+  for await (const items of pagesOf<Pairs[number]>(read)) yield items.map(([id]) => id)
 }
 
 /** Returns the latitude, longitude and any expiry time of each object, or undefined if it does not exist. */

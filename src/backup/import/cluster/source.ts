@@ -14,10 +14,10 @@ import type { Filter } from '../../restore/filter.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import type { VanishedRule } from '../follow/vanished.ts'
-import type { Changes, Difference, KeyReader, Retry, Source, Subscription } from '../source.ts'
+import type { Changes, Difference, KeyReader, Preview, Retry, Source, Subscription } from '../source.ts'
+import { checkRights, checkStreams } from '../streams/checks.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
 import { callsMax, catalogOf, readerOf, writtenStreams } from '../streams/reads.ts'
-import { checkRights } from '../streams/rights.ts'
 import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import { differences } from './compare.ts'
 import { Feed, milestoneOf } from './feed.ts'
@@ -47,10 +47,9 @@ export class ClusterSource implements Source {
   readonly name: string
   readonly clusterId: string
   readonly databases: readonly number[]
+  preview: Preview | undefined
   private readonly options: ClusterSourceOptions
-  private readonly notes = new Set(['cached scripts, which clients load again after NOSCRIPT'])
   private readonly failures: Failures
-  private readonly conflicts = new Set<string>()
   /** The position of the last wave, which is ahead of the one that a subscription resumes at. */
   private latest: Position | null = null
   private hasStarted = false
@@ -62,6 +61,7 @@ export class ClusterSource implements Source {
   constructor(options: ClusterSourceOptions) {
     this.options = options
     this.failures = new Failures(options.log)
+    this.failures.notes.set('scripts', 'cached scripts, which clients load again after NOSCRIPT')
     this.databases = options.filter.hasKeys ? [0, ...singleShardDatabases] : []
     this.clusterId = options.clusterId
     this.name = `cluster ${options.clusterId}`
@@ -100,20 +100,17 @@ export class ClusterSource implements Source {
     const ledger = ledgerOf(this.name)
     await releaseStreams(readerOf(source), ledger)
     const fences = new Set((await fencesOf(source)).map(each => fenceEntry(each).toString('latin1')))
-    for await (const page of ledger.pages('fences'))
-      await ledger.remove(
-        'fences',
-        page.filter(name => !fences.has(name.toString('latin1'))),
-      )
+    const gone = (await ledger.namesIn('fences')).filter(name => !fences.has(name.toString('latin1')))
+    await ledger.remove('fences', gone)
     for await (const page of ledger.pages('objects'))
-      await ledger.remove('objects', await missingObjects(source, page))
+      await ledger.put(
+        'objects',
+        (await missingObjects(source, page)).map(entry => [entry, null]),
+      )
   }
 
   remarks() {
-    return {
-      notes: [...this.notes],
-      failures: [...this.conflicts, ...this.failures.texts],
-    }
+    return this.failures.remarks
   }
 
   subscribe(changes: Changes, position: string | null, signal: AbortSignal): Promise<Subscription> {
@@ -148,7 +145,6 @@ export class ClusterSource implements Source {
       failures,
       ledger: ledgerOf(this.name),
       onCopied: changes.copied,
-      onKept: text => this.notes.add(text),
     }
     const now = await this.positionNow(signal)
     this.requireNoRollback(now, this.latest ?? position)
@@ -156,7 +152,8 @@ export class ClusterSource implements Source {
     this.hasStarted = true
     this.latest = now
     // Nothing says how far the destination has followed.
-    const isUnknown = position === null || !(await isContinued(now, position, this.options.uptimesMs))
+    const isUnknown =
+      changes.isDryRun || position === null || !(await isContinued(now, position, this.options.uptimesMs))
     let from = isUnknown ? now : position
 
     let flushes = await lastFlushOf(source)
@@ -174,9 +171,15 @@ export class ClusterSource implements Source {
     })
     const keys = this.options.keysOf(signal)
     const geo = filter.hasAllKeys ? new GeoCopy(context, changes) : null
-    await geo?.deleteFences()
+    if (!changes.isDryRun) await geo?.deleteFences()
     await geo?.discover(from.cursor, isUnknown)
-    if (isUnknown) changes.everything(this.databases, position && mayBeRolledBack)
+    if (isUnknown) changes.everything(this.databases, changes.isDryRun ? null : position && mayBeRolledBack)
+    if (changes.isDryRun) {
+      this.preview = await checkStreams(context, changes)
+      await geo?.checkRights()
+      await this.noteAuditStream(auditStream)
+      return Object.assign(keys, { confirm, flushes: () => flushes, sync: async () => null })
+    }
     const streams = await StreamsCopy.open(context, overwrites)
 
     const sync = async (isDraining: boolean) => {
@@ -199,8 +202,8 @@ export class ClusterSource implements Source {
       // The fences are read first, so that their streams are among those that are copied.
       const fences = filter.isAll ? await fencesOf(source) : []
       await streams.finish()
-      await geo?.createFences(fences)
-      if (filter.stream(auditStream ?? '') !== null) await this.noteAuditStream(auditStream)
+      await geo?.createFences(fences, overwrites)
+      await this.noteAuditStream(auditStream)
     }
     // Failed work has consumed changes of geo objects, so it ends the subscription. The next one resumes at the position.
     const once =
@@ -248,10 +251,10 @@ export class ClusterSource implements Source {
 
   private async noteAuditStream(name: string | undefined): Promise<void> {
     const { streams, auditStream } = await catalogOf(this.options.source)
-    if (!streams.some(each => each.name === name)) return
-    const text = `the stream ${name}, because the destination's audit stream has that name`
-    if (auditStream === name) this.notes.add(text)
-    else this.conflicts.add(text)
+    if (!streams.some(each => each.name === name) || this.options.filter.stream(name!) === null) return
+    const why = "the destination's audit stream has that name"
+    if (auditStream === name) this.failures.note(`the stream ${name}, because ${why}`)
+    else this.failures.add(`the stream ${name}`, why)
   }
 }
 

@@ -18,6 +18,7 @@ import { differencesAmong, differingParts } from '../compare.ts'
 import { isDenied } from '../denied.ts'
 import type { KeyReader } from '../source.ts'
 import { databaseOf, type Entry, idOf, type Lane, nameOf } from './backlog.ts'
+import type { CopiedKeys } from './copied-keys.ts'
 import type { Ledger } from './ledger.ts'
 import type { Patch, Patches } from './patches.ts'
 
@@ -41,6 +42,7 @@ export interface Batch {
   readonly entries: readonly Entry[]
   readonly lane: Lane
   readonly patches: Patches
+  readonly copies: CopiedKeys
   /** Whether to replace unmarked keys too. They are never deleted. */
   readonly overwrites: boolean
   /** Throws unless keys may be deleted. */
@@ -57,19 +59,18 @@ export interface Copied extends Record<KeyOutcome, number> {
   readonly leftOut: Map<string, string>
 }
 
-/** The ledger's space for the temporary names of large keys. */
-const stagedSpace = 'staged'
 /** Small keys are collected up to this size, so that one call records them in the ledger. */
 const heldBytesMax = 2 * 1024 * 1024
 /** Fewer keys than this share a call whatever their shards, instead of taking one call each. */
 const fewKeys = 1_000
-const keptReason = 'written in the destination with other contents (--overwrite replaces them)'
+const keptReason =
+  'written in the destination with other contents, or deleted there (--overwrite replaces them)'
 
 /** No write is in flight once it has returned or thrown. */
 export async function copyKeys(
   reader: KeyReader,
   { ledger, existing, keys: present, targetOf }: Destination,
-  { database, entries, lane, patches, overwrites, beforeDeleting }: Batch,
+  { database, entries, lane, patches, copies, overwrites, beforeDeleting }: Batch,
 ): Promise<Copied> {
   const { staging, client, ...target } = await targetOf(database)
   const names = entries.map(({ id }) => nameOf(id))
@@ -83,16 +84,10 @@ export async function copyKeys(
     leftOut: new Map(),
   }
   const absent = new Map(names.map(name => [toLatin1(name), name]))
-  const recorded = new Set((await ledger?.among(database, names))?.map(toLatin1))
+  const { isRecorded, exists, record, end } = await copies.start(database, names)
+  const guarded = (part: KeyPart): KeyPart =>
+    exists(part.key) && !overwrites ? { ...part, existing: 'copied' } : part
   const scanned = new Set(entries.flatMap(({ id, isScanned }) => (isScanned ? [id.slice(1)] : [])))
-  // It runs between reading and writing, so a process that was stopped meanwhile notices that another has taken over.
-  const record = async (keys: readonly Buffer[]) => {
-    await ledger?.requireOwner()
-    await ledger?.add(
-      database,
-      keys.filter(key => !recorded.has(toLatin1(key))),
-    )
-  }
   const takeOver = async (parts: readonly KeyPart[]) => {
     for (const some of partsOf(overwrites ? parts : [], keysPerMark))
       await client.run('KEY.MARK', ...some.map(({ key }) => key))
@@ -111,13 +106,14 @@ export async function copyKeys(
     calls,
     names.length < fewKeys ? slotCount : undefined,
   )
-  const unpublished = new Set<string>()
+  /** The last parts of large keys. */
+  const unpublished = new Map<string, KeyPart>()
   const staged = new Map<string, Buffer>()
   const large = new KeyWriter(
     {
       load: async keys => {
         const id = idOf(database, keys[0]![0])
-        if (!staged.has(id)) await ledger?.add(stagedSpace, [Buffer.from(id, 'latin1')])
+        if (!staged.has(id)) await ledger?.add('staged', [Buffer.from(id, 'latin1')])
         staged.set(id, Buffer.from(id, 'latin1'))
         return await load(keys)
       },
@@ -125,8 +121,8 @@ export async function copyKeys(
         ...staging,
         has: async key => (await staging.has(key)) && kept.push(key) > 0,
         publish: async (name, key, ...rest) => {
+          await record([unpublished.get(idOf(database, key))!])
           unpublished.delete(idOf(database, key))
-          await record([key])
           const outcome = await staging.publish(name, key, ...rest)
           if (outcome === 'kept') kept.push(key)
           return outcome
@@ -145,13 +141,13 @@ export async function copyKeys(
     heldBytes = 0
     await takeOver(parts)
     // A key that was copied before and is only named by a scan has usually not changed.
-    const isLikelySame = ({ key }: KeyPart) => recorded.has(toLatin1(key)) && scanned.has(toLatin1(key))
+    const isLikelySame = ({ key }: KeyPart) => exists(key) && scanned.has(toLatin1(key))
     const doubtful = parts.filter(isLikelySame)
     // The comparison only saves writes, so a destination that cannot be read gets them all.
     const differing = await differingParts(present, database, doubtful).catch(() => doubtful)
     const changed = [...parts.filter(part => !isLikelySame(part)), ...differing]
-    if (changed.length > 0) await record(changed.map(({ key }) => key))
-    for (const part of changed) await small.add(part, 0)
+    await record(parts)
+    for (const part of changed) await small.add(guarded(part), 0)
   }
   const found = (key: Buffer) => absent.delete(toLatin1(key))
   const defer = (key: Buffer) => found(key) && copied.deferred.add(idOf(database, key))
@@ -163,20 +159,19 @@ export async function copyKeys(
         const { key, isFirst, isLast } = part
         if (isLast) found(key)
         if (isFirst && (lane === 'large' || !isLast)) await takeOver([part])
-        if (isFirst)
-          patch = lane === 'large' && recorded.has(toLatin1(key)) ? await patches.start(database, part) : null
+        if (isFirst) patch = lane === 'large' && isRecorded(key) ? await patches.start(database, part) : null
         if (patch !== null) {
           patch.add(part)
           if (!isLast) return
-          await record([])
+          await record([part])
           const outcome = await patch.apply(part.expiresAtMs)
           copied.isPatched = true
           if (outcome === 'written') copied.keys++
           if (outcome === 'unfit') copied.deferred.add(idOf(database, key))
           return
         }
-        if (!isFirst && isLast) unpublished.add(idOf(database, key))
-        if (!isFirst || !isLast) return await large.add(part, 0)
+        if (!isFirst && isLast) unpublished.set(idOf(database, key), part)
+        if (!isFirst || !isLast) return await large.add(guarded(part), 0)
         held.push(part)
         heldBytes += part.bytes
         if (heldBytes >= heldBytesMax) await write()
@@ -186,8 +181,8 @@ export async function copyKeys(
       ...(lane === 'small' ? { defer } : {}),
     })
     await write()
-    deleted = [...absent.values()].filter(name => recorded.has(toLatin1(name)))
-    if (deleted.length > 0) await beforeDeleting().then(() => record([]))
+    deleted = [...absent.values()].filter(isRecorded)
+    if (deleted.length > 0) await beforeDeleting().then(() => record(deleted.map(deletionOf)))
     for (const key of deleted) await small.add(deletionOf(key), 0)
     await small.send()
   } catch (error) {
@@ -200,25 +195,27 @@ export async function copyKeys(
   if (calls.failure !== null) throw calls.failure
   if (unpublished.size > 0 && ledger !== null)
     throw new RemoteError('NOT_READY', 'a large key was deleted while it was being written')
+  // A copy may have expired while its write was delayed, so it is written again.
+  const isLate = (key: Buffer) => exists(key) && !exists(key, Date.now())
+  for (const key of kept.filter(isLate)) copied.deferred.add(idOf(database, key))
+  const changed = kept.filter(key => !copied.deferred.has(idOf(database, key)))
+  await end(changed, deleted)
   // Nothing is lacking if the source has deleted such a key, or if both sides have the same contents.
-  for (const { name, how } of await differencesAmong(reader, present, database, kept))
+  for (const { name, how } of await differencesAmong(reader, present, database, changed))
     if (how !== 'extra') copied.leftOut.set(idOf(database, name), keptReason)
-  await ledger?.remove(database, deleted)
-  await ledger?.remove(stagedSpace, [...staged.values()])
+  await ledger?.remove('staged', [...staged.values()])
   return { ...copied, deleted: deleted.length - kept.filter(key => absent.has(toLatin1(key))).length }
 }
 
 /** Deletes the parts of large keys whose copy was interrupted. No copy may be in progress. */
 export async function removeStaged({ ledger, targetOf }: Destination): Promise<void> {
-  if (ledger === null) return
-  for await (const page of ledger.pages(stagedSpace)) {
-    for (const id of page.map(each => each.toString('latin1')))
-      await (await targetOf(databaseOf(id))).staging.remove(nameOf(id)).catch(error => {
-        // The name is recorded before its first part, so it may be one that the user could never write.
-        if (!isDenied(error)) throw error
-      })
-    await ledger.remove(stagedSpace, page)
-  }
+  const ids = (await ledger?.namesIn('staged')) ?? []
+  for (const id of ids.map(each => toLatin1(each)))
+    await (await targetOf(databaseOf(id))).staging.remove(nameOf(id)).catch(error => {
+      // The name is recorded before its first part, so it may be one that the user could never write.
+      if (!isDenied(error)) throw error
+    })
+  await ledger?.remove('staged', ids)
 }
 
 /** Loading an expired value deletes a key in the same call as the writes, and without a transaction across shards. */

@@ -10,12 +10,12 @@ export class Fingerprints {
   private table = new Int32Array(2 * slotsMin)
   private readonly seeds = [randomInt(2 ** 31), randomInt(2 ** 31)] as const
 
-  has(name: Buffer): boolean {
-    return this.table[this.find(...this.hashesOf(name)) + 1] !== 0
+  has(name: Buffer, database = 0): boolean {
+    return this.table[this.find(...this.hashesOf(name, database)) + 1] !== 0
   }
 
-  add(name: Buffer): void {
-    this.put(...this.hashesOf(name))
+  add(name: Buffer, database = 0): void {
+    this.put(...this.hashesOf(name, database))
     if (8 * this.size <= 3 * this.table.length) return
     const old = this.table
     this.table = new Int32Array(2 * old.length)
@@ -23,9 +23,9 @@ export class Fingerprints {
     for (let at = 0; at < old.length; at += 2) if (old[at + 1] !== 0) this.put(old[at]!, old[at + 1]!)
   }
 
-  delete(name: Buffer): void {
+  delete(name: Buffer, database = 0): void {
     const { table } = this
-    const first = this.find(...this.hashesOf(name))
+    const first = this.find(...this.hashesOf(name, database))
     // The following slots are filled again, so that no search ends at the gap.
     for (let at = first; table[at + 1] !== 0; at = (at + 2) % table.length) {
       const second = table[at + 1]!
@@ -51,8 +51,8 @@ export class Fingerprints {
     return at
   }
 
-  private hashesOf(name: Buffer): [number, number] {
-    let [first, second] = this.seeds
+  private hashesOf(name: Buffer, database: number): [number, number] {
+    let [first, second] = [mixedBits(this.seeds[0] + database), this.seeds[1]]
     for (let i = 0; i < name.length; i++) {
       first = mixedBits(first ^ name[i]!)
       second = mixedBits(second + first)

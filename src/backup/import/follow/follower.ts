@@ -4,18 +4,19 @@
  */
 
 import { setMaxListeners } from 'node:events'
-import { LRUCache } from 'lru-cache'
 import { hasCode } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { differencesAmong } from '../compare.ts'
 import type { ChangeSource, Changes, Retry, Subscription } from '../source.ts'
 import { Backlog, databaseOf, type Entry, idOf, type Lane, nameOf, type Wave } from './backlog.ts'
+import { CopiedKeys } from './copied-keys.ts'
 import { copyKeys, type Destination, removeStaged } from './copy-keys.ts'
 import { isReserved } from './ledger.ts'
 import { Patches } from './patches.ts'
 import { Patience } from './patience.ts'
 import { VanishedKeys, type VanishedRule } from './vanished.ts'
+import { Writers } from './writers.ts'
 
 export interface FollowOptions {
   /** Starts the drain. */
@@ -28,8 +29,10 @@ export interface FollowOptions {
   readonly follows: boolean
   /** For how long a drain at least watches the source for further changes. */
   readonly quietMs: number
-  /** A drain also waits for the next write of a writer that has paused for up to this long before. */
-  readonly writerPauseMsMax?: number
+  /** For how long it at most waits for the next write of a slow writer. */
+  readonly quietMsMax: number
+  /** The source is read once, and may keep changing. The destination must ignore the writes. */
+  readonly isDryRun?: boolean
   /** The first wave also replaces the keys that clients have written. */
   readonly overwrites?: boolean
   readonly vanished?: VanishedRule
@@ -69,13 +72,13 @@ const rests = { patched: { factor: 3, msMax: 1_000 }, whole: { factor: 2, msMax:
 const yieldMs = 30_000
 const positionEveryMs = 1_000
 const leftOutMax = 10_000
-const timedItemsMax = 10_000
-const burstMs = 1_000
 
 export class Follower {
   readonly backlog: Backlog
   /** An item that the source has changed after the drain had started, such as `key "a"`. */
   lateChange: string | null = null
+  /** A writer with a timer, whose next write is due after the drain. Its item is a key's ID, another item or empty. */
+  slowWriter: ReturnType<Writers['expectedBy']>['later'] = null
   /** The reasons why keys are not imported, by ID. A key is removed once it has been copied or deleted. */
   private readonly leftOut = new Map<string, string>()
   /** The keys that did not fit into `leftOut`, by reason. They are not tried again, and can be counted repeatedly. */
@@ -86,18 +89,14 @@ export class Follower {
   private readonly destination: Destination
   private readonly options: FollowOptions
   private readonly patches: Patches
+  private readonly copies: CopiedKeys
   private readonly patience: Patience
   private readonly vanished: VanishedKeys
   private readonly counts = { written: 0, kept: 0, expired: 0, deleted: 0 }
   private position: string | null = null
   private hasReachedSource = false
   private lastBatchMs = 0
-  /** When the source has last changed each item, and after what pause. The empty name stands for any item. */
-  private readonly changeTimes = new LRUCache<string, { atMs: number; pauseMs: number }>({
-    max: timedItemsMax,
-  })
-  /** A writer that keeps its pace will have written again by this time. */
-  private nextWriteMs = 0
+  private readonly writers = new Writers()
   /** The number of the wave that follows the first sync of the drain. */
   private drainWave = Number.POSITIVE_INFINITY
 
@@ -112,6 +111,7 @@ export class Follower {
     this.options = options
     this.backlog = backlog
     this.patches = new Patches(destination)
+    this.copies = new CopiedKeys(destination.ledger)
     this.vanished = new VanishedKeys(destination, source.databases, options.vanished ?? 'stop')
     const hasCopied = () => (options.follows && backlog.complete !== null) || this.counts.written > 0
     this.patience = new Patience({
@@ -179,6 +179,7 @@ export class Follower {
       subscription = from
       this.hasReachedSource = true
       await retry(() => this.vanished.check(from))
+      await this.copies.load(this.source.databases, retry)
       if (this.source.databases.length > 0)
         for (const task of [this.scan(from, signal), ...workers.map(lane => this.work(lane, from, signal))])
           tasks.push(task.catch(fail))
@@ -200,17 +201,20 @@ export class Follower {
       const added = databases.filter(database => this.backlog.addScan(database))
       if (added.length > 0 && reason !== null) this.options.log(`copying again: ${reason}`)
     }
+    const { isDryRun = false } = this.options
     return {
+      isDryRun,
       everything,
       copied: item => {
         this.patience.onProgress()
-        this.timeChange(item)
+        // The pauses of the first copy are the import's own.
+        if (this.backlog.complete !== null) this.writers.onChange(item, performance.now())
         if (this.backlog.wave.number >= this.drainWave) this.lateChange ??= item
       },
       key: (database, name) => {
-        if (isReserved(database, name)) return
+        if (isDryRun || isReserved(database, name)) return
         const id = idOf(database, name)
-        this.timeChange(id)
+        this.writers.onChange(id, performance.now())
         if (this.backlog.addChanged(id)) return
         everything([database], `database ${database} changes faster than it can be copied`)
       },
@@ -221,25 +225,12 @@ export class Follower {
     }
   }
 
-  /** A slow writer shows in the pauses of its own item, or in those of the whole source if each of its writes has a new key. */
-  private timeChange(item: string): void {
-    const nowMs = performance.now()
-    for (const each of this.options.stop.aborted ? [] : ['', item]) {
-      const { atMs = nowMs, pauseMs: before = 0 } = this.changeTimes.get(each) ?? {}
-      const pauseMs = nowMs - atMs
-      // The changes of one burst count as one, and it takes two pauses in a row to show a pace.
-      this.changeTimes.set(each, { atMs: nowMs, pauseMs: pauseMs < burstMs ? before : pauseMs })
-      if (Math.max(pauseMs, before) <= (this.options.writerPauseMsMax ?? 0))
-        this.nextWriteMs = Math.max(this.nextWriteMs, nowMs + 1.5 * Math.min(pauseMs, before))
-    }
-  }
-
   /**
    * Syncs until the drain is complete. Its first wave copies the rest. The second must find nothing left to copy, and confirms
    * that the source did not fail over or move keys during the first.
    */
   private async follow(from: Subscription, signal: AbortSignal): Promise<void> {
-    const { stop, quietMs } = this.options
+    const { stop, quietMs, quietMsMax } = this.options
     const retry = this.patience.retryUntil(signal)
     let savedMs = 0
     for (let drained = 0; drained < 2; ) {
@@ -256,9 +247,11 @@ export class Follower {
         for (const id of this.leftOut.keys()) this.backlog.addChanged(id)
       signal.throwIfAborted()
       this.backlog.endWave(sync)
-      if (isDraining && ++drained === 1) {
+      if (isDraining && ++drained === 1 && !this.options.isDryRun) {
         this.drainWave = this.backlog.wave.number
-        await pause(Math.max(0, Math.max(startedMs + quietMs, this.nextWriteMs) - performance.now()), signal)
+        const { untilMs, later } = this.writers.expectedBy(performance.now() + quietMsMax)
+        this.slowWriter = later
+        await pause(Math.max(0, Math.max(startedMs + quietMs, untilMs) - performance.now()), signal)
       }
       // A slow sync burdens the source, so it takes at most half of the time.
       const nextMs = performance.now() + Math.max(paceMs, performance.now() - startedMs)
@@ -372,7 +365,7 @@ export class Follower {
     entries: readonly Entry[],
     signal: AbortSignal,
   ): Promise<boolean> {
-    const { backlog, counts, destination, leftOut, options, patches, vanished } = this
+    const { backlog, counts, destination, leftOut, options, patches, copies, vanished } = this
     const database = databaseOf(entries[0]!.id)
     const retry = this.patience.retryUntil(signal)
     const beforeDeleting = async () => {
@@ -387,14 +380,8 @@ export class Follower {
       const [change] = await differencesAmong(from, destination.keys, database, this.lateChange ? [] : late)
       if (change !== undefined) this.lateChange = `key ${quote(change.name)}`
       const overwrites = options.overwrites === true && backlog.complete === null
-      return await copyKeys(from, destination, {
-        database,
-        entries,
-        lane,
-        patches,
-        overwrites,
-        beforeDeleting,
-      })
+      const batch = { database, entries, lane, patches, copies, overwrites, beforeDeleting }
+      return await copyKeys(from, destination, batch)
     }
     const copied = await retry(() => copy().catch(error => options.rejection(error) ?? Promise.reject(error)))
     if (typeof copied === 'string') {

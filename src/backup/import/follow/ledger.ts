@@ -4,7 +4,8 @@
  *
  * ```
  *  roundhouse:import:ID          hash: source, lineage, flushes, owner, position, drained, finish, result
- *  roundhouse:import:ID:SPACE    set: the names that were copied into a database, or into a space of the source's choice
+ *  roundhouse:import:ID:SET      set: the names of what was copied, such as streams
+ *  roundhouse:import:ID:#TABLE   hash: names with a value each, such as the keys of one database (copied-keys.ts)
  * ```
  *
  * A name is added before its data is written and removed after its data is deleted. Nothing else is ever deleted, and a key
@@ -14,24 +15,22 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { databaseCount, isDatabase } from '../../../base/api/databases.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
-import { partsOf, sum } from '../../../base/lib/lists.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import type { Client } from '../../../client/client.ts'
-import type { Page } from '../../../client/commands/reply.ts'
 import type { Retry } from '../source.ts'
-import { Fingerprints } from './fingerprints.ts'
 
 export const ledgerDatabase = databaseCount - 1
 const prefix = 'roundhouse:import:'
 /** How long the ledger outlives a completed import. */
 const retainedMs = 24 * 3_600_000
 const namesPerCall = 4_000
-/** The names in memory, in all databases. */
-const knownMax = 3_000_000
 
 export const isReserved = (database: number, name: Buffer) =>
   database === ledgerDatabase && name.toString('latin1', 0, prefix.length) === prefix
 
-type Space = number | string
+type NameSet = 'streams' | 'fences' | 'staged' | 'batches'
+/** A number is a database. */
+type Table = number | 'objects' | 'own writes'
 /** `finish` is set while `import --finish` waits for a response, and `result` has the report that it prints. */
 type Field = 'position' | 'lineage' | 'flushes' | 'finish' | 'result'
 
@@ -40,12 +39,6 @@ export class Ledger {
   private readonly client: Client<Buffer>
   private readonly key: string
   private readonly owner = randomBytes(8).toString('hex')
-  /**
-   * The names of a database once they are loaded, unless they are too many. A lookup for each change would make the ledger's
-   * shard the bottleneck. After a failed call, this can lack a name that the ledger has, but only one whose key is not written.
-   */
-  private readonly known = new Map<Space, Fingerprints>()
-  private readonly loads = new Map<Space, Promise<void>>()
 
   /** `client` must use `ledgerDatabase`. */
   constructor(client: Client<Buffer>, source: string) {
@@ -72,13 +65,13 @@ export class Ledger {
   }
 
   /** Takes over from any earlier process, and returns the position that it stored. It forgets the names in `released`. */
-  async claim(released: readonly Space[]): Promise<string | null> {
+  async claim(released: readonly number[]): Promise<string | null> {
     // After a drain, clients may have changed the destination, so everything must be copied again.
     const obsolete = (await this.state()) === 'drained' ? ['position'] : []
     await this.client.atomic([
       ['HSET', this.key, 'source', this.source, 'owner', this.owner],
       ['HDEL', this.key, 'drained', 'finish', 'result', ...obsolete],
-      ...released.map(space => ['UNLINK', `${this.key}:${space}`] as const),
+      ...released.map(database => ['UNLINK', `${this.key}:#${database}`] as const),
       ...(await this.keysWith(this.key)).map(key => ['PERSIST', key] as const),
     ])
     return await this.get('position')
@@ -107,8 +100,8 @@ export class Ledger {
 
   /** The databases that any run has copied keys into. */
   async databases(): Promise<number[]> {
-    const keys = await this.keysWith(`${this.key}:`)
-    return keys.map(key => Number(String(key).slice(this.key.length + 1))).filter(isDatabase)
+    const keys = await this.keysWith(`${this.key}:#`)
+    return keys.map(key => Number(String(key).split('#')[1])).filter(isDatabase)
   }
 
   async markDrained(): Promise<void> {
@@ -119,65 +112,63 @@ export class Ledger {
     ])
   }
 
-  async add(space: Space, names: readonly Buffer[]): Promise<void> {
-    for (const some of partsOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${space}`, ...some)
-    if (!this.fits(names.length)) this.known.delete(space)
-    for (const name of names) this.known.get(space)?.add(name)
+  async add(set: NameSet, names: readonly Buffer[]): Promise<void> {
+    for (const some of partsOf(names, namesPerCall)) await this.client.sadd(`${this.key}:${set}`, ...some)
   }
 
-  async remove(space: Space, names: readonly Buffer[]): Promise<void> {
-    for (const name of names) this.known.get(space)?.delete(name)
-    for (const some of partsOf(names, namesPerCall))
-      await this.client.run('SREM', `${this.key}:${space}`, ...some)
+  async remove(set: NameSet, names: readonly Buffer[]): Promise<void> {
+    for (const some of partsOf(names, namesPerCall)) await this.client.srem(`${this.key}:${set}`, ...some)
   }
 
-  /** Returns the names that were copied. While the first call for a database runs, its names must not change. */
-  async among(space: Space, names: readonly Buffer[]): Promise<Buffer[]> {
-    if (typeof space === 'number' && !this.loads.has(space)) this.loads.set(space, this.load(space))
-    await this.loads.get(space)?.catch(error => {
-      this.loads.delete(space)
-      throw error
-    })
-    const known = this.known.get(space)
-    if (known !== undefined) return names.filter(name => known.has(name))
-    const copied: Buffer[] = []
-    for (const some of partsOf(names, namesPerCall)) {
-      const isMember = await this.client.smismember(`${this.key}:${space}`, ...some)
-      copied.push(...some.filter((_, i) => isMember[i]))
+  namesIn(set: NameSet): Promise<Buffer[]> {
+    return this.all(cursor => this.client.run('SSCAN', `${this.key}:${set}`, cursor, 'COUNT', 1_000))
+  }
+
+  /** A null value removes its name. */
+  async put(
+    table: Table,
+    entries: readonly (readonly [name: Buffer, value: string | null])[],
+  ): Promise<void> {
+    for (const some of partsOf(entries, namesPerCall)) {
+      const added = some.flatMap(([name, value]) => (value === null ? [] : [name, value]))
+      const removed = some.flatMap(([name, value]) => (value === null ? [name] : []))
+      if (added.length > 0) await this.client.run('HSET', `${this.key}:#${table}`, ...added)
+      if (removed.length > 0) await this.client.run('HDEL', `${this.key}:#${table}`, ...removed)
     }
-    return copied
   }
 
-  pages(space: Space, retry: Retry = work => work()): AsyncGenerator<Buffer[]> {
-    return this.scan(cursor =>
-      retry(() => this.client.run('SSCAN', `${this.key}:${space}`, cursor, 'COUNT', 1_000)),
-    )
+  async valuesOf(table: Table, names: readonly Buffer[]): Promise<(string | undefined)[]> {
+    const values: (Buffer | null)[] = []
+    for (const some of partsOf(names, namesPerCall))
+      values.push(...(await this.client.hmget(`${this.key}:#${table}`, ...some)))
+    return values.map(each => each?.toString())
   }
 
-  private async load(database: number): Promise<void> {
-    if (!this.fits(Number(await this.client.run('SCARD', `${this.key}:${database}`)))) return
-    const known = new Fingerprints()
-    for await (const page of this.pages(database)) for (const name of page) known.add(name)
-    this.known.set(database, known)
+  /** Yields the names of a table. */
+  pages(table: Table, retry: Retry = work => work()): AsyncGenerator<Buffer[]> {
+    const key = `${this.key}:#${table}`
+    return pagesOf(cursor => retry(() => this.client.run('HSCAN', key, cursor, 'COUNT', 1_000, 'NOVALUES')))
   }
 
-  private fits(more: number): boolean {
-    return more + sum(Array.from(this.known.values(), ({ size }) => size)) <= knownMax
+  private keysWith(start: string): Promise<Buffer[]> {
+    return this.all(cursor => this.client.run('SCAN', cursor, 'MATCH', `${start}*`))
   }
 
-  private async keysWith(start: string): Promise<Buffer[]> {
-    const keys: Buffer[] = []
-    for await (const page of this.scan(cursor => this.client.run('SCAN', cursor, 'MATCH', `${start}*`)))
-      keys.push(...page)
-    return keys
+  private async all(read: (cursor: string) => Promise<unknown>): Promise<Buffer[]> {
+    const names: Buffer[] = []
+    for await (const page of pagesOf(read)) names.push(...page)
+    return names
   }
+}
 
-  private async *scan(read: (cursor: string) => Promise<unknown>): AsyncGenerator<Buffer[]> {
-    let cursor = '0'
-    do {
-      const page = (await read(cursor)) as Page<Buffer>
-      if (page.items.length > 0) yield page.items as Buffer[]
-      cursor = page.cursor
-    } while (cursor !== '0')
-  }
+/** Yields the pages of a command with a cursor, except empty ones. */
+export async function* pagesOf<Item = Buffer>(
+  read: (cursor: string) => Promise<unknown>,
+): AsyncGenerator<Item[]> {
+  let cursor = '0'
+  do {
+    const page = (await read(cursor)) as { cursor: string; items: Item[] }
+    if (page.items.length > 0) yield page.items
+    cursor = page.cursor
+  } while (cursor !== '0')
 }

@@ -48,7 +48,11 @@ export class VanishedKeys {
         const gone = await from.missing(database, names)
         if (gone.length === 0) continue
         await from.confirm?.()
-        if (this.rule === 'keep') await ledger.remove(database, gone)
+        if (this.rule === 'keep')
+          await ledger.put(
+            database,
+            gone.map(name => [name, null]),
+          )
         // A key that has expired on both sides is not lost.
         else if ((await keys.missing(database, gone)).length < gone.length) {
           const why = `it ${isRelated ? 'was flushed' : 'has restarted or is another server'}, and lacks keys that this import has copied, such as ${quote(gone[0]!)}. To continue, run the import again with --vanished keep or --vanished delete`

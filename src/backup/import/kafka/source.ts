@@ -3,19 +3,17 @@
  * partitions and the offsets of the groups with their copies.
  */
 import { setMaxListeners } from 'node:events'
-import { hasCode, RemoteError } from '../../../base/errors.ts'
-import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { sum } from '../../../base/lib/lists.ts'
-import { amount } from '../../../base/lib/plural.ts'
+import { RemoteError } from '../../../base/errors.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
 import type { Changes, Difference, KeyReader, Preview, Retry, Source, Subscription } from '../source.ts'
+import { checkRights, checkStreams } from '../streams/checks.ts'
 import { streamDifferences } from '../streams/compare.ts'
 import type { StreamsContext } from '../streams/context.ts'
-import type { Cluster, Position, StreamReader } from '../streams/ports.ts'
-import { activeGroupsOf, catalogOf, groupsOf, rangeOf, retrying, writtenStreams } from '../streams/reads.ts'
-import { checkRights, requireWritable } from '../streams/rights.ts'
+import { countsOf } from '../streams/partition-mirror.ts'
+import type { Cluster } from '../streams/ports.ts'
+import { activeGroupsOf, catalogOf, groupsOf, retrying, writtenStreams } from '../streams/reads.ts'
 import { releaseStreams, StreamsCopy } from '../streams/streams-copy.ts'
 import type { Brokers } from './brokers.ts'
 import { hiddenAmong, requireVisible } from './hidden.ts'
@@ -47,11 +45,10 @@ export class KafkaSource implements Source {
   /** That of a Roundhouse cluster's Kafka port is the cluster's own. */
   readonly clusterId: string | null
   readonly databases = []
+  preview: Preview | undefined
   private readonly options: KafkaSourceOptions
   private readonly from: KafkaStreams
   private readonly failures: Failures
-  /** By subject, such as a topic. */
-  private readonly notes = new Map<string, string>()
   private streams: StreamsCopy | null = null
   private compared = 0
 
@@ -61,7 +58,10 @@ export class KafkaSource implements Source {
     this.name = `Kafka cluster ${this.clusterId}`
     this.failures = new Failures(options.log)
     const onInvalidTime = (topic: string, where: string) =>
-      this.note(`the timestamps in ${topic} that are not milliseconds since 1970, as in ${where}`, topic)
+      this.failures.note(
+        `the timestamps in ${topic} that are not milliseconds since 1970, as in ${where}`,
+        topic,
+      )
     this.from = new KafkaStreams({ ...options, failures: this.failures, onInvalidTime })
   }
 
@@ -96,47 +96,32 @@ export class KafkaSource implements Source {
   }
 
   records() {
-    const parts = (this.streams?.parts ?? []).map(({ progress }) => progress)
-    return {
-      written: sum(parts.map(({ copied }) => copied)),
-      waiting: sum(parts.map(({ next, end }) => Math.max(0, end - next))),
-      compared: this.compared,
-    }
+    return { ...countsOf(this.streams?.parts ?? []), compared: this.compared }
   }
 
   remarks() {
+    const { notes, failures } = this.failures.remarks
+    return { notes: [...this.omitted, ...notes], failures }
+  }
+
+  private get omitted(): string[] {
     const configs = [...this.from.topics].flatMap(([name, { omitted }]) =>
       omitted.map(each => `the config ${each} of ${name}, which the destination does not support`),
     )
-    return { notes: [alwaysOmitted, ...configs, ...this.notes.values()], failures: this.failures.texts }
-  }
-
-  async preview(retry: Retry): Promise<Preview> {
-    const context = await this.contextOf(this.options.signal, () => {})
-    const from = retrying(this.from, retry)
-    const topics = await this.check(context, retry, Number.POSITIVE_INFINITY)
-    const found = await from.groups(await from.list())
-    const groups = Array.from(found.keys(), name => String(Buffer.from(name, 'latin1'))).sort()
-    const offsets = sum(topics.map(each => each.offsets))
-    const lines = [
-      ...topics.map(
-        each =>
-          `topic ${each.name}: ${amount(each.partitions, 'partition')}, up to ${amount(each.offsets, 'record')}`,
-      ),
-      ...groups.map(name => `group ${name}`),
-      `would copy ${amount(topics.length, 'topic')} with up to ${amount(offsets, 'record')}, and ${amount(groups.length, 'group')}`,
-    ]
-    return { json: { topics, groups }, text: lines.join('\n') }
+    return [alwaysOmitted, ...configs]
   }
 
   async subscribe(changes: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
     // Each partition has a listener.
     setMaxListeners(0, signal)
     const context = await this.contextOf(signal, changes.copied)
-    if (this.streams === null) {
-      await this.check(context, changes.retry, 1)
-      for (const note of this.remarks().notes) this.options.log(`will not copy ${note}`)
+    if (this.preview === undefined) {
+      await changes.retry(() => this.checkLists())
+      await checkRights({ ...context, from: retrying(this.from, changes.retry) }, false, this.options.log)
+      this.preview = await checkStreams(context, changes)
+      for (const note of changes.isDryRun ? [] : this.omitted) this.options.log(`will not copy ${note}`)
     }
+    if (changes.isDryRun) return { ...noKeys, sync: async () => null }
     const streams = await StreamsCopy.open(context, this.options.overwrites)
     this.streams = streams
     const sync = async (isDraining: boolean) => {
@@ -149,12 +134,6 @@ export class KafkaSource implements Source {
       await this.checkLists()
     }
     return { ...noKeys, sync, finish }
-  }
-
-  private note(text: string, subject = text): void {
-    if (this.notes.has(subject)) return
-    this.notes.set(subject, text)
-    if (this.streams !== null) this.options.log(`will not copy ${text}`)
   }
 
   private async checkLists(): Promise<void> {
@@ -176,7 +155,6 @@ export class KafkaSource implements Source {
       partitionsAtOnce,
       isCopied: isSelected,
       onCopied,
-      onKept: text => this.note(text),
       check({ name, partitions }) {
         const { error = null } = from.topics.get(name) ?? {}
         if (error !== null) throw error
@@ -197,47 +175,4 @@ export class KafkaSource implements Source {
       },
     }
   }
-
-  /**
-   * Finds what cannot be copied, without writing, and returns the other topics. It reads up to `count` offsets of each partition,
-   * because only that shows a missing right, an old message format or a record that cannot be stored.
-   */
-  private async check(context: StreamsContext, retry: Retry, count: number) {
-    const { target, failures } = context
-    const from = retrying(this.from, retry)
-    await retry(() => this.checkLists())
-    await checkRights({ ...context, from }, false, this.options.log)
-    const streams = await from.list()
-    const others = (await catalogOf(target)).streams.filter(({ name }) => !this.from.topics.has(name))
-    const counts = [...others, ...streams].map(({ partitions }) => partitions)
-    const { streamsMax, allPartitionsMax } = streamLimits
-    const limit = `a cluster has at most ${streamsMax} streams and ${allPartitionsMax} partitions`
-    if (counts.length > streamsMax || sum(counts) > allPartitionsMax)
-      await failures.attempt('all topics', () => Promise.reject(new RemoteError('STREAMS_FULL', limit)))
-    const topics = await inParallel(streams, partitionsAtOnce, stream =>
-      failures.attempt(`stream ${stream.name}`, async () => {
-        const { name, partitions, kafkaConfigs: configs } = stream
-        context.check!(stream)
-        await requireWritable(target, name)
-        const ranges = (await from.describe(name)).partitions.map(rangeOf)
-        for (const [partition, { start, end }] of ranges.entries())
-          await decode(from, { stream: name, partition, offset: start }, Math.min(end, start + count))
-        return { name, partitions, offsets: sum(ranges.map(({ start, end }) => end - start)), configs }
-      }),
-    )
-    return topics.flatMap(each => each ?? [])
-  }
-}
-
-/** Decodes the records from a position up to `end`, except those that retention deletes meanwhile. */
-async function decode(from: StreamReader, at: Position, end: number): Promise<void> {
-  for (let { offset } = at; offset < end; )
-    try {
-      const page = await from.read({ ...at, offset }, end === offset + 1)
-      for (const _ of page.records());
-      offset = page.next
-    } catch (error) {
-      if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
-      offset = Math.max(offset + 1, rangeOf((await from.describe(at.stream)).partitions[at.partition]!).start)
-    }
 }

@@ -3,6 +3,7 @@ import { pipeline, Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { foreignFormatOf, formatHeadBytes } from '../../../base/lib/file-formats.ts'
 import { type Source, UnreadableText } from '../../../base/lib/saved-text.ts'
+import { ChunkReader } from '../../objects/chunk-reader.ts'
 
 export interface RecognizedFile {
   readonly isRdb: boolean
@@ -21,12 +22,13 @@ const appendOnlyFields = ['\xfa\x08aof-base\xc0\x01', '\xfa\x0caof-preamble\xc0\
 
 /** Throws UnreadableText for an append-only file, for other formats that it knows, and for damaged gzip data, possibly while `content` is read. */
 export async function recognize(source: Source): Promise<RecognizedFile> {
-  const stored = await peek(source, rdbMagicBytes)
-  const isCompressed = stored.head.startsWith(gzipMagic)
-  const plain = isCompressed ? await peek(gunzipped(stored.content), rdbMagicBytes) : stored
+  const stored = new ChunkReader(buffersOf(source))
+  const isCompressed = (await headOf(stored, rdbMagicBytes)).startsWith(gzipMagic)
+  const plain = isCompressed ? new ChunkReader(gunzipped(stored.rest())) : stored
+  const content = plain.rest()
   // The first lines of a pipe must not wait for more.
-  if (/^\s*[[{]/.test(plain.head)) return { isRdb: false, isCompressed, content: plain.content }
-  const { head, content } = await peek(plain.content, Math.max(rdbHeadBytes, formatHeadBytes))
+  if (/^\s*[[{]/.test(await headOf(plain, rdbMagicBytes))) return { isRdb: false, isCompressed, content }
+  const head = await headOf(plain, Math.max(rdbHeadBytes, formatHeadBytes))
   if (!rdbMagic.test(head)) {
     const foreign = foreignFormatOf(head, 'JSON lines, JSON arrays and RDB files')
     if (foreign !== null) throw new UnreadableText(foreign)
@@ -39,31 +41,11 @@ export async function recognize(source: Source): Promise<RecognizedFile> {
   return { isRdb: true, isCompressed, content }
 }
 
-/** Returns the first bytes as Latin-1 text, and the source from its beginning. */
-async function peek(
-  source: Source,
-  bytes: number,
-): Promise<{ head: string; content: AsyncIterable<Buffer> }> {
-  const chunks = source[Symbol.asyncIterator]()
-  const read = async () => {
-    const { done, value } = await chunks.next()
-    return done === true ? null : Buffer.isBuffer(value) ? value : Buffer.from(value)
-  }
-  let first = Buffer.alloc(0)
-  while (first.length < bytes) {
-    const chunk = await read()
-    if (chunk === null) break
-    first = Buffer.concat([first, chunk])
-  }
-  async function* content(): AsyncGenerator<Buffer> {
-    try {
-      for (let chunk: Buffer | null = first; chunk !== null; chunk = await read()) yield chunk
-    } finally {
-      await chunks.return?.()
-    }
-  }
-  return { head: first.toString('latin1', 0, bytes), content: content() }
+async function* buffersOf(source: Source): AsyncGenerator<Buffer> {
+  for await (const chunk of source) yield Buffer.isBuffer(chunk) ? chunk : Buffer.from(chunk)
 }
+
+const headOf = async (reader: ChunkReader, bytes: number) => (await reader.peek(bytes)).toString('latin1')
 
 async function* gunzipped(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   try {

@@ -1,5 +1,7 @@
+import { slotOf } from '../../../base/api/slot.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import { packedLength, packInto } from '../../../base/lib/packed.ts'
 import { largeLimits, limits } from '../../../core/keyspace/limits.ts'
 import { parseItem, type StreamItem } from '../../../core/keyspace/redis-streams/items.ts'
@@ -21,6 +23,8 @@ export interface RedisFeatures {
   readonly hasExpiryTimes: boolean
   /** Hash fields may have their own expiry times. */
   readonly hasFieldExpiries: boolean
+  /** It limits its replies, as a Roundhouse node does, so values can be read without knowing their sizes. */
+  readonly limitsReplies?: boolean
 }
 
 /** A key up to this size is read with one command, and therefore atomically. */
@@ -30,6 +34,8 @@ const pipelineBytesMax = 4 * 1024 * 1024
 /** Limits the error of that estimate. */
 const pipelineKeysMax = 250
 const elementBytes = 1024
+/** With up to 64 shards, the keys of one MGET are in one shard. */
+const slotsPerRead = 256
 /** The size of one part of a large key. */
 const partBytesMax = 512 * 1024
 const pageCounts = { first: 100, min: 10, max: 5_000 }
@@ -90,9 +96,32 @@ export class RedisReader {
   }
 
   async read(names: readonly Buffer[]): Promise<void> {
-    let left = names
+    let left = this.features.limitsReplies ? await this.readStrings(names) : names
     for (let tries = 0; left.length > 0 && tries < triesMax; tries++) left = await this.readOnce(left)
     for (const name of left) this.sink.leaveOut(name, 'whose type kept changing')
+  }
+
+  /** Reads small strings with one command per key instead of four. Returns the other keys, and all of an MGET that fails. */
+  private async readStrings(names: readonly Buffer[]): Promise<Buffer[]> {
+    const others: Buffer[] = []
+    for (const some of groupBy(names, name => Math.floor(slotOf(name) / slotsPerRead)).values()) {
+      const [reply] = await this.connection.send([['MGET', ...some]])
+      const strings = some.flatMap((key, i) => {
+        const value: Buffer | null = Array.isArray(reply) ? reply[i] : null
+        if (value !== null && value.length <= partBytesMax)
+          return [{ key, elements: [value], bytes: value.length }]
+        others.push(key)
+        return []
+      })
+      for (const [i, expiry] of (
+        await this.send(strings.map(({ key }) => this.expiryCommand(key)))
+      ).entries()) {
+        const expiresAtMs = this.expiryOf(expiry)
+        if (expiresAtMs !== undefined)
+          await this.sink.add({ ...strings[i]!, type: 'string', expiresAtMs, isFirst: true, isLast: true })
+      }
+    }
+    return others
   }
 
   /** Returns the keys whose type changed while they were read. */

@@ -92,7 +92,7 @@ export class ScanOnce implements ChangeSource {
         // No client can write to the temporary server of a file.
         if (seed.local !== undefined) return
         for (const [i, { info }] of (await mastersOf(owners, signal)).entries())
-          this.unrest ??= unrestBetween(servers[i]!.info, info)
+          this.unrest ??= unrestBetween(changes.isDryRun ? info : servers[i]!.info, info)
       },
     })
   }

@@ -165,7 +165,7 @@ export class RedisSource implements Source {
   }
 
   private async track(
-    changes: Omit<Changes, 'copied' | 'retry'>,
+    changes: Omit<Changes, 'copied' | 'retry' | 'isDryRun'>,
     signal: AbortSignal,
   ): Promise<Subscription> {
     const masters = await this.discover(signal)

@@ -17,7 +17,6 @@ import {
   retrying,
 } from './reads.ts'
 import { isSameRecord } from './same-record.ts'
-import { deletionSettings } from './streams-copy.ts'
 
 export interface Comparison extends StreamSides {
   readonly retry: Retry
@@ -65,7 +64,7 @@ async function* streamDetails(sides: Comparison, theirs: Stream, ours: Stream) {
     'number of partitions': isFenced ? Math.min(stream.partitions, theirs.partitions) : stream.partitions,
     partitioner: parsePartitioner(stream.partitioner),
     'Kafka configs': stream.kafkaConfigs,
-    'retention or compaction': deletionSettings(stream),
+    'retention or compaction': [stream.retentionMs, stream.retentionBytes, stream.compactAfterMs],
   })
   const settings = (stream: Stream) => new Map(Object.entries(settingsOf(stream)))
   for (const [name, one, other] of paired(settings(theirs), settings(ours)))

@@ -15,16 +15,7 @@ export interface StreamsContext extends StreamSides {
   requireDeleted?(stream: string): Promise<void>
   /** See `Changes.copied`. */
   onCopied(item: string): void
-  /** Names what is not copied, because clients have moved to the destination. The text completes "not imported: ". */
-  onKept(text: string): void
   /** Lowers the number of partitions that are copied together, and with it the memory. */
   readonly partitionsAtOnce?: number
   readonly signal: AbortSignal
-}
-
-/** Returns all names of a space of the ledger, which must be small. */
-export async function namesIn(ledger: Ledger, space: string): Promise<Buffer[]> {
-  const names: Buffer[] = []
-  for await (const page of ledger.pages(space)) names.push(...page)
-  return names
 }

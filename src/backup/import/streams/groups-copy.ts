@@ -50,7 +50,7 @@ export class GroupsCopy {
 
   /** Offsets in other streams than those of `mirrors` are left out. */
   async write(all: ReadonlyMap<string, Offsets>, mirrors: readonly StreamMirror[]): Promise<void> {
-    const { target, failures, onCopied, onKept } = this.context
+    const { target, failures, onCopied } = this.context
     const copies = mirrors.map(({ copy }) => copy)
     const parts = new Map(mirrors.flatMap(each => each.parts.map(part => [part.name, part])))
     const ids = new Map(copies.map(({ name, id }) => [name, id]))
@@ -99,7 +99,7 @@ export class GroupsCopy {
           )
         }
         if (moved.some(({ wanted }) => wanted))
-          onKept(`the offsets of the group ${quote(name)}, which has committed its own here`)
+          failures.note(`the offsets of the group ${quote(name)}, which has committed its own here`)
         await this.writeGroup(name, ids, own.filter(differs))
         if (!isDeepStrictEqual(all.get(group), this.previous?.get(group))) onCopied(`group ${quote(name)}`)
         return own.map(({ key, wanted }): Values => [key, textsOf(wanted)])

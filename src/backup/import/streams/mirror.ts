@@ -2,9 +2,10 @@
 import { hasCode, isTransient } from '../../../base/errors.ts'
 import { Stream, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { sum } from '../../../base/lib/lists.ts'
 import { Failures } from '../failures.ts'
-import type { ChangeSource, Changes, KeyReader, Subscription } from '../source.ts'
+import type { ChangeSource, Changes, KeyReader, Preview, Subscription } from '../source.ts'
+import { checkStreams } from './checks.ts'
+import { countsOf } from './partition-mirror.ts'
 import type { Sides } from './ports.ts'
 import { readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror, type StreamOptions } from './stream-mirror.ts'
@@ -28,7 +29,9 @@ export class Mirror implements ChangeSource {
   readonly failures: Failures
   /** The names of all streams of the source, or null until they are known. */
   available: readonly string[] | null = null
+  preview: Preview | undefined
   private onCopied: Changes['copied'] = () => {}
+  private isPlainLog = false
   private readonly options: MirrorOptions
 
   constructor(options: MirrorOptions) {
@@ -41,24 +44,41 @@ export class Mirror implements ChangeSource {
   }
 
   records() {
-    const all = this.parts.map(({ progress }) => progress)
-    const waiting = sum(all.map(({ next, end }) => Math.max(0, end - next)))
-    return { written: sum(all.map(({ copied }) => copied)), waiting, compared: 0 }
+    return { ...countsOf(this.parts), compared: 0 }
   }
 
   remarks() {
     const waiting = this.parts.flatMap(({ name, heldBack }) =>
       heldBack === null ? [] : [`${name}: ${heldBack}`],
     )
-    return { notes: [], failures: [...this.failures.texts, ...waiting] }
+    return { notes: [], failures: [...this.failures.remarks.failures, ...waiting] }
   }
 
   async subscribe(changes: Changes, _position: string | null, signal: AbortSignal): Promise<Subscription> {
     this.onCopied = changes.copied
-    await this.discover()
-    return Object.assign(this.options.keysOf(signal), {
-      sync: (isDraining: boolean) => this.sync(isDraining),
-    })
+    await (changes.isDryRun ? this.check(changes) : this.discover())
+    const sync = async (isDraining: boolean) => (changes.isDryRun ? null : await this.sync(isDraining))
+    return Object.assign(this.options.keysOf(signal), { sync })
+  }
+
+  /** Verifies the copies that exist, and reads the source. */
+  private async check(changes: Changes): Promise<void> {
+    const { source, target, isWanted: isCopied } = this.options
+    const { failures } = this
+    await this.discover(new Set((await readerOf(target).list()).map(({ name }) => name)))
+    for (const mirror of this.streams.values())
+      await failures.attempt(`stream ${mirror.name}`, () => mirror.verify())
+    const from = { ...readerOf(source), groups: async () => new Map() }
+    // A plain log does not report its range.
+    const plain = {
+      ...from,
+      list: async () => [plainLog],
+      describe: async () => ({ stream: plainLog, partitions: [] }),
+    }
+    this.preview = await checkStreams(
+      { from: this.isPlainLog ? plain : from, target, failures, isCopied },
+      changes,
+    )
   }
 
   private async sync(isDraining: boolean): Promise<null> {
@@ -94,7 +114,7 @@ export class Mirror implements ChangeSource {
   }
 
   /** Opens the streams that are new, and returns the numbers of partitions by name. */
-  private async discover(): Promise<Map<string, number>> {
+  private async discover(only?: ReadonlySet<string>): Promise<Map<string, number>> {
     const { source, target, isWanted, skipGaps, signal } = this.options
     const listed = await source
       .call('read', StreamsClient, streams => streams.list, {})
@@ -102,15 +122,11 @@ export class Mirror implements ChangeSource {
       .catch(error => (hasCode(error, 'INVALID_ARGUMENT') ? null : Promise.reject(error)))
     const streams = (listed?.streams ?? [plainLog]).filter(({ name }) => isWanted(name))
     this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
-    for (const stream of streams.filter(({ name }) => !this.streams.has(name)))
+    const isPlainLog = listed === null
+    this.isPlainLog = isPlainLog
+    const options = { skipGaps, signal, onCopied: this.onCopied, isPlainLog, checksGaps: true }
+    for (const stream of streams.filter(({ name }) => !this.streams.has(name) && (only?.has(name) ?? true)))
       await this.failures.attempt(`stream ${stream.name}`, async () => {
-        const options = {
-          skipGaps,
-          signal,
-          onCopied: this.onCopied,
-          isPlainLog: listed === null,
-          checksGaps: true,
-        }
         const mirror = await StreamMirror.open(stream, { from: readerOf(source), target }, options)
         const { partitions } = mirror.copy
         if (partitions > stream.partitions)

@@ -3,18 +3,17 @@
  * rewinds only what is recorded here. A record that a crash has kept from the ledger makes data look like a client's, which is safe.
  *
  * ```
- *  VALUE STREAM_ID/PARTITION        the end of the copied records
- *  VALUE STREAM_ID/PARTITION GROUP  a copied offset; while it is being replaced, the old and the new one
+ *  STREAM_ID/PARTITION        the end of the copied records
+ *  STREAM_ID/PARTITION GROUP  a copied offset; while it is being replaced, the old and the new one
+ *  STREAM_ID/settings         likewise, the settings
  * ```
  */
-import { quote } from '../../../base/lib/bytes.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { quote, toLatin1 } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
 import type { Ledger } from '../follow/ledger.ts'
-import { namesIn } from './context.ts'
 import type { Cluster, Offset } from './ports.ts'
 import { activeGroupsOf, describe, groupsOf, rangeOf } from './reads.ts'
-
-const space = 'own writes'
 
 export type Values = readonly [key: string, values: readonly string[]]
 
@@ -35,10 +34,9 @@ export class OwnWrites {
 
   static async load(ledger: Ledger): Promise<OwnWrites> {
     const own = new OwnWrites(ledger)
-    for (const entry of await namesIn(ledger, space)) {
-      const [, value, key] = /^(\S+) (.*)$/s.exec(entry.toString('latin1'))!
-      own.values.set(key!, [...own.of(key!), value!])
-    }
+    for await (const keys of ledger.pages('own writes'))
+      for (const [i, text = '[]'] of (await ledger.valuesOf('own writes', keys)).entries())
+        own.values.set(toLatin1(keys[i]!), JSON.parse(text))
     return own
   }
 
@@ -51,21 +49,22 @@ export class OwnWrites {
   }
 
   async set(changes: readonly Values[]): Promise<void> {
-    const without = (key: string, values: readonly string[], others: readonly string[]) =>
-      values.filter(each => !others.includes(each)).map(each => Buffer.from(`${each} ${key}`, 'latin1'))
-    const added = changes.flatMap(([key, values]) => without(key, values, this.of(key)))
-    const removed = changes.flatMap(([key, values]) => without(key, this.of(key), values))
-    await this.ledger.add(space, added)
-    await this.ledger.remove(space, removed)
+    const entries = changes
+      .filter(([key, values]) => !isDeepStrictEqual(values, this.of(key)))
+      .map(
+        ([key, values]) =>
+          [Buffer.from(key, 'latin1'), values.length > 0 ? JSON.stringify(values) : null] as const,
+      )
+    await this.ledger.put('own writes', entries)
     for (const [key, values] of changes)
       if (values.length > 0) this.values.set(key, values)
       else this.values.delete(key)
   }
 
-  /** `group` is absent for the end of a partition. */
+  /** `group` is absent for the end of a partition, and for settings. */
   async forget(isForgotten: (id: bigint, group?: string) => boolean): Promise<void> {
     const keys = [...this.values.keys()].filter(key => {
-      const [, id, group] = /^(\d+)\/\d+(?: (.*))?$/s.exec(key)!
+      const [, id, group] = /^(\d+)\/\w+(?: (.*))?$/s.exec(key)!
       return isForgotten(BigInt(id!), group)
     })
     await this.set(keys.map(key => [key, []]))

@@ -6,6 +6,7 @@ import {
   type StreamPartition,
   StreamsClient,
 } from '../../../base/gen/roundhouse/v1/streams.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import { missingRecord } from './missing-record.ts'
 import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
@@ -29,7 +30,7 @@ export interface PartitionOptions extends StreamSides {
   /** The stream's ID at the source, or 0 for a plain log. */
   readonly streamId: bigint
   readonly partition: number
-  /** If the source has deleted records that were not copied, discards the copy's records and restarts after the gap. */
+  /** If the source has deleted records that were not copied, continues after the gap. */
   readonly skipGaps: boolean
   /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
   readonly isPlainLog: boolean
@@ -97,6 +98,8 @@ export class PartitionMirror {
   private syncedMs: number | null = null
   /** The copy has no records before this offset. */
   private start = 0
+  /** The copy continues at this offset, after a gap. */
+  private skippedTo = 0
   /** The source as it was last described. */
   private source: Range | undefined
   private areGapsAborted = false
@@ -149,6 +152,7 @@ export class PartitionMirror {
         }
         this.isTrusted = this.progress.next <= (source?.stable ?? this.progress.next)
         if (!this.isTrusted) continue
+        if (forMs === 0) return
         const reached = await this.copyTo(source?.end ?? Number.POSITIVE_INFINITY, untilMs, ranges)
         if (!source || reached < source.end) return
         this.hasPassedGap = this.isResumed = false
@@ -211,15 +215,12 @@ export class PartitionMirror {
       )
     if (source !== null && source.stable < next)
       throw this.notACopy(`it ends at ${next} here but at ${source.stable} at the source`)
-    // Following the source's start would delete these records.
+    // An import would delete these records as it follows the source's start.
     if (hasOthers && source !== null && source.start >= next && copy.start < next)
       throw this.notACopy(
         `the source lacks the records from ${ownEnd} on, which a client may have written here`,
       )
-    if (source !== null && source.start > next) {
-      await this.skipTo({ ...copy, end: next }, source.start)
-      return
-    }
+    if (source !== null && source.start > next) return this.skipTo({ ...copy, end: next }, source.start)
     const tail = Math.max(copy.end, source?.start ?? 0)
     if (source !== null && tail < Math.min(next, source.end)) {
       const lacking = await this.one(this.options.from, tail, next)
@@ -260,16 +261,24 @@ export class PartitionMirror {
   }
 
   private async skipTo(copy: Range, to: number): Promise<void> {
-    const { skipGaps } = this.options
+    const { skipGaps, ownEndOf } = this.options
     const isEmpty = copy.start === copy.end
     // A copy that has never had a record can start anywhere.
     if (!(isEmpty && copy.end === 0) && !skipGaps)
       throw this.rejection(
-        `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
+        `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps continues after the gap`,
       )
+    // The source no longer has the copy's records, so only an import can tell them from those of a client. A mirror keeps them.
+    const keeps = !isEmpty && ownEndOf === undefined
+    if (keeps && this.options.copy.compactAfterMs !== undefined)
+      throw this.rejection(
+        'the gap may have had tombstones of its keys; delete the stream here, and restart the mirror',
+      )
+    this.progress.skipped += to - Math.max(copy.end, this.skippedTo)
+    this.skippedTo = to
+    if (keeps) return
     if (!isEmpty) await this.truncate(copy.end)
     this.syncedMs = null
-    this.progress.skipped += to - copy.end
     this.progress.next = to
   }
 
@@ -303,7 +312,7 @@ export class PartitionMirror {
   private async copyTo(end: number, untilMs: number, ranges: Ranges): Promise<number> {
     const read = async (from: number, previous?: Page) =>
       from < end && performance.now() < untilMs ? await this.read(from, previous) : null
-    let from = this.progress.next
+    let from = Math.max(this.progress.next, this.skippedTo)
     for (let page = await read(from); page !== null; ) {
       if (this.endsDelay(page, page.next >= end, ranges)) await this.checkTombstones()
       if (this.lacksTombstones) break
@@ -378,7 +387,8 @@ export class PartitionMirror {
   /** A Kafka group can be positioned after these records, and their removal at the source must not look like a loss. */
   private async copyAbortedTail({ stable }: Range): Promise<void> {
     const { next } = this.progress
-    if (next < stable) this.onAppended(await this.copy(next, { endOffset: BigInt(stable) }))
+    if (next < stable && next >= this.skippedTo)
+      this.onAppended(await this.copy(next, { endOffset: BigInt(stable) }))
   }
 
   /** Returns the copy's new end. */
@@ -432,6 +442,12 @@ export class PartitionMirror {
     for (const { value } of records) progress.bytes += value.length
   }
 }
+
+/** See `RecordCounts`. */
+export const countsOf = (parts: readonly PartitionMirror[]) => ({
+  written: sum(parts.map(({ progress }) => progress.copied)),
+  waiting: sum(parts.map(({ progress: { next, end } }) => Math.max(0, end - next))),
+})
 
 const isRange = (error: unknown) => hasCode(error, 'OFFSET_OUT_OF_RANGE')
 

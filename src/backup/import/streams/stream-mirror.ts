@@ -29,14 +29,21 @@ export class StreamMirror {
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
+  private readonly wasCompacted: boolean
   private readonly sides: StreamSides
   private readonly options: StreamOptions
 
-  private constructor({ name, id }: Stream, copy: Stream, sides: StreamSides, options: StreamOptions) {
+  private constructor(
+    { name, id, compactAfterMs }: Stream,
+    copy: Stream,
+    sides: StreamSides,
+    options: StreamOptions,
+  ) {
     this.name = name
     this.id = id
     this.copyId = copy.id
     this.copy = copy
+    this.wasCompacted = compactAfterMs !== undefined
     this.sides = sides
     this.options = options
   }
@@ -84,9 +91,7 @@ export class StreamMirror {
   async plan(partitions: number): Promise<{ part: PartitionMirror; ranges: Ranges }[]> {
     if (this.copy.partitions < partitions) {
       // Partitions cannot be removed again, so the copy gains some only after its existing ones have proved to be copies.
-      await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, ({ part, ranges }) =>
-        part.run(ranges, 0),
-      )
+      await this.verify()
       await this.change({ partitions, force: true })
     }
     const { name: stream, id: streamId, parts } = this
@@ -109,6 +114,13 @@ export class StreamMirror {
     return (await this.describe()).map((ranges, i) => ({ part: parts[i]!, ranges }))
   }
 
+  /** Throws MIRROR unless its partitions are copies. */
+  async verify(): Promise<void> {
+    await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, each =>
+      each.part.run(each.ranges, 0),
+    )
+  }
+
   private async describe(): Promise<Ranges[]> {
     const { name, id, parts, sides } = this
     const atMs = Date.now()
@@ -128,9 +140,13 @@ export class StreamMirror {
 
   /** Runs before each append, because the copy must not compact records that the source keeps. */
   private async followCompaction(): Promise<void> {
-    if (this.options.isPlainLog || this.copy.compactAfterMs === undefined) return
+    // An import leaves compaction off until its drain.
+    if (this.options.isPlainLog || this.options.ownEndOf || this.copy.compactAfterMs === undefined) return
     const streams = await this.sides.from.list(this.name)
     if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
+    // A client may have turned it on here.
+    if (!this.wasCompacted)
+      throw this.rejection('it is compacted only here; turn that off, and restart the mirror')
     await this.change({ compactAfterMs: 0n })
   }
 }

@@ -10,12 +10,12 @@ import { type Stream, type StreamPartition, StreamsClient } from '../../../base/
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Ledger } from '../follow/ledger.ts'
-import { namesIn, type StreamsContext } from './context.ts'
+import type { StreamsContext } from './context.ts'
 import { GroupsCopy } from './groups-copy.ts'
 import { keyOf, OwnWrites, type Values } from './own-writes.ts'
 import type { PartitionMirror } from './partition-mirror.ts'
 import type { StreamReader } from './ports.ts'
-import { callsMax, catalogOf, firstRecord, groupsOf, isWritten, readerOf } from './reads.ts'
+import { callsMax, catalogOf, describe, firstRecord, groupsOf, isWritten, readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 import { requireRead } from './unread-records.ts'
 
@@ -26,15 +26,17 @@ const retentionMs = 60_000
 export const streamEntry = ({ id, name }: { readonly id: bigint | number; readonly name: string }) =>
   `${id} ${name}`
 
-export const deletionSettings = ({
-  retentionMs = 0n,
-  retentionBytes = 0n,
-  compactAfterMs = 0n,
-}: Partial<Stream>) => ({
-  retentionMs,
-  retentionBytes,
-  compactAfterMs,
-})
+type Settings = Record<string, string>
+
+function settingsOf(stream: Partial<Stream>): Settings {
+  const {
+    retentionMs: retention_ms,
+    retentionBytes: retention_bytes,
+    compactAfterMs: compact_after_ms,
+  } = stream
+  const all = Object.entries({ ...stream.kafkaConfigs, retention_ms, retention_bytes, compact_after_ms })
+  return Object.fromEntries(all.flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])))
+}
 
 const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 
@@ -46,7 +48,7 @@ const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retention
 export async function releaseStreams(from: StreamReader, ledger: Ledger): Promise<void> {
   const streams = await from.list()
   const [entries, groups] = [new Set(streams.map(streamEntry)), await from.groups(streams)]
-  const gone = (await namesIn(ledger, 'streams')).filter(entry => !entries.has(String(entry)))
+  const gone = (await ledger.namesIn('streams')).filter(entry => !entries.has(String(entry)))
   await ledger.remove('streams', gone)
   await (await OwnWrites.load(ledger)).forget((_, group) => group !== undefined && !groups.has(group))
 }
@@ -71,7 +73,7 @@ export class StreamsCopy {
 
   static async open(context: StreamsContext, overwrites: boolean): Promise<StreamsCopy> {
     const copy = new StreamsCopy(context, overwrites, await OwnWrites.load(context.ledger))
-    for (const entry of await namesIn(context.ledger, 'streams')) copy.mirrors.set(String(entry), null)
+    for (const entry of await context.ledger.namesIn('streams')) copy.mirrors.set(String(entry), null)
     return copy
   }
 
@@ -131,9 +133,7 @@ export class StreamsCopy {
     const streams = await this.sync(true)
     const hasMembers = 'it still has members at the source; stop them, and repeat the import with --overwrite'
     for (const group of active)
-      await failures.attempt(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, () =>
-        Promise.reject(new RemoteError('MIRROR', hasMembers)),
-      )
+      failures.add(`the later commits of the group ${quote(Buffer.from(group, 'latin1'))}`, hasMembers)
     const groups = await groupsOf(target, await selected(readerOf(target)))
     await inParallel(streams, callsMax.wide, async stream => {
       const mirror = this.mirrors.get(streamEntry(stream))
@@ -144,7 +144,7 @@ export class StreamsCopy {
           if (why !== null)
             throw rejection(partition, `${why}; once it has ended, repeat the import with --overwrite`)
         if (hasRetention(stream)) await requireRead(target, stream, groups)
-        await setDeletion(mirror, stream)
+        await this.configure(mirror, stream)
       })
     })
   }
@@ -172,11 +172,31 @@ export class StreamsCopy {
   private async plan(stream: Stream) {
     this.context.check?.(stream)
     const mirror = this.mirrors.get(streamEntry(stream)) ?? (await this.create(stream))
-    await setDeletion(mirror, {})
-    const { kafkaConfigs: configs, partitions: count } = stream
-    if (!isDeepStrictEqual(mirror.copy.kafkaConfigs, configs))
-      await mirror.change({ kafkaConfigs: { configs } })
-    return await mirror.plan(count)
+    await this.configure(mirror, { kafkaConfigs: stream.kafkaConfigs })
+    return await mirror.plan(stream.partitions)
+  }
+
+  /** Gives the copy these settings, except for each that a client has changed. */
+  private async configure(mirror: StreamMirror, stream: Partial<Stream>): Promise<void> {
+    const [key, wanted] = [`${mirror.copyId}/settings`, settingsOf(stream)]
+    const store = (...all: Settings[]) => this.own.set([[key, all.map(each => JSON.stringify(each))]])
+    if (this.own.of(key).length === 0) await store(settingsOf(mirror.copy))
+    const own: Settings[] = this.own.of(key).map(each => JSON.parse(each))
+    if (isDeepStrictEqual(own, [wanted])) return
+    // A change has no condition, so a client's can still fall between this read and the write.
+    const here = settingsOf((await describe(this.context.target, mirror.name)).stream!)
+    const next = { ...wanted }
+    for (const name of Object.keys(Object.assign({}, here, wanted, ...own))) {
+      if (here[name] === wanted[name] || own.some(each => each[name] === here[name])) continue
+      this.context.failures.note(`the setting ${name} of ${mirror.name}, which a client has changed here`)
+      if (here[name] === undefined) delete next[name]
+      else next[name] = here[name]
+    }
+    await store(...own, wanted)
+    const { retention_ms: ms = 0, retention_bytes: bytes = 0, compact_after_ms: after = 0, ...configs } = next
+    const deletion = { retentionMs: BigInt(ms), retentionBytes: BigInt(bytes), compactAfterMs: BigInt(after) }
+    if (!isDeepStrictEqual(next, here)) await mirror.change({ ...deletion, kafkaConfigs: { configs } })
+    await store(wanted)
   }
 
   private async followStart(stream: Stream, part: PartitionMirror, range: StreamPartition): Promise<void> {
@@ -243,7 +263,7 @@ export class StreamsCopy {
 
   /** `reason` says why the stream must be copied again, and is null if the source has deleted it. A copy that clients use stays. */
   private async delete(entry: string, reason: string | null): Promise<void> {
-    const { target, ledger, requireDeleted, onCopied, onKept } = this.context
+    const { target, ledger, requireDeleted, onCopied, failures } = this.context
     const name = nameIn(entry)
     if (reason === null) await requireDeleted?.(name)
     const copy = await this.existing(name)
@@ -251,7 +271,7 @@ export class StreamsCopy {
     if (use !== null && reason !== null)
       throw rejection(name, `it must be copied again, because ${reason}, but ${use}; delete the stream here`)
     if (use !== null)
-      onKept(`the deletion of ${name}, because ${use}; it stays, without retention or compaction`)
+      failures.note(`the deletion of ${name}, because ${use}; it stays, without retention or compaction`)
     // A deletion has no condition, so a client's first write can still fall between these two calls.
     else if (copy !== undefined) await this.deleteCopy(copy)
     await ledger.remove('streams', [Buffer.from(entry)])
@@ -271,9 +291,4 @@ export class StreamsCopy {
       })
     await this.own.forget(each => each === id)
   }
-}
-
-async function setDeletion(mirror: StreamMirror, stream: Partial<Stream>): Promise<void> {
-  const wanted = deletionSettings(stream)
-  if (!isDeepStrictEqual(deletionSettings(mirror.copy), wanted)) await mirror.change(wanted)
 }

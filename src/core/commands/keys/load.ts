@@ -10,7 +10,7 @@ import { decodeWhole, isMarkedWhole, type WholeValue } from '../../keyspace/type
 import { write } from '../command.ts'
 import { readScore } from '../shared/score.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
-import { isUnmarked } from './marks.ts'
+import { isReplaceable } from './marks.ts'
 
 /** The reply has one byte per key, which keeps it short enough for a session to store. */
 const outcomes = { written: 0x77, kept: 0x6b, expired: 0x65 } as const
@@ -51,8 +51,8 @@ function loadKey(
   key: Bytes,
   { type, how, expiresAtMs, elements }: WholeValue,
 ): keyof typeof outcomes {
-  if (how === 'marked') {
-    if (isUnmarked(keyspace, key)) return 'kept'
+  if (how === 'marked' || how === 'copied') {
+    if (!isReplaceable(keyspace, key, how === 'copied')) return 'kept'
     const outcome = loadKey(keyspace, key, { type, how: 'replace', expiresAtMs, elements })
     if (keyspace.has(key)) keyspace.keys.mark(toLatin1(key))
     return outcome

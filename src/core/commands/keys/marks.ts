@@ -31,19 +31,22 @@ export const mark = write({
 
 export const marked = write({
   name: 'KEY.MARKED',
-  summary: 'Fails its whole entry unless a key is missing or has the mark of KEY.MARK',
-  usage: 'key',
+  summary: 'Fails its whole entry unless a key has the mark of KEY.MARK, or is missing and XX is not given',
+  usage: 'key [XX]',
   since: featureLevels.markedCopies,
   rights: readOnly,
   isGuard: true,
   frees: true,
-  run(keyspace, [key]) {
-    if (isUnmarked(keyspace, key!))
+  check([, option]) {
+    if (option !== undefined && toLatin1(option).toUpperCase() !== 'XX') throw invalid('option', 'XX')
+  },
+  run(keyspace, [key, option]) {
+    if (!isReplaceable(keyspace, key!, option !== undefined))
       throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.MARKED' })
     return done
   },
 })
 
-/** Whether the key exists without a mark. */
-export const isUnmarked = (keyspace: Keyspace, key: Bytes) =>
-  keyspace.has(key) && !keyspace.keys.isMarked(toLatin1(key))
+/** Whether an import may write the key. A client has deleted one that `mustExist` and is missing. */
+export const isReplaceable = (keyspace: Keyspace, key: Bytes, mustExist: boolean) =>
+  keyspace.has(key) ? keyspace.keys.isMarked(toLatin1(key)) : !mustExist

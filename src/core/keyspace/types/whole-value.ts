@@ -17,7 +17,7 @@ export interface WholeValue {
   readonly type: LoadedType
   /**
    * `new` writes only if the key is missing, `replace` overwrites it, and `more` adds elements to an existing key. `marked`
-   * writes only if the key is missing or marked, and marks it (commands/keys/marks.ts).
+   * writes only if the key is missing or marked, and marks it (commands/keys/marks.ts). `copied` does so only if it is marked.
    */
   readonly how: (typeof loadModes)[number]
   readonly expiresAtMs: number | null
@@ -32,7 +32,7 @@ export type LoadedType = (typeof loadedTypes)[number]
 
 const loadedTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
 const typesByByte = new Map<number, LoadedType>(loadedTypes.map(type => [typeBytes[type], type]))
-const loadModes = ['new', 'replace', 'more', 'marked'] as const
+const loadModes = ['new', 'replace', 'more', 'marked', 'copied'] as const
 /** Number of `elements` that make up one element of each type. */
 const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2, stream: 1 } as const
 
@@ -46,7 +46,7 @@ export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue, ar
   return bytes
 }
 
-export const isMarkedWhole = (bytes: Bytes) => loadModes[bytes[1]!] === 'marked'
+export const isMarkedWhole = (bytes: Bytes) => bytes[1]! >= loadModes.indexOf('marked')
 
 /** The elements may be views of `bytes`. Throws Malformed. */
 export function decodeWhole(bytes: Bytes): WholeValue {

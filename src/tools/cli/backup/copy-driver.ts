@@ -3,12 +3,14 @@
  * is complete. It is complete only if the destination has everything and the source has stopped changing.
  */
 import { isDenied } from '../../../backup/import/denied.ts'
+import { databaseOf, nameOf } from '../../../backup/import/follow/backlog.ts'
 import type { Destination } from '../../../backup/import/follow/copy-keys.ts'
 import { Follower, type FollowOptions, type LeftOut } from '../../../backup/import/follow/follower.ts'
 import { Patience } from '../../../backup/import/follow/patience.ts'
 import { selectedSource } from '../../../backup/import/selected.ts'
 import type { ChangeSource, Retry } from '../../../backup/import/source.ts'
 import type { Filter } from '../../../backup/restore/filter.ts'
+import { databaseCount } from '../../../base/api/databases.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { secondsText } from '../../../base/lib/units.ts'
@@ -18,10 +20,11 @@ import { countText, quoted } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, interrupted, type Shell } from '../core/shell.ts'
+import { withoutWrites } from './dry-run.ts'
 import { Lag, statusText } from './import-status.ts'
 import { keepHeapSmall } from './small-heap.ts'
 
-export interface Copy extends Pick<FollowOptions, 'vanished' | 'overwrites'> {
+export interface Copy extends Pick<FollowOptions, 'vanished' | 'overwrites' | 'isDryRun'> {
   readonly subcommand: 'import' | 'mirror'
   readonly source: ChangeSource
   readonly filter?: Filter
@@ -46,8 +49,8 @@ export interface Omissions {
 export const statusEveryMs = { terminal: 250, pipe: 5_000 }
 /** A drain notices a writer that pauses for less than this. */
 const quietMs = 1_000
-/** It waits 1.5 times as long as a writer has paused, so this delays a switch by up to 30 s. */
-const writerPauseMsMax = 20_000
+/** The longest that it delays a switch to wait for a slower one. */
+const quietMsMax = 30_000
 /** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
 const rejectionsMax = 2_000
 /** The errors, besides denials, with which the destination rejects some keys and accepts others. */
@@ -78,16 +81,18 @@ export class Driver {
     this.copy = copy
     this.nodes = nodes
     this.shell = shell
-    const { source, filter, followsUntil, scan } = copy
+    const { source, filter, followsUntil, scan, isDryRun } = copy
+    const destination = isDryRun ? withoutWrites(copy.destination) : copy.destination
     let rejected = 0
-    this.follower = new Follower(filter ? selectedSource(source, filter) : source, copy.destination, {
+    this.follower = new Follower(filter ? selectedSource(source, filter) : source, destination, {
       ...copy,
+      overwrites: copy.overwrites === true && !isDryRun,
       stop: followsUntil ?? scan?.ended.signal ?? AbortSignal.abort(),
       abort: nodes.signal,
       follows: followsUntil !== undefined,
       retryMs: nodes.timeoutMs,
       quietMs: scan ? 0 : quietMs,
-      writerPauseMsMax: scan ? 0 : writerPauseMsMax,
+      quietMsMax,
       temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
       rejection: error => {
         const [reason, { written, kept }] = [rejectionOf(error), this.follower.progress]
@@ -119,16 +124,26 @@ export class Driver {
     } catch (error) {
       if (!nodes.signal.aborted) throw error
       const cause = shell.abandoned?.aborted ? 'has lost its terminal or launcher' : 'was interrupted'
-      logTo(shell)(`the ${copy.subcommand} ${cause}, and is NOT complete; run the same command to resume`)
+      if (!copy.isDryRun)
+        logTo(shell)(`the ${copy.subcommand} ${cause}, and is NOT complete; run the same command to resume`)
       throw interrupted(nodes.signal)
     }
     const { notes = [], failures = [] } = copy.source.remarks?.(copy.filter?.isAll ?? true) ?? {}
-    const late = `later writes, because the source is still changing, such as ${follower.lateChange}; stop its writers, and run the ${copy.subcommand} again`
-    return {
-      leftOut: follower.leftOutByReason(),
-      failures: follower.lateChange === null ? failures : [...failures, late],
-      notes,
-    }
+    return { leftOut: follower.leftOutByReason(), failures: [...failures, ...this.laterWrites()], notes }
+  }
+
+  private laterWrites(): string[] {
+    const { lateChange, slowWriter } = this.follower
+    if (lateChange !== null)
+      return [
+        `later writes, because the source is still changing, such as ${lateChange}; stop its writers, and run the ${this.copy.subcommand} again`,
+      ]
+    if (slowWriter === null) return []
+    const { item, pauseMs } = slowWriter
+    const what = databaseOf(item) < databaseCount ? `key ${quoted(nameOf(item))}` : item || 'the source'
+    return [
+      `any later writes, because ${what} has changed every ${secondsText(pauseMs / 1_000)}, and its next change is not due yet; all else is copied, so make sure that its writer has stopped`,
+    ]
   }
 
   private statusLine() {

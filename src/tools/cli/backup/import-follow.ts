@@ -41,6 +41,7 @@ import {
   retryOf,
   statusEveryMs,
 } from './copy-driver.ts'
+import { previewOf } from './dry-run.ts'
 import { evictionGuardOf, guardedTarget } from './evictions.ts'
 import { requestFinish, serveFinish } from './import-finish.ts'
 import { type Unmatched, unmatchedText } from './matches.ts'
@@ -50,6 +51,8 @@ import { targetOf } from './write-target.ts'
 
 /** The default of --timeout. */
 export const stepMs = 60_000
+
+const follows = ({ options }: Input) => options.follow === true && options['dry-run'] !== true
 
 export interface SourceContext {
   /** The destination. */
@@ -86,7 +89,7 @@ export async function followOrCompare(
     throw new UsageError([`--${flag} does not apply to ${mode}`])
   const choice = choiceOf(input)
   const filter = new Filter(choice)
-  const signal = abortOf(shell, input.options.follow === true)
+  const signal = abortOf(shell, follows(input))
   // The connection to each database listens.
   setMaxListeners(0, signal)
   const log = logTo(shell)
@@ -141,15 +144,6 @@ export async function followOrCompare(
         )
       })
     if (input.options.overwrite !== true) await requireUnused(source, filter, ledger, nodes)
-    if (input.options['dry-run'] === true) {
-      const { json, text } = await source.preview!(retryOf(nodes, signal, shell))
-      const omissions = { leftOut: new Map(), ...source.remarks!(filter.isAll) }
-      return printOutcome(
-        outcomeWith(json, () => text, omissions, await unmatched()),
-        input,
-        shell,
-      )
-    }
     if (ledger !== own) log(`continuing the import of ${urlOf(ledger)}, which has read the same processes`)
     return await follow(source, isSame, selection, ledger, nodes, input, shell)
   }
@@ -174,6 +168,7 @@ export function keysOf(nodes: Nodes, signal = nodes.signal): KeyReader {
     slots: [[0, slotCount - 1]] as const,
     hasExpiryTimes: true,
     hasFieldExpiries: true,
+    limitsReplies: true,
   }
   return new RedisKeys([master], each => each, signal)
 }
@@ -239,15 +234,15 @@ async function follow(
   const log = logTo(shell)
   // The data of a completed import belongs to the application. Deleting it takes proof that this is the same source, and
   // also the flag, since the source may have been emptied and reused.
-  const { vanished } = input.options
+  const { vanished, 'dry-run': isDryRun = false } = input.options
   const isReleased = !(isSame && vanished === 'delete') && (await ledger.state()) === 'drained'
   // This precedes the claim, after which the import no longer counts as completed.
-  if (isReleased || vanished === 'keep') await source.release?.()
+  if ((isReleased || vanished === 'keep') && !isDryRun) await source.release?.()
   // An import that has copied nothing starts over, so that it sees again what its selection matches.
   const resumes = filter.isAll || (await ledger.state()) === 'interrupted'
-  const stored = await ledger.claim(isReleased ? source.databases : [])
-  const position = resumes ? stored : null
-  if (position !== null) skipKeys()
+  const stored = await (isDryRun ? ledger.get('position') : ledger.claim(isReleased ? source.databases : []))
+  const position = resumes && !(isDryRun && (await ledger.state()) === 'drained') ? stored : null
+  if (position !== null && !isDryRun) skipKeys()
   if (isReleased) log('the data of the completed import stays, also what the source no longer has')
   const [finish, ended] = [new AbortController(), new AbortController()]
   const copy = {
@@ -255,13 +250,25 @@ async function follow(
     source,
     filter,
     destination: destinationOf(nodes, ledger, 'marked'),
-    followsUntil: input.options.follow === true ? AbortSignal.any([shell.signal, finish.signal]) : undefined,
-    vanished: (vanished ?? 'stop') as VanishedRule,
+    isDryRun: isDryRun === true,
+    followsUntil: follows(input) ? AbortSignal.any([shell.signal, finish.signal]) : undefined,
+    // The real run would have released the keys that are gone, so they stop nothing.
+    vanished: (isDryRun && isReleased ? 'delete' : (vanished ?? 'stop')) as VanishedRule,
     overwrites: input.options.overwrite === true,
     // The operator must learn this before the switch.
     onFollowing: () => void unmatched().then(all => all.length > 0 && log(unmatchedText(all).trimEnd())),
   } as const
   const driver = new Driver(copy, nodes, shell)
+  if (isDryRun) {
+    const omissions = await driver.run(position)
+    const { written, deleted } = driver.follower.progress
+    const { json, text } = previewOf(source, written - deleted, source.records ? 'topic' : 'stream')
+    return printOutcome(
+      outcomeWith(json, () => text, omissions, await unmatched()),
+      input,
+      shell,
+    )
+  }
   const serving = serveFinish(ledger, () => finish.abort(), ended.signal)
   // If this fails, `--finish` fails too, which is safe.
   const publish = (outcome: Outcome) =>

@@ -198,13 +198,15 @@ async function importDatabase(
   const destination = destinationOf(nodes, null, input.options.overwrite === true ? 'replace' : 'new')
   await destination.targetOf(into)
   const source = new ScanOnce(endpoint, into)
-  const driver = new Driver({ subcommand: 'import', source, scan: source, filter, destination }, nodes, shell)
+  const isDryRun = input.options['dry-run'] === true
+  const copy = { subcommand: 'import', source, scan: source, filter, destination, isDryRun } as const
+  const driver = new Driver(copy, nodes, shell)
   const { follower } = driver
   const omissions = await driver.run(from).catch(error => {
     const next = source.isResumable ? (follower.backlog.complete?.position ?? null) : null
     const cursor = cursorPrefix === '' ? next : cursorPrefix + (next ?? 'start')
     // A cursor is valid only for one process, and the temporary server of an RDB file exits with this command.
-    if (cursor !== null && endpoint.local === undefined)
+    if (cursor !== null && endpoint.local === undefined && !isDryRun)
       shell.stderr.write(
         `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
       )
@@ -234,9 +236,10 @@ function report(
       ? {}
       : { imported_databases: more.map(({ database, source }) => ({ database, ...jsonOfImport(source) })) }),
   }
-  printResult(input, shell, json, `imported: ${countsText(total)}`)
+  const verb = input.options['dry-run'] === true ? 'would import' : 'imported'
+  printResult(input, shell, json, `${verb}: ${countsText(total)}`)
   if (more.length > 0)
-    shell.stderr.write(`  imported into database ${firstDatabase}: ${countsText(first.counts)}\n`)
+    shell.stderr.write(`  ${verb} into database ${firstDatabase}: ${countsText(first.counts)}\n`)
   shell.stderr.write(omissionsText({ leftOut: first.leftOut }))
   for (const [database, keys] of first.others) {
     const url = endpoint.local === undefined ? `: redis://${endpoint.host}:${endpoint.port}/${database}` : ''
@@ -244,7 +247,7 @@ function report(
     const source = more.find(each => each.database === database)?.source
     if (source !== undefined)
       shell.stderr.write(
-        `  imported into database ${database}: ${countsText(source.counts)}\n${omissionsText({ leftOut: source.leftOut }, '  not imported')}`,
+        `  ${verb} into database ${database}: ${countsText(source.counts)}\n${omissionsText({ leftOut: source.leftOut }, '  not imported')}`,
       )
     if (skipped.has(database)) shell.stderr.write(`  not imported: ${skipped.get(database)}\n`)
   }

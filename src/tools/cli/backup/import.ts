@@ -64,7 +64,7 @@ export const importSubcommand: Subcommand = {
     },
     'dry-run': {
       kind: 'boolean',
-      describe: 'Write nothing, and list what an import from Kafka would and would not copy',
+      describe: 'Write nothing, and list what the import of a running source would and would not copy',
     },
     continue: {
       kind: 'text',
@@ -153,15 +153,16 @@ export const importSubcommand: Subcommand = {
     // It loads the Kafka protocol, which no other source needs.
     if (source !== undefined && /^kafkas?:\/\//i.test(source))
       return await (await import('./import-kafka.ts')).importKafka(source, input, shell)
-    for (const flag of ['dry-run', 'from-sasl-mechanism'])
-      if (input.options[flag] !== undefined)
-        throw new UsageError([`--${flag} needs a Kafka URL, such as kafka://HOST:9092`])
+    if (input.options['from-sasl-mechanism'] !== undefined)
+      throw new UsageError(['--from-sasl-mechanism needs a Kafka URL, such as kafka://HOST:9092'])
     if (isClusterUrl(source)) rejectExcludedDatabases(input)
     if (isClusterUrl(source)) return await importCluster(source, input, shell)
     if (mode !== undefined) {
       if (isRedisUrl(source)) return await followOrCompareRedis(source, input, shell)
       throw new UsageError([`--${mode} needs the URL of a running source, such as redis://HOST:6379`])
     }
+    if (input.options['dry-run'] === true && !isRedisUrl(source))
+      throw new UsageError(['--dry-run needs the URL of a running source, such as redis://HOST:6379'])
     if (input.options.vanished !== undefined)
       throw new UsageError(['--vanished needs --follow, because a one-time import deletes nothing'])
     const [here, other] = isRedisUrl(source) ? ['Redis source', 'from-line'] : ['file', 'from-cursor']

@@ -137,13 +137,14 @@ function stagingOf(client: Client<Buffer>): Staging {
       const expiry = expiresAtMs === null ? ['PERSIST', staged] : ['PEXPIREAT', staged, expiresAtMs]
       const command = existing === 'new' ? 'RENAMENX' : 'RENAME'
       const renaming = [expiry, [command, staged, key], ['DEL', staged]]
-      const operations =
-        existing === 'marked' ? [['KEY.MARKED', key], ...renaming, ['KEY.MARK', key]] : renaming
+      const guard = existing === 'copied' ? ['KEY.MARKED', key, 'XX'] : ['KEY.MARKED', key]
+      const isMarked = existing === 'marked' || existing === 'copied'
+      const operations = isMarked ? [guard, ...renaming, ['KEY.MARK', key]] : renaming
       try {
         const { replies } = await client.atomic(operations as unknown as AtomicCommand[])
         return existing === 'new' && Number(replies[1]) === 0 ? 'kept' : 'keys'
       } catch (error) {
-        // A client has written the key, or it has expired before it could be renamed. Nothing was changed.
+        // A client has written or deleted the key, or it has expired before it could be renamed. Nothing was changed.
         if (!(error instanceof CallError) || !['CONDITION_NOT_MET', 'NO_SUCH_KEY'].includes(error.code))
           throw error
         await client.run('UNLINK', staged, ...(existing === 'replace' ? [key] : []))

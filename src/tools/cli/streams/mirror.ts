@@ -7,19 +7,23 @@ import { fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
 import { abortOf, Driver, isComplete, logTo, omissionsText } from '../backup/copy-driver.ts'
+import { previewOf } from '../backup/dry-run.ts'
 import { destinationOf, keysOf } from '../backup/import-follow.ts'
 import { similarTo } from '../backup/matches.ts'
 import { connectionOptions, Nodes, outputOption, parseNodes } from '../core/connection.ts'
-import { countText, printJson } from '../core/print.ts'
+import { countText, printJson, printResult } from '../core/print.ts'
 import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
+
+const endsByItself = ({ options }: Pick<Input, 'options'>) =>
+  options.once === true || options['dry-run'] === true
 
 export const mirrorSubcommand: Subcommand = {
   path: ['mirror'],
   summary: 'Copy streams from another cluster, and follow them',
   group: 'streams',
   isWrite: true,
-  maySucceedAfterSignal: ({ options }) => options.once !== true,
+  maySucceedAfterSignal: input => !endsByItself(input),
   options: {
     from: {
       kind: 'list',
@@ -37,10 +41,10 @@ export const mirrorSubcommand: Subcommand = {
       describe: 'Exit after copying the current records, instead of following until Ctrl-C',
       elsewhere: ['no-follow'],
     },
+    'dry-run': { kind: 'boolean', describe: 'Write nothing, and list what would and would not be copied' },
     'skip-gaps': {
       kind: 'boolean',
-      describe:
-        'If the source deleted records before they were copied, discard the copy and continue after the gap',
+      describe: 'If the source deleted records before they were copied, continue after the gap',
     },
     ...sourceTlsOptionSpecs,
     ...outputOption,
@@ -57,7 +61,7 @@ export const mirrorSubcommand: Subcommand = {
   run: async (input, shell) => {
     const { from } = input.options
     if (from === undefined) throw new UsageError(['--from is missing: nodes of the cluster to copy from'])
-    const signal = abortOf(shell, input.options.once !== true)
+    const signal = abortOf(shell, !endsByItself(input))
     // Each call in flight has a listener.
     setMaxListeners(0, signal)
     const target = Nodes.from(input, { ...shell, signal }).bound()
@@ -76,12 +80,13 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
   const given = [input.options.streams ?? '*'].flat()
   const patterns = given.flatMap(each => String(each).split(','))
   const globs = patterns.map(each => new Glob(toLatin1(fromUtf8(each))))
-  const once = input.options.once === true
+  const [once, isDryRun] = [endsByItself(input), input.options['dry-run'] === true]
+  const isWanted = (name: string) => globs.some(glob => glob.matches(toLatin1(fromUtf8(name))))
   const mirror = new Mirror({
     source,
     target,
     skipGaps: input.options['skip-gaps'] === true,
-    isWanted: name => globs.some(glob => glob.matches(toLatin1(fromUtf8(name)))),
+    isWanted,
     keysOf: signal => keysOf(source, signal),
     signal: target.signal,
     log: logTo(shell),
@@ -98,12 +103,21 @@ async function runMirror(source: Nodes, target: Nodes, input: Input, shell: Shel
   }
   const destination = destinationOf(target, null, 'new')
   const followsUntil = once ? undefined : shell.signal
-  const copy = { subcommand: 'mirror', source: mirror, destination, followsUntil, onFollowing: warn } as const
+  const copy = {
+    subcommand: 'mirror',
+    source: mirror,
+    destination,
+    followsUntil,
+    isDryRun,
+    onFollowing: warn,
+  } as const
   const omissions = await new Driver(copy, target, shell).run(null)
   warn()
-  if (once && mirror.streams.size === 0)
+  if (once && !mirror.available!.some(isWanted))
     throw new RoundhouseError('NO_SUCH_STREAM', { stream: `${given.join(', ')} (at the source)` })
-  report(mirror, input, shell)
+  const { json, text } = previewOf(mirror, 0, 'stream')
+  if (isDryRun) printResult(input, shell, json, text)
+  else report(mirror, input, shell)
   shell.stderr.write(omissionsText(omissions, 'not mirrored'))
   if (isComplete(omissions)) return exitCodes.done
   // An open transaction ends by itself.

@@ -44,7 +44,7 @@ export async function exported(t: TestContext, node: string, ...streams: string[
   const { exit, out, err } = await start(t, { ROUNDHOUSE_NODE: node }, 'export').ended
   assert.equal(exit, 0, err)
   // Each shard has a line for each fence.
-  return [...new Set(out.trimEnd().split('\n'))]
+  return [...new Set(out.split('\n').filter(Boolean))]
     .map(line => JSON.parse(line))
     .filter(line => !streams.includes(line.stream) && line.type !== 'stream' && line.offsets?.length !== 0)
     .filter(line => !String(line.database_key).startsWith('roundhouse:import:'))

@@ -84,7 +84,9 @@ it('mirror and import keep no key whose tombstone the source has removed', async
     await mirror(0, name)
     assert.match(await pairsOf(to, name), /z=1$/)
   }
-  await mirror(0, 'skipped', '--skip-gaps')
+  assert.match(await mirror(1, 'skipped', '--skip-gaps'), /the gap may have had tombstones/)
+  await target.streams.delete('skipped')
+  await mirror(0, 'skipped')
   assert.equal(await pairsOf(to, 'skipped'), 'z=1')
 
   const output = await exits(0, 'import', `roundhouse://${from}`, '--overwrite')

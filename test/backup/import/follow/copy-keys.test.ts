@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Backlog, idOf } from '../../../../src/backup/import/follow/backlog.ts'
+import { CopiedKeys } from '../../../../src/backup/import/follow/copied-keys.ts'
 import { copyKeys, type Destination } from '../../../../src/backup/import/follow/copy-keys.ts'
-import type { Ledger } from '../../../../src/backup/import/follow/ledger.ts'
 import { Patches } from '../../../../src/backup/import/follow/patches.ts'
 import type { KeyReader } from '../../../../src/backup/import/source.ts'
 import { decodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
+import { memoryLedger } from './memory-ledger.ts'
 
 /** Copies a hash in two parts, and loses the staged key between them. Returns what was done to the destination. */
 async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
@@ -25,12 +26,9 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
       })
     }
   }
-  const ledger: Partial<Ledger> = {
-    add: async (space, names) => void (names.length > 0 && steps.push(`record ${space}`)),
-    among: async () => [],
-    requireOwner: async () => {},
-    remove: async () => {},
-  }
+  const ledger = memoryLedger(call => call !== 'write batches' && steps.push(call))
+  const copies = new CopiedKeys(ledger)
+  await copies.load([0], work => work())
   const target: Awaited<ReturnType<Destination['targetOf']>> = {
     load: async keys => {
       const { how } = decodeWhole(keys[0]![1])
@@ -49,7 +47,7 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
   }
   const keys = { read } as KeyReader
   const destination = {
-    ledger: ledger as Ledger,
+    ledger,
     existing: 'replace',
     keys,
     targetOf: async () => target,
@@ -61,6 +59,7 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
     entries,
     lane: 'large',
     patches,
+    copies,
     overwrites: false,
     beforeDeleting: () => assert.fail(),
   } as const
@@ -71,16 +70,17 @@ async function copyVanishingHash(firstExpiry: string): Promise<string[]> {
 describe('a large hash that vanishes while it is staged', () => {
   it('gets its later fields if the earlier ones have expired', async () => {
     assert.deepEqual(await copyVanishingHash('1'), [
-      'record staged',
+      'write staged',
       'replace',
       'more',
       'replace',
-      'record 0',
+      'write 0',
       'publish',
+      'write staged',
     ])
   })
 
   it('is otherwise not published, and fails so that it is copied again', async () => {
-    assert.deepEqual(await copyVanishingHash(''), ['record staged', 'replace', 'more', 'NOT_READY'])
+    assert.deepEqual(await copyVanishingHash(''), ['write staged', 'replace', 'more', 'NOT_READY'])
   })
 })

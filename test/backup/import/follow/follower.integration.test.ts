@@ -4,12 +4,12 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { Backlog } from '../../../../src/backup/import/follow/backlog.ts'
 import type { Destination } from '../../../../src/backup/import/follow/copy-keys.ts'
 import { Follower } from '../../../../src/backup/import/follow/follower.ts'
-import type { Ledger } from '../../../../src/backup/import/follow/ledger.ts'
 import type { Changes, KeyReader, Source } from '../../../../src/backup/import/source.ts'
 import { deferred } from '../../../../src/base/lib/deferred.ts'
 import { CallError } from '../../../../src/client/core/call-error.ts'
 import { decodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
+import { memoryLedger } from './memory-ledger.ts'
 
 class Temporary extends Error {}
 class Rejected extends Error {}
@@ -33,7 +33,7 @@ class World {
   beforeSync: (isDraining: boolean) => unknown = () => {}
   changes: Changes | null = null
 
-  constructor(backlog?: Backlog, retryMs = 60_000, writerPauseMsMax = 0) {
+  constructor(backlog?: Backlog, retryMs = 60_000, quietMsMax = 0) {
     const temporary = (error: unknown) =>
       error instanceof Temporary || error instanceof CallError ? error.message : null
     const options = {
@@ -42,7 +42,7 @@ class World {
       retryMs,
       follows: true,
       quietMs: 0,
-      writerPauseMsMax,
+      quietMsMax,
       vanished: 'stop' as const,
       rejection: (error: unknown) => (error instanceof Rejected ? 'that is rejected' : null),
       temporary,
@@ -112,31 +112,26 @@ class World {
   }
 
   private asDestination(): Destination {
-    const copied = new Set<string>()
-    const ledger: Partial<Ledger> = {
+    const ledger = memoryLedger(undefined, {
       get: async () => null,
-      requireOwner: async () => {},
       set: async (_, position) => void this.positions.push(position!),
       markDrained: async () => {
         this.isDrained = true
       },
-      add: async (_, names) => void names.map(name => copied.add(String(name))),
-      remove: async (_, names) => void names.map(name => copied.delete(String(name))),
-      among: async (_, names) => names.filter(name => copied.has(String(name))),
-      async *pages(space) {
-        if (space === 0) yield [...copied].map(name => Buffer.from(name))
-      },
-    }
+    })
     const target: Awaited<ReturnType<Destination['targetOf']>> = {
       load: async keys => {
+        const outcomes: ('keys' | 'kept')[] = []
         for (const [key, value] of keys) {
           await this.beforeLoad(String(key))
-          const { expiresAtMs, elements } = decodeWhole(value)
-          if (this.unmarked.has(String(key))) continue
+          const { how, expiresAtMs, elements } = decodeWhole(value)
+          const isKept = this.destination.has(String(key)) ? this.unmarked.has(String(key)) : how === 'copied'
+          outcomes.push(isKept ? 'kept' : 'keys')
+          if (isKept) continue
           if (expiresAtMs !== null) this.destination.delete(String(key))
           else this.destination.set(String(key), String(Buffer.from(elements[0]!)))
         }
-        return keys.map(([key]) => (this.unmarked.has(String(key)) ? 'kept' : 'keys'))
+        return outcomes
       },
       client: {
         run: async (_, ...names) => names.filter(name => this.destination.has(String(name))).length,
@@ -159,7 +154,7 @@ class World {
       }
     }
     return {
-      ledger: ledger as Ledger,
+      ledger,
       existing: 'marked',
       keys: { read } as KeyReader,
       targetOf: async () => target,
@@ -218,7 +213,7 @@ describe('an import that follows its source', () => {
     const busy = setInterval(() => world.set('busy', `${world.version}`), 20)
     const slow = setInterval(() => world.set('slow', `${Number(world.source.get('slow') ?? 0) + 1}`), 1_200)
     t.after(() => [busy, slow].forEach(clearInterval))
-    await eventually('three slow writes', 30_000, () => world.source.get('slow') === '3')
+    await eventually('two slow writes', 30_000, () => world.source.get('slow') === '2')
     clearInterval(busy)
     await drain()
     assert.deepEqual([world.follower.lateChange, world.isDrained], ['key "slow"', false])
@@ -236,6 +231,21 @@ describe('an import that follows its source', () => {
     assert.deepEqual(
       [...world.follower.leftOutByReason().values()],
       [{ keys: 1, example: Buffer.from('changed') }],
+    )
+  })
+
+  it('does not bring back a key that a client has deleted, until the source has deleted it too', async () => {
+    const world = new World()
+    for (const key of ['changed', 'recreated']) world.set(key, '1')
+    const drain = await world.start()
+    world.destination.clear()
+    world.set('recreated', null)
+    await eventually('the deletion', 30_000, () => world.follower.progress.deleted === 1)
+    for (const key of ['changed', 'recreated']) world.set(key, '2')
+    await drain()
+    assert.deepEqual(
+      [[...world.destination.keys()], [...world.follower.leftOutByReason().values()]],
+      [['recreated'], [{ keys: 1, example: Buffer.from('changed') }]],
     )
   })
 

@@ -41,7 +41,7 @@ async function read({ groups = {}, shares = {}, replicaNodes = [0], errorCode = 
   })
   const failures = new Failures(() => {})
   const found = await groupsOf(brokers, new Set(['t']), failures)
-  return { names: [...found.keys()], failures: failures.texts }
+  return { names: [...found.keys()], failures: failures.remarks.failures }
 }
 
 it('each Kafka group that the destination would reject fails alone, when it is read', async () => {

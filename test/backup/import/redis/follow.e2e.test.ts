@@ -755,6 +755,13 @@ describe('an import that follows Redis', () => {
     await source('MSET app:1 1 app:2 2 other 3')
     await source('SET app:3 3', 2)
     const node = ['--node', strict.addresses[0]!]
+    for (const flags of [['--follow'], []]) {
+      const dryRun = await start(t, urlOf(redis!), '--dry-run', ...flags, ...node).ended
+      assert.match(
+        `${dryRun.exit} ${dryRun.out}${dryRun.err}`,
+        /^1 would \w+:? 2 keys.*the destination's user may not write/s,
+      )
+    }
     const { exit, err } = await start(t, urlOf(redis!), '--follow', ...node).stop()
     assert.match(`${exit} ${err}`, /^1 .*not imported: 2 keys that the destination's user may not write/s)
     const compared = await start(t, `${urlOf(redis!)}/0`, '--compare', '--prefix', 'app:', ...node).ended

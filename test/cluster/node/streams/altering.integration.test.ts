@@ -19,6 +19,7 @@ import { streamSubcommands } from '../../../../src/tools/cli/streams/streams.ts'
 import { createPartitionsSchema } from '../../../../src/wire/kafka/topics/create-partitions.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
 import { describeConfigsSchema, resourceTypes } from '../../../../src/wire/kafka/topics/describe-configs.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
 import { fakeShell } from '../../../tools/cli/fake-cluster.ts'
 import { until } from '../../../wire/grpc/harness.ts'
 import { openEvents } from '../../../wire/http/events.ts'
@@ -128,10 +129,22 @@ describe('a stream that is no longer compacted', () => {
       'once',
       ['v0', 'v1'].map(value => ({ key: 'k', value })),
     )
-    await put(2, [3, 4, 6, 7]).finally(() => nodes.close())
+    await put(2, [3, 4, 6, 7])
     await target.streams.create('once', { compactAfterMs: 1_000 })
-    await run(to, `mirror --from ${from} --streams once --once`)
-    assert.equal((await target.streams.describe('once')).compactAfterMs, null)
+    const mirror = () => run(to, `mirror --from ${from} --streams once --once`)
+    await assert.rejects(mirror(), /it is compacted only here/)
+    await target.streams.delete('once')
+    await mirror()
+
+    await source.streams.create('live', { compactAfterMs: '1h' })
+    const { shell, ended } = start(to, `mirror --from ${from} --streams live`)
+    await eventually('the first copy', waitMs, () => shell.stderr.text().includes('following'))
+    const change = { name: 'live', compactAfterMs: 0n }
+    await nodes.call('write', StreamsClient, streams => streams.change, change).finally(() => nodes.close())
+    await source.produce('live', { key: 'k', value: 'v' })
+    shell.controller.abort()
+    assert.deepEqual([(await ended).exit, (await target.streams.describe('live')).compactAfterMs], [0, null])
+    for (const client of [source, target]) await client.streams.delete('live')
     for (const client of [source, target]) {
       assert.deepEqual(await valuesOf(client, 'once'), ['v0', 'v1', 'v3', 'v4', 'v6', 'v7'])
       await client.streams.delete('once')

@@ -137,7 +137,7 @@ describe('mirror', () => {
     }
   })
 
-  it('starts at the first offset of the source, and rejects a later gap or skips it on request', async () => {
+  it('starts at the first offset of the source, and rejects a later gap', async () => {
     await create(existing, 'orders', 1)
     await produce(existing, 'orders', 0, 'a', 'b', 'c')
     await existing.service.streams.truncate('orders', 0, 2)
@@ -152,9 +152,11 @@ describe('mirror', () => {
       /orders\/0 cannot be mirrored: the source deleted records 3 to 3 before.*--skip-gaps/,
     )
     assert.deepEqual(await values(here, 'orders'), ['c'])
-    const skipped = await run('--once --skip-gaps')
-    assert.match(skipped.out, /1 record copied.*1 offset skipped/)
-    assert.deepEqual([(await held(here, 'orders')).start, await values(here, 'orders')], [4, ['e']])
+    const dryRun = await run('--dry-run')
+    assert.match(
+      `${dryRun.exit} ${dryRun.err}`,
+      /^1 .*not mirrored: stream orders: .*deleted records 3 to 3/s,
+    )
   })
 
   it('does not touch a stream that is not a copy of the source', async () => {
@@ -206,6 +208,8 @@ describe('mirror', () => {
     const log = ['one', 'two', 'three']
     const plain = await plainLogServer(log)
     try {
+      const dryRun = await run('--dry-run', plain.address)
+      assert.match(`${dryRun.exit} ${dryRun.out}`, /^0 stream default: 1 partition/, dryRun.err)
       const { exit, out, err } = await run('--once --streams default', plain.address)
       assert.deepEqual([exit, out], [0, '3 records copied, 1 stream, 1 partition\n'], err)
       assert.deepEqual(await values(here, 'default'), log)
