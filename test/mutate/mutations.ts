@@ -1,5 +1,6 @@
 import { archiveMutations } from './archive-mutations.ts'
 import { catchUpMutations } from './catch-up-mutations.ts'
+import { doublingMutations } from './doubling-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
 import { evictionMutations } from './eviction-mutations.ts'
 import { exactlyOnceMutations } from './exactly-once-mutations.ts'
@@ -39,6 +40,7 @@ export const mutations: readonly Mutation[] = [
   ...evictionMutations,
   ...effectsMutations,
   ...pipelineMutations,
+  ...doublingMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
   ...exactlyOnceMutations,

@@ -59,11 +59,14 @@ export class GeoObjects {
    */
   private fence: 'none' | 'requested' | 'perhaps' | 'created' = 'none'
   private isInitial: boolean | null = null
+  /** The fence is set directly in the shards, so the children of a doubling would get no partition for it. */
+  private readonly hasFence: boolean
   private tokens = 0
   private readonly road: Road
   private readonly fenced: DrawnArea
 
-  constructor(cluster: SimCluster, isTimely: boolean, violated: (text: string) => void) {
+  constructor(cluster: SimCluster, isTimely: boolean, hasFence: boolean, violated: (text: string) => void) {
+    this.hasFence = hasFence
     this.cluster = cluster
     this.isTimely = isTimely
     this.violated = violated
@@ -75,13 +78,13 @@ export class GeoObjects {
   /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     if (this.fence === 'none' && this.all.length < objectsBefore) return this.write(client)
-    if (this.fence !== 'created') return this.createFence(client)
+    if (this.hasFence && this.fence !== 'created') return this.createFence(client)
     const draw = client.random.next()
     if (draw < 0.5) await this.write(client)
     else if (draw < 0.55) await this.movePair(client)
     else if (draw < 0.7) await this.check(client)
     else if (draw < 0.75) await this.nearest(client)
-    else if (draw < 0.77) await this.repeatOldFences(client)
+    else if (draw < 0.77 && this.hasFence) await this.repeatOldFences(client)
     else await this.call(client)
   }
 

@@ -68,6 +68,7 @@ export class Watchers {
         this.started.set(shard, position)
         this.positions.set(shard, position)
       }
+    this.followDoubling(watch)
     while (!isOver()) {
       const update = await this.unless(isOver, watch.next(readBytes, 1_000))
       if (update instanceof Error) {
@@ -112,7 +113,21 @@ export class Watchers {
     seen.set(name, textOf(change))
   }
 
+  /** The children start at their parent's position, and whatever follows it must come from them. */
+  private followDoubling({ cursor }: OpenWatch): void {
+    const factor = cursor.size / this.positions.size
+    if (factor <= 1) return
+    const before = new Map(this.positions)
+    this.seen.clear()
+    this.gaps.clear()
+    for (const shard of cursor.keys()) {
+      this.positions.set(shard, before.get(Math.floor(shard / factor))!)
+      this.started.set(shard, this.positions.get(shard)!)
+    }
+  }
+
   private advance({ nodeId }: SimMachine, watch: OpenWatch): void {
+    this.followDoubling(watch)
     for (const [shard, position] of watch.cursor) {
       if (position < this.positions.get(shard)!)
         this.violated(`${nodeId}: the cursor of shard ${shard} went back to ${position}`)
@@ -121,6 +136,7 @@ export class Watchers {
   }
 
   private compacted(watch: OpenWatch): void {
+    this.followDoubling(watch)
     for (const [shard, to] of watch.cursor) {
       const after = this.positions.get(shard)!
       if (to > after) this.gaps.set(shard, [...(this.gaps.get(shard) ?? []), { after, to }])

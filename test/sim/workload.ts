@@ -121,7 +121,7 @@ export class Workload {
   private readonly consumers: KafkaConsumers
   private readonly largeWrites: LargeWrites
   private readonly objects: GeoObjects
-  private readonly watchers: Watchers | null
+  private readonly watchers: Watchers
   private readonly databases = new Databases(text => this.violated(text))
   private readonly streamKey = new StreamKey(text => this.violated(text))
   private readonly transactions: Transactions | null
@@ -146,8 +146,8 @@ export class Workload {
     this.kafkaGroup = new KafkaGroup(cluster, options.isTimely, text => this.violated(text))
     this.consumers = new KafkaConsumers(cluster, options.isTimely, text => this.violated(text))
     this.largeWrites = new LargeWrites(cluster, text => this.violated(text))
-    this.objects = new GeoObjects(cluster, options.isTimely, text => this.violated(text))
-    this.watchers = options.mix.doubles ? null : new Watchers(cluster, text => this.violated(text))
+    this.objects = new GeoObjects(cluster, options.isTimely, !options.mix.doubles, text => this.violated(text))
+    this.watchers = new Watchers(cluster, text => this.violated(text))
     const pipelines = new Pipelines(cluster, text => this.violated(text))
     const all: readonly Act[] = [
       client => this.register(client),
@@ -759,7 +759,7 @@ export class Workload {
       counters: this.counters,
       violations: this.violations,
     })
-    await this.watchers?.finish()
+    await this.watchers.finish()
     await this.transactions?.finish(client)
     const { keys } = this.options
     for (const { nodeId, node } of this.cluster.machines) {
