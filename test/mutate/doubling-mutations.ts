@@ -7,7 +7,8 @@ const children = 'src/cluster/shard/doubling/children.ts'
 const all: readonly Mutation[] = [
   {
     name: 'children-miss-later-writes',
-    reason: 'The children are not told of rows that change after they were copied, so they lose those writes.',
+    reason:
+      'The children are not told of rows that change after they were copied, so they lose those writes.',
     file: children,
     find: '(row === null ? this.drop() : halves.note(row))',
     replace: '(row === null ? this.drop() : undefined)',
@@ -28,7 +29,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'decision-with-pieces',
-    reason: 'The count changes while a shard has a piece, so a transaction is applied in only some of its shards.',
+    reason:
+      'The count changes while a shard has a piece, so a transaction is applied in only some of its shards.',
     file: 'src/core/commands/doubling/steps.ts',
     find: 'isClosed && participantOf(keyspace).locks.size === 0',
     replace: 'isClosed',
@@ -43,7 +45,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'call-under-another-count',
-    reason: 'A node accepts a call that was routed under another shard count, so it reaches a shard without its key.',
+    reason:
+      'A node accepts a call that was routed under another shard count, so it reaches a shard without its key.',
     file: 'src/core/commands/machine/call-codec.ts',
     find: 'const doublings = (flags & flagDoublings) === 0 ? 0 : reader.byte()',
     replace: 'const doublings = (flags & flagDoublings) === 0 ? 1 : reader.byte()',
@@ -64,7 +67,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'child-starts-twice',
-    reason: 'A parent that is still there after a restart builds its children again, which forget their votes and entries.',
+    reason:
+      'A parent that is still there after a restart builds its children again, which forget their votes and entries.',
     file: splits,
     find: 'return replicas.has(firstId) || replicas.has(firstId + 1) ? undefined : firstId',
     replace: 'return firstId',

@@ -811,6 +811,7 @@ export class SimCluster {
         [shardId, leader, term, voters.join(), learners.join(), applied].join(' '),
       )
       const nodes = status.nodes.map(each => `${each.nodeId} ${each.state}`)
+      const doubling = node.controller.metadata?.doubling
       const halted = [...node.host.all()]
         .filter(each => each.halted !== null)
         .map(each => `${each.group}: ${each.halted}`)
@@ -826,7 +827,16 @@ export class SimCluster {
             [id, state, match, next, isRecentlyActive].join(' '),
           ),
         }))
-      return { nodeId, nodes, shards, leads, meta: status.meta, rebalance: status.rebalance, halted }
+      return {
+        nodeId,
+        nodes,
+        shards,
+        leads,
+        meta: status.meta,
+        rebalance: status.rebalance,
+        halted,
+        doubling,
+      }
     })
   }
 

@@ -146,7 +146,9 @@ export class Workload {
     this.kafkaGroup = new KafkaGroup(cluster, options.isTimely, text => this.violated(text))
     this.consumers = new KafkaConsumers(cluster, options.isTimely, text => this.violated(text))
     this.largeWrites = new LargeWrites(cluster, text => this.violated(text))
-    this.objects = new GeoObjects(cluster, options.isTimely, !options.mix.doubles, text => this.violated(text))
+    this.objects = new GeoObjects(cluster, options.isTimely, !options.mix.doubles, text =>
+      this.violated(text),
+    )
     this.watchers = new Watchers(cluster, text => this.violated(text))
     const pipelines = new Pipelines(cluster, text => this.violated(text))
     const all: readonly Act[] = [

@@ -124,9 +124,8 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   }
   return {
     submit(call, receiver) {
-      // A script takes its position before it reaches the router, and would pass the calls that wait there.
-      if (router.gate.isClosed && call.hops === 0)
-        router.gate.park(call, receiver, false, () => node().submit(call, receiver))
+      if (router.gate.isHolding && call.hops === 0)
+        router.gate.park('node', call, receiver, () => node().submit(call, receiver))
       else if (call.totalOrder === undefined) start(call, receiver)
       else call.totalOrder.add(orderHost, fitKeys(call), receiver)
     },

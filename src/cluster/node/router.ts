@@ -130,7 +130,13 @@ export class Router implements CallTarget {
     known?: ResolvedCall,
   ): void {
     if (this.gate.isClosed && call.hops === 0) {
-      this.gate.park(call, receiver, run !== undefined, () => this.start(call, receiver, run, known))
+      this.gate.park(
+        'router',
+        call,
+        receiver,
+        () => this.start(call, receiver, run, known),
+        run !== undefined,
+      )
       return
     }
     const parsed = known ?? (run === undefined ? this.parse(call) : null)

@@ -39,6 +39,7 @@ export class CallPause {
     if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
     this.hold = hold
     this.endPause ??= clients.pause()
+    gate.hold()
     void this.endAfter(hold)
     const untilMs = clock.now() + drainMsMax
     // A request of several steps has no call in flight between them, so one quiet moment proves little.

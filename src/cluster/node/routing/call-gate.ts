@@ -8,6 +8,8 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Call, CallReceiver } from '../ports.ts'
 
+type Entrance = 'node' | 'router'
+
 interface Parked {
   readonly start: () => void
   readonly receiver: CallReceiver
@@ -20,9 +22,12 @@ export class CallGate {
   calls = 0
   private readonly doublings: () => number
   private routed = 0
-  /** Null while the gate is open. Its callers are background tasks and waiting clients with one call each, so it stays short. */
-  private parked: Parked[] | null = null
-  private closedUnder = 0
+  /** Whether new calls wait at the node's entrance, and whether those that its features send to the router do too. */
+  isHolding = false
+  isClosed = false
+  /** Clients wait at their connections (backup/client-hold.ts), so these have one call per background task or waiting client. */
+  private readonly parked: Record<Entrance, Parked[]> = { router: [], node: [] }
+  private heldUnder = 0
 
   constructor(doublings: () => number) {
     this.doublings = doublings
@@ -32,10 +37,6 @@ export class CallGate {
   routedUnder(): number {
     if (this.calls === 0) this.routed = this.doublings()
     return this.routed
-  }
-
-  get isClosed(): boolean {
-    return this.parked !== null
   }
 
   /** Throws DOUBLING while the calls of the former count are still ending. */
@@ -60,43 +61,31 @@ export class CallGate {
     this.calls--
   }
 
-  /** No call may be in flight, because it might need another one to finish. */
+  hold(): void {
+    if (!this.isHolding) this.heldUnder = this.doublings()
+    this.isHolding = true
+  }
+
+  /** Follows `hold`. No call may be in flight, because it might need another one to finish. */
   close(): void {
-    if (this.parked === null) this.closedUnder = this.doublings()
-    this.parked ??= []
+    this.isClosed = true
   }
 
-  park({ shard, shards, batch }: Call, receiver: CallReceiver, hasPlan: boolean, start: () => void): void {
-    const isRouted = hasPlan || shard !== null || shards !== undefined || batch !== undefined
-    this.parked!.push({ start, receiver, isRouted })
+  /** `hasPlan`: the caller runs the call itself, and may have chosen its shards. */
+  park(at: Entrance, call: Call, receiver: CallReceiver, start: () => void, hasPlan = false): void {
+    const isRouted = hasPlan || call.shard !== null || call.shards !== undefined || call.batch !== undefined
+    this.parked[at].push({ start, receiver, isRouted })
   }
 
-  /** Runs a caller of several calls that keeps the numbers of shards between them. It counts as one call, and starts at once if it can. */
-  async keepCount<Result>(run: () => Promise<Result>): Promise<Result> {
-    if (this.isClosed)
-      return await new Promise((resolve, reject) =>
-        this.whenOpen(() => this.keepCount(run).then(resolve, reject)),
-      )
-    this.enter()
-    try {
-      return await run()
-    } finally {
-      this.leave()
-    }
-  }
-
-  /** The gate must be closed, and `start` must not throw. */
-  whenOpen(start: () => void): void {
-    this.parked!.push({ start, receiver: { receive() {} }, isRouted: false })
-  }
-
-  /** Starts the calls that have waited, in order. */
+  /** Starts the calls that have waited, in order. Those at the router have entered the node before the others. */
   open(): void {
-    const parked = this.parked ?? []
-    this.parked = null
-    for (const { start, receiver, isRouted } of parked)
+    this.isHolding = this.isClosed = false
+    for (const { start, receiver, isRouted } of [
+      ...this.parked.router.splice(0),
+      ...this.parked.node.splice(0),
+    ])
       try {
-        if (isRouted && this.closedUnder !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+        if (isRouted && this.heldUnder !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
         start()
       } catch (error) {
         receiver.receive(error as Error)
