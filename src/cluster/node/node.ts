@@ -76,12 +76,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const runAboveRouter = (call: Call): Promise<CallResult> | null => {
     const command = thisRelease.commands.get(call.command)
     if (command !== undefined && isOnOneKey(command)) return null
-    if (call.hops === 0) router.gate.check()
-    return (
-      executeOnNode(node(), call) ??
-      executeReset(parts.streams, router, call) ??
-      router.gate.during(scripts.execute(call))
-    )
+    return executeOnNode(node(), call) ?? executeReset(parts.streams, router, call) ?? scripts.execute(call)
   }
   const start: CallTarget['submit'] = (call, receiver) => {
     if (phase.isStopping)

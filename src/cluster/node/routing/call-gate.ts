@@ -39,22 +39,10 @@ export class CallGate {
     return this.routed
   }
 
-  /** Throws DOUBLING while the calls of the former count are still ending. */
-  check(): void {
-    if (this.routedUnder() !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
-  }
-
-  /** Counts a call until `leave`. */
+  /** Counts a call until `leave`. Throws DOUBLING while those of the former count are still ending. */
   enter(): void {
-    this.check()
+    if (this.routedUnder() !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
     this.calls++
-  }
-
-  /** Counts a call that holds its position in a shard between the router's calls, as a script does. It must have passed `check`. */
-  during<Result>(running: Promise<Result> | null): Promise<Result> | null {
-    if (running === null) return null
-    this.calls++
-    return running.finally(() => this.leave())
   }
 
   leave(): void {
@@ -75,6 +63,25 @@ export class CallGate {
   park(at: Entrance, call: Call, receiver: CallReceiver, start: () => void, hasPlan = false): void {
     const isRouted = hasPlan || call.shard !== null || call.shards !== undefined || call.batch !== undefined
     this.parked[at].push({ start, receiver, isRouted })
+  }
+
+  /** Runs a caller of several calls that keeps the numbers of shards between them. It counts as one call, and starts at once if it can. */
+  async keepCount<Result>(run: () => Promise<Result>): Promise<Result> {
+    if (this.isClosed)
+      return await new Promise((resolve, reject) =>
+        this.whenOpen(() => this.keepCount(run).then(resolve, reject)),
+      )
+    this.enter()
+    try {
+      return await run()
+    } finally {
+      this.leave()
+    }
+  }
+
+  /** The gate must be closed, and `start` must not throw. */
+  whenOpen(start: () => void): void {
+    this.parked.router.push({ start, receiver: { receive() {} }, isRouted: false })
   }
 
   /** Starts the calls that have waited, in order. Those at the router have entered the node before the others. */
