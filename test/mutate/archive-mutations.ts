@@ -75,8 +75,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'finish-before-commit',
     reason: 'A roll-forward applies a FINISH whose COMMIT has a later timestamp than the moment.',
     file: 'src/backup/archive/causality.ts',
-    find: "if (verdict !== 'commit' || held?.revision",
-    replace: "if (verdict === 'commit' || held?.revision",
+    find: "if (verdict !== 'commit' || held.revision",
+    replace: "if (verdict === 'commit' || held.revision",
     needsTransactions: true,
   },
   {
@@ -112,8 +112,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'unreported-archive-retains-nothing',
     reason: 'A restarted node drops entries before the archive has reported its positions.',
     file: 'src/cluster/node/archive/archives.ts',
-    find: '?.positions[log]?.index ?? 0)',
-    replace: '?.positions[log]?.index ?? index)',
+    find: 'position?.index ?? 0)',
+    replace: 'position?.index ?? index)',
   },
   {
     name: 'gap-not-recorded',
@@ -183,8 +183,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-while-member-has-entries',
     reason: 'An archive records a gap as soon as one member lacks its next entry.',
     file: 'src/cluster/node/archive/archives.ts',
-    find: 'this.membersOf(excerpt.log).every(lacks)',
-    replace: 'this.membersOf(excerpt.log).some(lacks)',
+    find: 'this.membersOf(excerpt.log, metadata).every(lacks)',
+    replace: 'this.membersOf(excerpt.log, metadata).some(lacks)',
   },
   {
     name: 'image-deleted-before-archived',

@@ -79,10 +79,12 @@ export class Causality {
         return this.arePrepared(decodeDecide(args).participants)
       case finish.name: {
         const { id, verdict, revision, participants } = decodeFinish(args)
+        const held = this.shards[shard]!.machine.locks.holders.get(id)
+        // A late one has no effect, and may name the shards from before a doubling.
+        if (held === undefined) return true
         // It records the outcome, and so needs no record at the primary shard.
         if (participants !== undefined) return this.arePrepared(participants)
-        const held = this.shards[shard]!.machine.locks.holders.get(id)
-        if (verdict !== 'commit' || held?.revision !== revision) return true
+        if (verdict !== 'commit' || held.revision !== revision) return true
         // In a parallel commit, even a piece without writes is evidence for the others.
         if (held.writeBytes === 0 && held.step !== pieceSteps.parallel) return true
         const primary = this.shards[held.primaryShard]!
@@ -107,7 +109,11 @@ export class Causality {
       case publish.name: {
         // Otherwise a stream would appear, or replace another, without its records.
         const { revisions = [] } = JSON.parse(toUtf8(args[0]!)) as PublishEntry
-        return revisions.every((revision, each) => this.shards[each]!.machine.revision >= revision)
+        // The meta shard can be a doubling ahead of the others or behind them. A child continues its parent's revisions.
+        const ratio = (this.shards.length - 1) / revisions.length
+        return revisions.every(
+          (revision, each) => ratio >= 1 && this.shards[each * ratio]!.machine.revision >= revision,
+        )
       }
       default:
         return true

@@ -4,6 +4,7 @@
  * Each shard gets the entries in front of its first later timestamp. A write is stamped after it has begun and before it is
  * acknowledged, so that includes all that were acknowledged by the moment, and none that began after it. An entry also waits for
  * those of other shards that it depends on (causality.ts). All shards therefore advance together, one block at a time.
+ * They also split together, at the first file of a doubling's children.
  */
 
 import { RoundhouseError } from '../../base/errors.ts'
@@ -16,7 +17,7 @@ import {
   type LogPosition,
   timestampOf,
 } from '../../cluster/shard/archive/excerpts.ts'
-import type { ImageStore, ReplicaState } from '../../cluster/shard/ports.ts'
+import type { ReplicaState, StateStore } from '../../cluster/shard/ports.ts'
 import { encodeEnvelope } from '../../core/commands/machine/envelope.ts'
 import { clockEnvelope, StateMachine } from '../../core/commands/machine/machine.ts'
 import { splitLimits } from '../../core/commands/machine/split-batch.ts'
@@ -25,21 +26,22 @@ import { finish } from '../../core/commands/transactions/commands.ts'
 import { encodeFinish } from '../../core/commands/transactions/messages.ts'
 import type { AwaitedLoad } from '../../core/keyspace/rows/image.ts'
 import { MetadataReader, metaCommands } from '../../core/metadata/commands.ts'
-import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
 import type { Entry } from '../../core/raft/types.ts'
 import type { Storage } from '../objects/storage.ts'
 import { Causality, mayDepend } from './causality.ts'
-import { type ArchiveFile, errorIn, readImage } from './format.ts'
+import { type ArchiveFile, errorIn, type Header, readImage } from './format.ts'
 import { corruptFile } from './items.ts'
 import { imageName, type Logs } from './names.ts'
 import { readFiles } from './read-files.ts'
+import { splitShard } from './split-shard.ts'
 
 export interface RollForwardOptions {
   readonly atMs: number
   /** By log: the rows as of a backup whose timestamps are all at or before the moment. Nothing else may use them meanwhile. */
   readonly states: readonly ReplicaState[]
-  /** That of the store that has the states. */
-  readonly images: ImageStore | null
+  /** It has the states, and shard n is its replica n + 1. A doubling replaces them by others. */
+  readonly store: Pick<StateStore, 'open' | 'destroy' | 'images'>
   readonly storage: Storage
   /** Consecutive files of the backup's run, from one that starts at or before the backup. */
   readonly files: readonly ArchiveFile[]
@@ -64,7 +66,7 @@ interface Waiting {
 }
 
 class Shard {
-  readonly log: number
+  readonly replica: number
   readonly state: ReplicaState
   readonly machine: StateMachine
   /** The last entry that was applied, and the last that was read. */
@@ -77,8 +79,8 @@ class Shard {
   /** It has reached an entry after the moment. */
   isComplete = false
 
-  constructor(log: number, state: ReplicaState, isMeta: boolean) {
-    this.log = log
+  constructor(replica: number, state: ReplicaState, isMeta: boolean) {
+    this.replica = replica
     this.state = state
     this.machine = new StateMachine(state, isMeta ? metaCommands : commands)
     this.applied = state.checkpointed!
@@ -97,24 +99,35 @@ class Shard {
   }
 }
 
+const heldBackFromMs = ({ waiting: [first] }: Shard) =>
+  first === undefined ? Number.POSITIVE_INFINITY : timestampOf(first.entries[first.next]!)
+
 export class RollForward {
   private readonly options: RollForwardOptions
-  private readonly shards: readonly Shard[]
+  /** By log. */
+  private readonly shards: Shard[]
   private readonly causality: Causality
   private readonly reader = new MetadataReader()
   private checkpointing: Promise<unknown> = Promise.resolve()
   private isCheckpointing = false
+  /** A time from which entries were left out at a doubling, because of their dependencies. */
+  private droppedMs = Number.POSITIVE_INFINITY
 
   constructor(options: RollForwardOptions) {
     const { states } = options
     this.options = options
-    this.shards = states.map((state, log) => new Shard(log, state, log === states.length - 1))
+    this.shards = states.map((state, log) => new Shard(log + 1, state, log === states.length - 1))
     this.causality = new Causality(this.shards, () => this.metadata)
   }
 
   /** By log, the last entry that was applied. */
   get positions(): readonly LogPosition[] {
     return this.shards.map(({ applied: { index, term } }) => ({ index, term }))
+  }
+
+  /** By shard, the replica in the store that has its rows. */
+  get replicas(): readonly number[] {
+    return this.shards.slice(0, -1).map(({ replica }) => replica)
   }
 
   get metadata(): ClusterMetadata {
@@ -128,8 +141,7 @@ export class RollForward {
 
   /** The earliest timestamp of an entry that was left out because of its dependencies, or the moment itself. */
   get heldBackMs(): number {
-    const heldBack = this.shards.flatMap(({ waiting: [first] }) => first?.entries[first.next] ?? [])
-    return Math.min(this.options.atMs, ...heldBack.map(timestampOf))
+    return Math.min(this.options.atMs, this.droppedMs, ...this.shards.map(heldBackFromMs))
   }
 
   /**
@@ -156,7 +168,8 @@ export class RollForward {
     for await (const { position, file, block } of readFiles(storage, files, first)) {
       signal?.throwIfAborted()
       try {
-        for (const excerpt of block.excerpts) this.enqueue(excerpt, position)
+        if (file.header.positions.length > this.shards.length) await this.double()
+        for (const excerpt of block.excerpts) this.enqueue(excerpt, file.header, position)
         while (await this.advanceAll(file.header));
       } catch (error) {
         throw errorIn(storage, file, error)
@@ -171,10 +184,49 @@ export class RollForward {
     throw corruptFile(storage.pathOf(files.at(-1)!.name), `it ends before ${new Date(atMs).toISOString()}`)
   }
 
+  /**
+   * Replaces the shards by their children. The archive has had all that a parent's entries depend on, so a parent that is not at its
+   * last entry by now never gets there. It is split as it is, and its children get no entries.
+   */
+  private async double(): Promise<void> {
+    const { store, signal, memtablesBytesMax = memtablesBytesDefault } = this.options
+    const parents = this.shards.slice(0, -1)
+    const ended = parents.filter(({ machine }) => machine.children !== null)
+    this.droppedMs = Math.min(this.droppedMs, ...parents.map(heldBackFromMs))
+    for (const parent of parents) {
+      parent.isComplete = true
+      parent.waiting.length = 0
+    }
+    // No child existed while any shard had a piece, so the entries of all children depend on the FINISH that is left out.
+    if (ended.length === 0 || parents.some(({ machine }) => machine.locks.size > 0)) {
+      this.droppedMs = Math.min(this.droppedMs, ...ended.map(({ machine }) => machine.logClockMs))
+      return
+    }
+    const { shardCount, doublings } = ended[0]!.machine.children!
+    const children: Shard[] = []
+    await this.checkpointing
+    for (const [shard, parent] of parents.entries()) {
+      if (parent.state.checkpointed!.index < parent.applied.index) await parent.checkpoint()
+      // Each count has a range of IDs, above those of the backup.
+      const id = metaGroup + 2 * (shardCount + shard)
+      const states = [store.open(id), store.open(id + 1)] as const
+      await splitShard(parent.state, states, { shard, shardCount, doublings }, memtablesBytesMax / 2, signal)
+      await store.destroy(parent.replica)
+      const isComplete = !ended.includes(parent)
+      children.push(
+        ...states.map((state, half) => Object.assign(new Shard(id + half, state, false), { isComplete })),
+      )
+    }
+    this.shards.splice(0, parents.length, ...children)
+  }
+
   /** Throws Malformed. */
-  private enqueue(excerpt: Excerpt, file: number): void {
+  private enqueue(excerpt: Excerpt, { positions }: Header, file: number): void {
     const { atMs, waitingBytesMax = waitingBytesDefault } = this.options
-    const shard = this.shards[excerpt.log]!
+    const isMeta = excerpt.log === positions.length - 1
+    // These are the entries of ancestors, which the rows include, or of children that the moment precedes.
+    if (!isMeta && positions.length !== this.shards.length) return
+    const shard = this.shards.at(isMeta ? -1 : excerpt.log)!
     const { index, term } = shard.read
     if (shard.isComplete || excerpt.last.index < index) return
     if (excerpt.last.index > index && shard.waitingBytes > waitingBytesMax / this.shards.length)
@@ -202,11 +254,11 @@ export class RollForward {
   /** Returns whether another pass may get further. */
   private async advanceAll(logs: Logs): Promise<boolean> {
     let [hasApplied, hasWaiting] = [false, false]
-    for (const shard of this.shards) {
+    for (const [log, shard] of this.shards.entries()) {
       if (shard.waiting.length === 0) continue
       const before = shard.applied
-      for (let need = this.advance(shard); need !== null; need = this.advance(shard)) {
-        await (need === 'memory' ? this.freeMemory() : this.load(shard, need, logs))
+      for (let need = this.advance(log); need !== null; need = this.advance(log)) {
+        await (need === 'memory' ? this.freeMemory() : this.load(log, need, logs))
         this.options.signal?.throwIfAborted()
       }
       hasApplied ||= shard.applied !== before
@@ -217,8 +269,9 @@ export class RollForward {
   }
 
   /** Applies what it can. Returns what it needs in order to continue: the load of an image, or a check of the memory. */
-  private advance(shard: Shard): AwaitedLoad | 'memory' | null {
-    const { machine, waiting, log } = shard
+  private advance(log: number): AwaitedLoad | 'memory' | null {
+    const shard = this.shards[log]!
+    const { machine, waiting } = shard
     const bytesMax = shard.unwrittenBytes + splitLimits.incrementBytesMax
     for (let first = waiting[0]; first !== undefined; first = waiting[0]) {
       for (; first.next < first.entries.length; first.next++) {
@@ -243,17 +296,14 @@ export class RollForward {
     return shard.unwrittenBytes > bytesMax ? 'memory' : null
   }
 
-  private async load(shard: Shard, load: AwaitedLoad, logs: Logs): Promise<void> {
-    const { storage, images } = this.options
+  private async load(log: number, load: AwaitedLoad, logs: Logs): Promise<void> {
+    const { storage, store } = this.options
+    const [shard, { images }] = [this.shards[log]!, store]
     const { image } = load
     if (images === null) throw new RoundhouseError('NOT_READY', { why: 'it has no disk for images' })
     const { entries, next } = shard.waiting[0]!
     const { index, term } = entries[next]!
-    for await (const { part, position, bytes } of readImage(
-      storage,
-      imageName(logs, shard.log, index),
-      image,
-    ))
+    for await (const { part, position, bytes } of readImage(storage, imageName(logs, log, index), image))
       await images.write(image.id, part, position, [bytes])
     await images.seal(image.id)
     if (image.kind === 'partitions') await images.index(image)
@@ -295,12 +345,12 @@ export class RollForward {
     const { atMs } = this.options
     const shards = this.shards.slice(0, -1)
     // All are decided first, because the outcome of a parallel commit depends on the pieces of the other shards.
-    const committed = shards.map(({ machine, log }) =>
+    const committed = shards.map(({ machine }, log) =>
       machine.locks.holders.keys().filter(id => this.causality.isCommitted(log, id)),
     )
-    for (const shard of shards) {
+    for (const [log, shard] of shards.entries()) {
       const { holders } = shard.machine.locks
-      const finishing = committed[shard.log]!.map(id => {
+      const finishing = committed[log]!.map(id => {
         const args = encodeFinish({ id, verdict: 'commit', revision: holders.get(id)!.revision })
         return { timestampMs: 0, session: null, operations: [{ command: finish.name, args }], level }
       })

@@ -125,7 +125,7 @@ async function roll(
   const rolling = new RollForward({
     atMs,
     states,
-    images: store.images,
+    store,
     storage: archive.storage.patient(onOutage),
     files: range.files,
     signal,
@@ -147,12 +147,15 @@ async function roll(
   await rolling.complete()
   const { streams: catalog, level, databases } = rolling.metadata
   const streams = [...catalog.values()].map(streamEntryOf)
-  const shards = await inParallel(manifest.shards, savesAtOnce, ({ shard }) => save(shard, streams))
+  const shards = await inParallel([...rolling.replicas.entries()], savesAtOnce, ([shard, replica]) =>
+    save(shard, streams, replica),
+  )
   const { archive: _, start_revisions: __, database_limits: ___, ...facts } = manifest
   const time = timeText(atMs)
   const rolled = {
     ...facts,
     feature_level: level,
+    shard_count: shards.length,
     started: time,
     finished: time,
     held_ms: null,

@@ -47,10 +47,9 @@ export class OfflineShard {
 }
 
 export interface TemporaryShards {
-  /** Shard n is its replica n + 1. */
   readonly store: StateStore
-  /** Moves the shard's last checkpoint from the store into the backup. */
-  save(shard: number, streams: readonly StreamEntry[]): Promise<ShardEntry>
+  /** Moves the shard's last checkpoint from the store into the backup. By default, shard n is the replica n + 1. */
+  save(shard: number, streams: readonly StreamEntry[], replica?: number): Promise<ShardEntry>
 }
 
 /** The store exists until `build` ends, and the backup until `use` ends. */
@@ -84,8 +83,8 @@ async function buildIn(
   const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax, keyIndexBytesMax: 0 })
   // The store's workers do not keep the process alive.
   const alive = setInterval(() => {}, 60_000)
-  const save = async (shard: number, streams: readonly StreamEntry[]) => {
-    const snapshot = await store.open(shard + 1).takeSnapshot()
+  const save = async (shard: number, streams: readonly StreamEntry[], replica = shard + 1) => {
+    const snapshot = await store.open(replica).takeSnapshot()
     const copy = { ...snapshot.manifest, node: 'this machine' }
     const { facts, ...file } = await writeSnapshot(shard, copy, {
       storage: directoryStorage(directory),
@@ -99,7 +98,7 @@ async function buildIn(
       onReused: () => {},
       checkFacts: () => {},
     }).finally(() => snapshot.release())
-    await store.destroy(shard + 1)
+    await store.destroy(replica)
     const names = new Map(streams.map(({ id, name }) => [id, name]))
     return { ...file, ...countsOf(facts, names), ...positionOf(facts), shard, index: copy.index }
   }

@@ -266,7 +266,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
       isOfUsers: group => group !== metaGroup,
       noteCheckpoint: why => options.disk?.noteCheckpoint?.(why),
     },
-    archivedIndex: group => later().archives.archivedIndex(group),
+    archivedIndex: replica => later().archives.archivedIndex(replica),
     onFatal: error => hooks.fail(error),
     onNotice: notice =>
       notice.kind === 'election'

@@ -249,7 +249,7 @@ function createAdminParts(
   const splits = new Splits({
     ...context,
     spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,
-    hasCopies: () => copies.held.size > 0,
+    hasCopies: () => copies.isInUse,
     onFatal: error => hooks.fail(error),
   })
   const callPause = new CallPause({ ...context, clients: clientHold, gate: router.gate, splits })
@@ -259,6 +259,7 @@ function createAdminParts(
     shards: router.shards,
     splits,
     pause: callPause,
+    archives: cluster.archives,
   })
   return {
     splits,

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { publish } from '../../../src/core/metadata/staged-streams.ts'
 import { Causality, mayDepend } from '../../../src/backup/archive/causality.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../src/base/lib/bytes.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
@@ -90,6 +91,20 @@ describe('an entry of a roll-forward', () => {
       true,
       'a backup that has forgotten it is later than all of its steps',
     )
+  })
+
+  it('does not wait for the participants of a FINISH that finds no piece', () => {
+    const late = entryOf('TXN.FINISH', encodeFinish({ id, verdict: 'commit', revision: 1, participants }))
+    assert.equal(setUp().causality.allows(0, late), true)
+  })
+
+  it('publishes a stream only under the shard count of its restore, or a later one', () => {
+    const { causality, apply } = setUp()
+    const allows = (...revisions: number[]) =>
+      causality.allows(2, entryOf(publish.name, [fromLatin1(JSON.stringify({ revisions }))]))
+    assert.deepEqual([allows(1), allows(1, 0)], [false, false])
+    apply(0, prepare)
+    assert.deepEqual([allows(1), allows(1, 0), allows(1, 1), allows(0, 0, 0, 0)], [true, true, false, false])
   })
 
   for (const words of ['4 3 1', 'RANGES 2 3'])

@@ -38,7 +38,7 @@ describe('the shards of a barrier', () => {
     const { copies, events, quiet, busy, world, pass } = marked()
     await pass(1_000)
     assert.deepEqual([events, quiet.copiedAt], [['copy 1'], index])
-    await Promise.all([copies.take(busy.group, index), copies.take(quiet.group, index)])
+    await Promise.all([copies.take(busy.group, 0, index), copies.take(quiet.group, 0, index)])
     await pass(1_000)
     assert.deepEqual([events, world.waiting], [['copy 1', 'copy 0'], 0])
   })
@@ -64,10 +64,10 @@ describe('the shards of a barrier', () => {
     const states = [copies.isInUse]
     for (const step of [
       () => pass(barrierLimits.startMs),
-      () => copies.take(quiet.group, index),
+      () => copies.take(quiet.group, 0, index),
       () => pass(barrierLimits.exclusiveMs),
       () => copies.noteUse(),
-      () => copies.take(busy.group, index),
+      () => copies.take(busy.group, 0, index),
     ]) {
       await step()
       states.push(copies.isInUse)

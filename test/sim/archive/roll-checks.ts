@@ -8,6 +8,7 @@
  * All but the second also hold if one log ends early, as it does when its leader's clock jumps ahead.
  */
 
+import type { Header } from '../../../src/backup/archive/format.ts'
 import type { Base, Range } from '../../../src/backup/archive/ranges.ts'
 import { RollForward } from '../../../src/backup/archive/roll-forward.ts'
 import type { Storage } from '../../../src/backup/objects/storage.ts'
@@ -76,7 +77,7 @@ export async function checkRollForward(
     )
   const outcomes = states.slice(0, -1).map(recordOutcomes)
   const parallel = new ParallelPieces(states.slice(0, -1))
-  const rolling = new RollForward({ ...moment, states, images: store.images, files: range.files })
+  const rolling = new RollForward({ ...moment, states, store, files: range.files })
   if (cut !== undefined) endEarly(rolling, cut)
   await rolling.apply()
   const committed = cut === undefined ? timeline.committedBefore(atMs) : []
@@ -104,13 +105,13 @@ export async function checkRollForward(
 }
 
 function endEarly(rolling: RollForward, { log, index }: Cut): void {
-  const inside = rolling as unknown as { enqueue(excerpt: Excerpt, file: number): void }
+  const inside = rolling as unknown as { enqueue(excerpt: Excerpt, header: Header, file: number): void }
   const enqueue = inside.enqueue.bind(inside)
-  inside.enqueue = (excerpt, file) => {
-    if (excerpt.log !== log || excerpt.last.index <= index) return enqueue(excerpt, file)
+  inside.enqueue = (excerpt, header, file) => {
+    if (excerpt.log !== log || excerpt.last.index <= index) return enqueue(excerpt, header, file)
     const entries = entriesOf(excerpt).filter(entry => entry.index <= index)
     const last = entries.at(-1)
-    if (last !== undefined) enqueue({ ...excerpt, last, entries: packEntries(entries) }, file)
+    if (last !== undefined) enqueue({ ...excerpt, last, entries: packEntries(entries) }, header, file)
   }
 }
 

@@ -5,8 +5,10 @@
 
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { sum } from '../../../base/lib/lists.ts'
+import { isCount } from '../../../base/lib/shape.ts'
 import type { ArchiveGapRequest, OpenArchiveRequest } from '../../../core/metadata/archives.ts'
-import { membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
+import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import {
   bytesOfExcerpts,
@@ -21,7 +23,7 @@ import type { ArchiveStatus } from '../control/ports.ts'
 import { type Call, type CallResult, executeAt, plainCall, type Session } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { confirmMsMax, LocalLogs } from './local-logs.ts'
+import { confirmMsMax, doublingsOf, LocalLogs } from './local-logs.ts'
 
 /** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
 export const readLogsCommand = 'ARCHIVE.READ'
@@ -51,7 +53,7 @@ const responseBytes = 8 * 1024 * 1024
 /** Each node returns at least one entry, which can be large. The excerpts beyond this are read again. */
 const responseBytesMax = 32 * 1024 * 1024
 const peerMsMax = confirmMsMax + 2_000
-/** The longest that a move waits for an archive. */
+/** The longest that a move waits for an archive, and that a doubling waits for one that makes no progress. */
 const removalMsMax = 30_000
 
 export class Archives {
@@ -59,6 +61,7 @@ export class Archives {
   private readonly logs: LocalLogs
   private readonly reports = new Map<string, Report>()
   private readonly removals = new WeakMap<Replica, { readonly operation: number; readonly untilMs: number }>()
+  private finishing = { progress: '', untilMs: 0 }
 
   constructor(context: NodeContext, journal: Journal) {
     this.context = context
@@ -91,6 +94,9 @@ export class Archives {
     if (requireJoined(this.context.metadata()).epoch < request.writer)
       throw new RoundhouseError('NOT_READY', { why: 'its cluster metadata does not have this writer yet' })
     this.note(request)
+    const metadata = requireJoined(this.context.metadata())
+    const { doublings = 0, doubling } = metadata
+    const behind = doublings - doublingsOf(request.positions, metadata)
     const byLog = new Map<number, ReadExcerpt>()
     const merge = (excerpts: readonly ReadExcerpt[]) => {
       for (const excerpt of excerpts) {
@@ -99,6 +105,20 @@ export class Archives {
       }
     }
     merge(await this.readEverywhere(request))
+    // The parents are destroyed when their doubling finishes. A writer that has no position yet reads the shard count again.
+    const [last] = request.positions
+    if (behind > (doubling?.phase === 'splitting' ? 1 : 0) && last!.index > 0)
+      merge([
+        {
+          log: 0,
+          last: last!,
+          clockMs: 0,
+          entries: emptyBytes,
+          node: this.context.nodeId,
+          state: 'lost',
+          throughMs: 0,
+        },
+      ])
     // A leader that has joined the shard with a snapshot lacks entries that the older replicas still have.
     const wanted = [...byLog.values()].flatMap(({ log, state }) => (state === 'missing' ? [log] : []))
     const others = wanted.length === 0 ? [] : await this.readEverywhere(request, wanted)
@@ -107,7 +127,7 @@ export class Archives {
       // A member that is silent, or is still applying its log, may have them.
       const lacks = ({ node }: Member) =>
         others.some(each => each.log === excerpt.log && each.node === node && each.state === 'missing')
-      if (excerpt.state === 'missing' && this.membersOf(excerpt.log).every(lacks))
+      if (excerpt.state === 'missing' && behind === 0 && this.membersOf(excerpt.log, metadata).every(lacks))
         byLog.set(excerpt.log, { ...excerpt, state: 'lost' })
     }
     let bytes = 0
@@ -122,8 +142,7 @@ export class Archives {
     return encodeExcerpts(fitting)
   }
 
-  private membersOf(log: number): readonly Member[] {
-    const { shards, settings } = requireJoined(this.context.metadata())
+  private membersOf(log: number, { shards, settings }: ClusterMetadata): readonly Member[] {
     return membersOf(shards.get(log === settings.shardCount ? metaGroup : log)!)
   }
 
@@ -157,8 +176,9 @@ export class Archives {
 
   /** A writer that was replaced must not free entries, because its successor may not have seen its last writes. */
   private note({ id, writer, positions, throughMs, error }: ReadLogsRequest): void {
-    const { archives = [], epoch, settings } = requireJoined(this.context.metadata())
-    if (positions.length > 0 && positions.length !== settings.shardCount + 1)
+    const metadata = requireJoined(this.context.metadata())
+    const { archives = [], epoch, settings } = metadata
+    if (positions.length > 0 && !isCount(doublingsOf(positions, metadata)))
       throw invalid('positions', `none, or ${settings.shardCount + 1}`)
     // A writer's number is the epoch at which it was recorded. This copy of the metadata may be older.
     if (epoch >= writer && archives.find(each => each.id === id)?.writer !== writer)
@@ -184,24 +204,41 @@ export class Archives {
   }
 
   /** The index through which every archive has the group's log. Whatever a node does not know yet counts as not archived. */
-  archivedIndex(group: number): number {
+  archivedIndex({ group, doublings }: Pick<Replica, 'group' | 'doublings'>): number {
     const metadata = this.context.metadata()
     if (metadata === null) return 0
-    const log = group === metaGroup ? metadata.settings.shardCount : group
     let index = Number.POSITIVE_INFINITY
-    for (const { id } of metadata.archives ?? [])
-      index = Math.min(index, this.reports.get(id)?.positions[log]?.index ?? 0)
+    for (const { id } of metadata.archives ?? []) {
+      const positions = this.reports.get(id)?.positions ?? []
+      // An archive that has reached the children has all of their parents, and one that has not has nothing of the children.
+      const ahead = group === metaGroup ? 0 : doublingsOf(positions, metadata) - doublings
+      const position = ahead === 0 ? positions.at(group === metaGroup ? -1 : group) : undefined
+      if (!(ahead > 0)) index = Math.min(index, position?.index ?? 0)
+    }
     return index
   }
 
   /** Whether a leader should wait before it removes a member, which may have the last copy of entries that are not archived. */
   delaysRemoval(leader: Replica, operation: number): boolean {
-    if (this.archivedIndex(leader.group) + 1 >= leader.raft.firstIndex) return false
+    if (this.archivedIndex(leader) + 1 >= leader.raft.firstIndex) return false
     const nowMs = this.context.clock.now()
     // An operation waits once, however many members it removes.
     if (this.removals.get(leader)?.operation !== operation)
       this.removals.set(leader, { operation, untilMs: nowMs + removalMsMax })
     return nowMs < this.removals.get(leader)!.untilMs
+  }
+
+  /** Whether the meta leader should wait before it has the parents destroyed, because an archive has not reached their children. */
+  delaysFinish(): boolean {
+    const metadata = requireJoined(this.context.metadata())
+    const behind = (metadata.archives ?? [])
+      .map(({ id }) => this.reportOf(id).positions)
+      .filter(({ length }) => length <= metadata.settings.shardCount)
+    // The logs of the parents have ended, which bounds the progress.
+    const progress = `${metadata.doublings} ${sum(behind.flatMap(each => each.slice(0, -1).map(({ index }) => index)))}`
+    const nowMs = this.context.clock.now()
+    if (progress !== this.finishing.progress) this.finishing = { progress, untilMs: nowMs + removalMsMax }
+    return behind.length > 0 && nowMs < this.finishing.untilMs
   }
 
   status(): ArchiveStatus[] {

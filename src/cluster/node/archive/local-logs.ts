@@ -2,7 +2,7 @@
 
 import { isError } from '../../../base/errors.ts'
 import { emptyBytes } from '../../../base/lib/bytes.ts'
-import { metaGroup } from '../../../core/metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import { fingerprintOf } from '../../../core/raft/fingerprint.ts'
 import type { Entry } from '../../../core/raft/types.ts'
 import {
@@ -39,6 +39,12 @@ interface Source {
   readonly confirmedMs: number
 }
 
+/** The number of doublings under which the cluster has, had or will have these logs. It is no such number if they are invalid. */
+export const doublingsOf = (
+  positions: readonly LogPosition[],
+  { settings, doublings = 0 }: ClusterMetadata,
+) => doublings + Math.log2((positions.length - 1) / settings.shardCount)
+
 export class LocalLogs {
   private readonly context: NodeContext
   private readonly journal: Journal
@@ -56,21 +62,23 @@ export class LocalLogs {
 
   /**
    * Returns what follows `positions` in the logs that this node leads or, given `wanted`, in its replicas of those logs. With a
-   * `bytesMax` of 0, it only finds out whether the entries exist.
+   * `bytesMax` of 0, it only finds out whether the entries exist. A parent that has applied its last entry needs no leader.
    */
   async read(
     positions: readonly LogPosition[],
     bytesMax: number,
     wanted?: readonly number[],
   ): Promise<ReadExcerpt[]> {
-    const { host } = this.context
+    const { host, metadata } = this.context
+    const doublings = doublingsOf(positions, metadata()!)
     const finding = positions.flatMap((position, log) => {
-      const replica = host.group(log === positions.length - 1 ? metaGroup : log)
+      const replica =
+        log === positions.length - 1 ? host.group(metaGroup) : host.replicas.ofGroup(log, doublings)
       if (replica === undefined) return []
       // A replica compares its first position at once, because the entries through it may now be freed.
       if (!this.compared.has(replica) && position.index <= replica.appliedIndex)
         this.differs(replica, position)
-      if (!(wanted?.includes(log) ?? replica.isLeader)) return []
+      if (!(wanted?.includes(log) ?? (replica.isLeader || replica.children !== null))) return []
       return this.confirm(replica).then(confirmedMs => ({ log, replica, position, confirmedMs }))
     })
     const sources = (await Promise.all(finding)).filter(
@@ -91,7 +99,7 @@ export class LocalLogs {
 
   private async confirm(replica: Replica): Promise<number> {
     // The time is taken first. A write that is acknowledged later in the same millisecond may be missing.
-    const nowMs = replica.isLeader ? replica.stampMs() : null
+    const nowMs = replica.isLeader && replica.children === null ? replica.stampMs() : null
     if (nowMs === null) return 0
     return await confirmedIndex(this.context, replica, confirmMsMax).then(
       () => nowMs - 1,
@@ -105,14 +113,18 @@ export class LocalLogs {
     const { appliedIndex, appliedTerm, logClockMs } = replica
     const excerptOf = (state: ReadExcerpt['state'], last = position, throughMs = 0, entries = emptyBytes) =>
       ({ log, last, clockMs: logClockMs, entries, node: this.context.nodeId, state, throughMs }) as const
+    const hasSplit = replica.children !== null
     if (position.index === 0)
-      return confirmedMs === 0 ? null : excerptOf('current', { index: appliedIndex, term: appliedTerm })
+      return confirmedMs > 0 || hasSplit
+        ? excerptOf('current', { index: appliedIndex, term: appliedTerm })
+        : null
     // `recover --unsafe` and an old volume take committed entries away, or put others in their place.
-    if (position.index > appliedIndex) return confirmedMs === 0 ? null : excerptOf('diverged')
+    if (position.index > appliedIndex) return confirmedMs > 0 || hasSplit ? excerptOf('diverged') : null
     if (this.differs(replica, position)) return excerptOf('diverged')
     const term = this.journal.term(replica.id, position.index)
     if (term === undefined) return replica.isInstalling ? null : excerptOf('missing')
     if (term !== position.term) return excerptOf('diverged')
+    if (position.index === appliedIndex && hasSplit) return excerptOf('split')
     // A follower that has nothing further must not hide that the leader lacks the next entry.
     if (position.index === appliedIndex)
       return confirmedMs === 0 ? null : excerptOf('current', position, confirmedMs)

@@ -253,7 +253,7 @@ export class ShardCopies {
     try {
       const snapshot = await (at === null
         ? this.copyNow(shard)
-        : (this.marked.take(shard, at) ?? this.copyAgain(shard, at)))
+        : (this.marked.take(shard, this.options.doublings(), at) ?? this.copyAgain(shard, at)))
       if (this.isStopped) {
         snapshot.release()
         throw new RoundhouseError('SHUTTING_DOWN', {})

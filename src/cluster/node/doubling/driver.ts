@@ -15,6 +15,7 @@ import {
   type ShardRecord,
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
+import type { Archives } from '../archive/archives.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -28,6 +29,7 @@ export interface DriverOptions extends NodeContext {
   readonly shards: Pick<ShardCalls, 'call'>
   readonly splits: Pick<Splits, 'report'>
   readonly pause: Pick<CallPause, 'start'>
+  readonly archives: Pick<Archives, 'delaysFinish'>
 }
 
 const roundMs = 100
@@ -213,6 +215,8 @@ export class Driver {
       voters.some(each => !hasStarted(each) && !isDown(each.node) && !unfit.includes(each.replica)),
     )
     if (hasStragglers && clock.now() < this.quorumsSinceMs + stragglersMsMax) return
+    if (this.options.archives.delaysFinish())
+      return await this.record(metadata, 100, 'an archive to catch up')
     await execute('META.DOUBLING.FINISH', { doublings: metadata.doublings })
   }
 }

@@ -107,7 +107,7 @@ export class Images {
       next += note(entries)
     }
     try {
-      for (let next = Math.max(log.firstIndex(), archivedIndex?.(replica.group) ?? end); next < end; )
+      for (let next = Math.max(log.firstIndex(), archivedIndex?.(replica) ?? end); next < end; )
         next += note(journal.entries(replica.id, next, end, scanBytes))
     } catch (error) {
       // The replica does not need these entries, and an archive cannot read past the damage.
@@ -311,7 +311,7 @@ export class Images {
     return [...held.entryIndexes].some(([id, index]) => {
       const replica = this.replicas.get(id)
       if (replica === undefined || index < replica.raft.firstIndex) return false
-      return index > (archivedIndex?.(replica.group) ?? index)
+      return index > (archivedIndex?.(replica) ?? index)
     })
   }
 

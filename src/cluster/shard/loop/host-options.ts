@@ -48,7 +48,7 @@ export interface HostOptions extends SharedOptions {
   /** If absent, disks are assumed never to fill up. */
   readonly freeSpace?: FreeSpace
   /** The index through which the archives have a group's log: infinite if there are none, which is the default. */
-  readonly archivedIndex?: (group: number) => number
+  readonly archivedIndex?: (replica: Replica) => number
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
   readonly onNotice?: OnNotice

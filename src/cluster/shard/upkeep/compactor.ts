@@ -99,7 +99,7 @@ export class Compactor {
     if (this.isDiskShort) return this.keptAfter(replica)
     const { neededAfter, protectedAfter } = this.catchUp.retentionOf(replica)
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
-    const archived = this.options.archivedIndex?.(replica.group) ?? Number.POSITIVE_INFINITY
+    const archived = this.options.archivedIndex?.(replica) ?? Number.POSITIVE_INFINITY
     return Math.min(
       Math.max(Math.min(neededAfter, archived), oldest),
       protectedAfter || Number.POSITIVE_INFINITY,

@@ -13,7 +13,15 @@ import { type Fence, redirectFences } from '../geo/fences.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { elementPrefixes, endOf, prefixes, systemRows } from '../rows/rows.ts'
 import { type Children, generationsOf, isMark, mayOwn, Owners } from './owners.ts'
-import { type Divider, dividerOf, neither, type Parent, type Sides, sidesOf } from './rules.ts'
+import {
+  type Divider,
+  dividerOf,
+  inheritedValue,
+  neither,
+  type Parent,
+  type Sides,
+  sidesOf,
+} from './rules.ts'
 import { isCounter, Totals } from './totals.ts'
 
 /** The ranges in the order of the scan. The first three have the owners. */
@@ -210,7 +218,7 @@ export class Halves {
       for (const each of after) if (!before.includes(each)) this.addOwner(each, child, 1)
     }
     if (value === undefined) this.children[child]!.delete(row)
-    else this.children[child]!.put(row, value)
+    else this.children[child]!.put(row, inheritedValue(row, value))
   }
 
   private addOwner(generation: string, child: number, change: 1 | -1): void {

@@ -10,6 +10,7 @@ import { producerKeys } from '../producers/rows.ts'
 import { databaseOfRow } from '../rows/database-rows.ts'
 import { type DueKind, generationBytes, parseDueKey, prefixes, systemRows } from '../rows/rows.ts'
 import { decodePartition } from '../streams/partitions.ts'
+import { decodeOutcome, encodeOutcome } from '../transactions/rows.ts'
 
 /** The parent's position before the doubling. */
 export interface Parent {
@@ -162,3 +163,9 @@ for (const [name, prefix] of Object.entries(prefixes))
   rulesByCode[prefix.charCodeAt(0)] = rules[name as keyof typeof prefixes]
 
 export const sidesOf: Rule = (divider, row, value) => rulesByCode[row.charCodeAt(0)]!(divider, row, value)
+
+/** The participants of an outcome have all finished, and their numbers would name other shards. A roll-forward would wait for those. */
+export function inheritedValue(row: string, value: Bytes): Bytes {
+  if (!row.startsWith(prefixes.outcome)) return value
+  return encodeOutcome({ isCommitted: decodeOutcome(value).isCommitted, participants: new Map() })
+}

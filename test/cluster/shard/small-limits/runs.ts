@@ -203,7 +203,7 @@ export async function rollForward(
     const rolling = new RollForward({
       atMs,
       states,
-      images: null,
+      store,
       storage: directoryStorage(directory),
       files,
       memtablesBytesMax,
