@@ -30,7 +30,7 @@ async function withNodes<Result>(cluster: Cluster, use: (nodes: Nodes) => Promis
 /** Resolves when the doublings are over or, with `isDecided`, when the count has changed. */
 const double = (cluster: Cluster, shardCount: number, isDecided = false) =>
   withNodes(cluster, async nodes => {
-    await nodes.admin('setShardCount', { shardCount })
+    await nodes.admin('setShardCount', { shardCount, auto: false })
     await eventually('the shards double', 90_000, async () => {
       const { shards, rebalance } = await nodes.admin('status', {})
       return shards.length === shardCount && (isDecided || rebalance!.doubling === undefined)

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { publish } from '../../../src/core/metadata/staged-streams.ts'
 import { Causality, mayDepend } from '../../../src/backup/archive/causality.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../src/base/lib/bytes.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
@@ -15,6 +14,7 @@ import {
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import { noLocks } from '../../../src/core/keyspace/transactions/rows.ts'
 import type { ClusterMetadata } from '../../../src/core/metadata/metadata.ts'
+import { publish } from '../../../src/core/metadata/staged-streams.ts'
 import type { Entry } from '../../../src/core/raft/types.ts'
 
 const deadlineMs = 0x1000

@@ -23,6 +23,7 @@ function marked(isAwaited = false) {
     group =>
       ({
         group,
+        doublings: 0,
         appliedBytes: 0,
         copiedAt: null,
         state: { memtableBytes: 0, checkpointed: { index } },
@@ -38,6 +39,7 @@ describe('the shards of a barrier', () => {
     const { copies, events, quiet, busy, world, pass } = marked()
     await pass(1_000)
     assert.deepEqual([events, quiet.copiedAt], [['copy 1'], index])
+    assert.equal(copies.take(busy.group, 1, index), null, 'a child has the number of another shard')
     await Promise.all([copies.take(busy.group, 0, index), copies.take(quiet.group, 0, index)])
     await pass(1_000)
     assert.deepEqual([events, world.waiting], [['copy 1', 'copy 0'], 0])

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
-import { plainCall } from '../../../../src/cluster/node/ports.ts'
-import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { Archives, readLogsCommand } from '../../../../src/cluster/node/archive/archives.ts'
+import { plainCall } from '../../../../src/cluster/node/ports.ts'
 import type { NodeContext } from '../../../../src/cluster/node/routing/context.ts'
 import type { Journal } from '../../../../src/cluster/shard/ports.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
+import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 it('a move waits at most 30 s for an archive, however many members it removes', async () => {
@@ -56,7 +56,11 @@ it('a doubling waits for an archive until that has reached the children, or has 
 
 it('a position in a parent frees nothing of the child with the same number', async () => {
   const { archives, report } = doubled()
-  const replicas = [{ group: 0, doublings: 0 }, { group: 0, doublings: 1 }, { group: metaGroup, doublings: 0 }]
+  const replicas = [
+    { group: 0, doublings: 0 },
+    { group: 0, doublings: 1 },
+    { group: metaGroup, doublings: 0 },
+  ]
   const archived = () => replicas.map(each => archives.archivedIndex(each))
   assert.deepEqual(archived(), [0, 0, 0])
   await report(5, 2)
