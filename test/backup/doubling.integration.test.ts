@@ -164,8 +164,9 @@ describe('a cluster that doubles', () => {
   it('is followed by "backup --follow" and by an import', async () => {
     const directory = join(root, 'followed')
     const copy = await startCluster({ nodes: 1, shardCount: 1 })
+    const url = `roundhouse://${cluster.addresses[0]}`
     const following = start(cluster, 'backup', directory, '--follow')
-    const importing = start(copy, 'import', `roundhouse://${cluster.addresses[0]}`, '--follow')
+    const importing = start(copy, 'import', url, '--follow')
     const isCopied = async () => {
       const keysOf = async (each: Cluster) =>
         (await contentOf(each)).filter(line => !line.includes('"stream"'))
@@ -179,7 +180,7 @@ describe('a cluster that doubles', () => {
       const [{ ranges }] = await Promise.all([archived(directory), isCopied()])
       assert.equal(ranges.length, 1)
       assert.deepEqual(await contentOf(null, '--from', directory, '--at', 'latest'), await contentOf(cluster))
-      await run(copy, 'import', '--finish')
+      await run(copy, 'import', url, '--finish')
       const { status, stderr } = await importing.ended
       assert.equal(status, 0, stderr)
     } finally {

@@ -1,15 +1,19 @@
 /** Watches of the source, which name the keys and geo objects that change. */
-import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { slotOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfSlot } from '../../../base/api/slot.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { decodeBytes } from '../../../client/commands/reply.ts'
 import { CallError } from '../../../client/core/call-error.ts'
 import { CompactedError, Watcher } from '../../../client/watch/watch.ts'
 import type { Cluster } from '../streams/ports.ts'
+import { precedes, shardCountOf } from './position.ts'
 
 export interface FeedOptions {
   /** Watches the geo objects of this namespace instead of the keys of the connection's database. */
   readonly namespace?: Buffer
+  /** The source's count before any doubling, which a database other than 0 needs. */
+  readonly firstShardCount?: number
   readonly signal: AbortSignal
   onChange(name: Buffer): void
   /** Some changes were lost, so anything may have changed. */
@@ -50,10 +54,14 @@ export async function milestoneOf(cluster: Cluster, signal: AbortSignal): Promis
 /** A watch that continues after a gap. It resumes at another node by itself. */
 export class Feed {
   private watcher!: Watcher<Buffer>
+  /** Returns the only shard of the watch in a cursor of all shards, or null if it has them all. */
+  private readonly shardIn: (cursor: WatchCursor) => number | null
 
   constructor(cluster: Cluster, from: WatchCursor, options: FeedOptions) {
     const { database } = cluster.engine
-    const shard = database === undefined ? null : shardOfDatabase(database, Object.keys(from).length, 0)
+    const slot = database === undefined ? null : slotOfDatabase(database, options.firstShardCount!)
+    this.shardIn = cursor => (slot === null ? null : shardOfSlot(slot, shardCountOf(cursor)))
+    const shard = this.shardIn(from)
     this.run(cluster, shard === null ? from : { [shard]: from[shard]! }, options).catch(error => {
       if (!options.signal.aborted) options.onFailure(error)
     })
@@ -61,7 +69,9 @@ export class Feed {
 
   /** Whether all changes before the milestone have been reported. */
   hasReached(milestone: WatchCursor): boolean {
-    return Object.entries(this.watcher.cursor).every(([shard, index]) => index >= milestone[Number(shard)]!)
+    const [{ cursor }, shard] = [this.watcher, this.shardIn(milestone)]
+    // A watch of one shard keeps the number with which it started.
+    return shard === null ? !precedes(cursor, milestone) : Object.values(cursor)[0]! >= milestone[shard]!
   }
 
   close(): void {

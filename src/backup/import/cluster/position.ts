@@ -27,9 +27,20 @@ export function parsePosition(text: string): Position | null {
 
 export const divergedIn = ({ nodes }: StatusResponse) => sum(nodes.map(node => node.divergedReplicas ?? 0))
 
-/** A committed entry is missing, which proves a rollback. */
-export const isBehind = (now: Position, earlier: Position) =>
-  Object.entries(earlier.cursor).some(([shard, index]) => (now.cursor[Number(shard)] ?? 0) < index)
+export const shardCountOf = (cursor: WatchCursor) => Object.keys(cursor).length
+
+/** Whether some shard is earlier in one cursor of all shards than in the other. The children of a doubling continue their parent's positions. */
+export function precedes(one: WatchCursor, other: WatchCursor): boolean {
+  const [ones, others] = [shardCountOf(one), shardCountOf(other)]
+  const length = Math.max(ones, others)
+  return Array.from({ length }).some(
+    (_, shard) => one[Math.floor((shard * ones) / length)]! < other[Math.floor((shard * others) / length)]!,
+  )
+}
+
+/** A committed entry or a doubling is missing, which proves a rollback. */
+export const isBehind = ({ cursor: now }: Position, { cursor: earlier }: Position) =>
+  shardCountOf(now) < shardCountOf(earlier) || precedes(now, earlier)
 
 /** Whether the history through `earlier` is still that of the cluster. `uptimesMs` queries one node after the other. */
 export async function isContinued(

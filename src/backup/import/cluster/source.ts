@@ -164,10 +164,12 @@ export class ClusterSource implements Source {
       flushes = await lastFlushOf(source)
     }
     const onFailure = (error: unknown) => changes.fail(error)
+    const { shards, doublings = 0 } = await this.checkSource()
+    const common = { signal, onFailure, firstShardCount: shards.length >> doublings }
     const feeds = await inParallel(this.databases, callsMax.wide, async database => {
       const onChange = (name: Buffer) => changes.key(database, name)
       const onGap = () => changes.everything([database], 'the source has no record of some changes')
-      return new Feed(await source.inDatabase(database), from.cursor, { signal, onChange, onGap, onFailure })
+      return new Feed(await source.inDatabase(database), from.cursor, { ...common, onChange, onGap })
     })
     const keys = this.options.keysOf(signal)
     const geo = filter.hasAllKeys ? new GeoCopy(context, changes) : null

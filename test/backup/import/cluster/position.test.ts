@@ -15,6 +15,12 @@ describe('a position in a cluster', () => {
     for (const text of ['', '0:5@', '@1/0']) assert.equal(parsePosition(text), null)
   })
 
+  it('is continued by the children of a doubling, and not by their parents', async () => {
+    assert.equal(await continues('0:5,1:90', '0:5,1:7,2:90,3:91'), true)
+    assert.equal(await continues('0:5,1:90', '0:5,1:7,2:90,3:89'), false)
+    assert.equal(await continues('0:5,1:5', '0:9'), false)
+  })
+
   it('is continued while any node has kept running', async () => {
     assert.equal(await continues(`0:5@${takenMs}/0`, '0:9', 1, 3_600), true)
     assert.equal(await continues(`0:5@${takenMs}/0`, '0:9', 1, 30), false)
