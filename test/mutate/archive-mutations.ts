@@ -3,6 +3,14 @@ import type { Mutation } from './mutations.ts'
 
 export const archiveMutations: readonly Mutation[] = [
   {
+    name: 'parents-destroyed-before-archived',
+    reason: 'A doubling destroys the parents although an archive lacks their last entries.',
+    file: 'src/cluster/node/archive/archives.ts',
+    find: 'return behind.length > 0 && nowMs',
+    replace: 'return behind.length < 0 && nowMs',
+    needsDoubling: true,
+  },
+  {
     name: 'cut-ignores-timestamps',
     reason: 'A roll-forward applies the whole block that has the moment.',
     file: 'src/backup/archive/roll-forward.ts',

@@ -83,8 +83,11 @@ export class Backups {
     if (node === undefined) return
     const { count } = this.acknowledged
     const [elements, records] = [[...this.acknowledged.elements], [...this.acknowledged.records]]
-    const shard = shardOfSlot(slotOf(fromUtf8(tag)), this.cluster.settings.shardCount)
-    const rows = await withinTime(this.cluster, copyShard(this.cluster, node, shard, null)).catch(() => null)
+    const { shardCount } = this.cluster.settings
+    const shard = shardOfSlot(slotOf(fromUtf8(tag)), shardCount)
+    const rows = await withinTime(this.cluster, copyShard(this.cluster, node, shard, null, shardCount)).catch(
+      () => null,
+    )
     // If a failing node returns no copy, a later action tries again.
     if (rows === null) return
     this.callCount++
@@ -143,8 +146,9 @@ export async function copyShard(
   { copies }: Node,
   shard: number,
   barrier: ShardBarrier | null,
+  shardCount?: number,
 ): Promise<ReplicaState> {
-  const { node, id, index, term, parts } = await copies.create(shard, barrier)
+  const { node, id, index, term, parts } = await copies.create(shard, barrier, shardCount)
   const rows = scratchStore(run => world.at(0, run)).open(1)
   await installCopy(rows, { id, index, term, parts, configuration: emptyBytes }, (part, position, length) =>
     copies.read(node, { snapshot: id, part, position, length }),

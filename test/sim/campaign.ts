@@ -351,8 +351,7 @@ async function run(
     return finish()
   }
   // A roll-forward of this release understands neither the envelopes nor the commands of the next.
-  const archive =
-    mix.hasArchive && !isVersion && !mix.doubles ? new SimArchive(cluster, new Prng(seed), mix) : null
+  const archive = mix.hasArchive && !isVersion ? new SimArchive(cluster, new Prng(seed), mix) : null
   injector.onStart = machine => archive?.attach(machine)
   await archive?.start()
   if (archive !== null && mix.skewsClocks && faults.some(({ kind }) => kind === 'clock-drift'))

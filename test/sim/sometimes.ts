@@ -156,6 +156,7 @@ export const sometimes = {
   entryHeldBack: 'a roll-forward left out an entry because of another shard',
   deposedLeaderArchived: 'an archive queried a leader that did not yet know of its successor',
   archiveGap: 'an archive had a gap',
+  rolledThroughDoubling: 'a backup was rolled forward through a doubling',
   archiveMerged: 'files of an archive were merged',
   imageArchived: 'an archive stored the image of a restore',
   historyChecked: 'a history with unknown outcomes was found linearizable',

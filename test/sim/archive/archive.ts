@@ -3,7 +3,8 @@
  * and takes and prunes backups. After healing:
  *
  * - The archive has caught up, and no file is missing or damaged, also at the end of the faults.
- * - Each gap was recorded, and has a cause: a journal overflowed, its retention was limited, or a disk lost data.
+ * - Each gap was recorded, and has a cause: a journal overflowed, its retention was limited, a disk lost data, or a doubling
+ *   had waited long enough.
  * - Random moments can be restored (roll-checks.ts), and pruning leaves all that the remaining backups need.
  *
  * claims.ts checks each round meanwhile.
@@ -45,6 +46,8 @@ const catchUpMsMax = 90_000
 const steppedCatchUpMs = 4_000
 /** The clients can fill a tiny journal between two rounds of the archiver, so they stop after this time. */
 const loadedCatchUpMs = 4_000
+/** A doubling waits for 30 s, by a clock that may run fast. */
+const doublingWaitMsMin = 25_000
 
 export class SimArchive {
   wrongShards: Moment['wrongShards'] = () => null
@@ -72,7 +75,7 @@ export class SimArchive {
     this.cluster = cluster
     this.random = random
     this.volume = new Volume(world, random.fork(), storesLate)
-    this.timeline = new Timeline(cluster, [...Array(settings.shardCount).keys(), metaGroup])
+    this.timeline = new Timeline(cluster)
     this.claims = new Claims(cluster, this.timeline)
     this.clusterId = machines.find(({ node }) => node?.controller.metadata)!.node!.controller
       .metadata!.clusterId
@@ -108,6 +111,14 @@ export class SimArchive {
       const found = overflow(isProtected)
       this.mayHaveGap ||= found.length > 0
       return found
+    }
+    const delaysFinish = node.archives.delaysFinish.bind(node.archives)
+    let sinceMs: number | null = null
+    node.archives.delaysFinish = () => {
+      const [{ nowMs }, isDelayed] = [this.cluster.world, delaysFinish()]
+      this.mayHaveGap ||= nowMs - (sinceMs ?? nowMs) > doublingWaitMsMin
+      sinceMs = isDelayed ? (sinceMs ?? nowMs) : null
+      return isDelayed
     }
     const startOnceJoined = (): void =>
       node.controller.metadata === null

@@ -11,6 +11,7 @@ import type { Node } from '../../../src/cluster/node/node.ts'
 import { decodeExcerpts, type ReadExcerpt } from '../../../src/cluster/shard/archive/excerpts.ts'
 import type { Replica } from '../../../src/cluster/shard/replica/replica.ts'
 import { membersOf, metaGroup } from '../../../src/core/metadata/metadata.ts'
+import { groupIdOf } from '../ledger.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { Timeline } from './timeline.ts'
 
@@ -22,7 +23,7 @@ export class Claims {
   /** The term in which each replica was last queried as a deposed leader. */
   private readonly queried = new WeakMap<Replica, number>()
 
-  /** The nodes that have found nothing after a position, by log and index. Null if one has found another history. */
+  /** The nodes that have found nothing after a position, by group and index. Null if one has found another history. */
   private readonly lacking = new Map<string, Set<string> | null>()
 
   constructor(cluster: SimCluster, timeline: Timeline) {
@@ -38,7 +39,7 @@ export class Claims {
       const reading = read(...args)
       reading.then(
         excerpts => {
-          for (const excerpt of excerpts) this.checkExcerpt(node, excerpt)
+          for (const excerpt of excerpts) this.checkExcerpt(node, excerpt, args[0].length)
         },
         () => {},
       )
@@ -51,7 +52,7 @@ export class Claims {
       merging.then(
         bytes => {
           for (const excerpt of this.lacking.size === 0 ? [] : decodeExcerpts(bytes))
-            if (excerpt.state === 'lost') this.checkLoss(node, excerpt)
+            if (excerpt.state === 'lost') this.checkLoss(node, excerpt, request.positions.length)
         },
         () => {},
       )
@@ -61,19 +62,20 @@ export class Claims {
 
   /** Call it regularly. */
   queryDeposedLeaders(): void {
-    const { machines, invariants, settings, coverage } = this.cluster
+    const { machines, invariants, coverage } = this.cluster
     for (const { node, clock } of machines)
       for (const replica of node?.host.all() ?? []) {
         const { group, isLeader, raft } = replica
-        if (!isLeader || this.queried.get(replica) === raft.term) continue
-        const { commit, committedTerms } = invariants!.group(group)
+        const shardCount = node!.context.shardCount()
+        if (!isLeader || shardCount === null || this.queried.get(replica) === raft.term) continue
+        const { commit, committedTerms } = invariants!.group(groupIdOf(replica))
         if ((committedTerms[commit] ?? 0) <= raft.term) continue
         this.queried.set(replica, raft.term)
-        const log = group === metaGroup ? settings.shardCount : group
+        const log = group === metaGroup ? shardCount : group
         clock.soon(0, () => {
           if (replica.isLeader) coverage.see('deposedLeaderArchived')
           const position = { index: replica.appliedIndex, term: replica.appliedTerm }
-          const positions = Array.from({ length: settings.shardCount + 1 }, () => position)
+          const positions = Array.from({ length: shardCount + 1 }, () => position)
           void logsOf(node!)
             .read(positions, 0, [log])
             .catch(() => {})
@@ -81,27 +83,34 @@ export class Claims {
       }
   }
 
-  private checkExcerpt({ host }: Node, { log, last, entries, throughMs, node, state }: ReadExcerpt): void {
-    const position = `${log} ${last.index}`
+  private checkExcerpt(
+    { host }: Node,
+    { log, last, entries, throughMs, node, state }: ReadExcerpt,
+    logCount: number,
+  ): void {
+    const group = this.timeline.groupOf(log, logCount)
+    const position = `${group} ${last.index}`
     if (state === 'diverged') this.lacking.set(position, null)
     else if (state === 'missing' && this.lacking.get(position) !== null)
       this.lacking.set(position, (this.lacking.get(position) ?? new Set<string>()).add(node))
-    const { invariants, settings, violations } = this.cluster
-    const group = log === settings.shardCount ? metaGroup : log
+    const { invariants, violations } = this.cluster
     const what = `${node} gives an archive group ${group} through ${last.index}`
-    const due = this.timeline.committedBefore(throughMs)[log] ?? 0
+    const due = this.timeline.committedBefore(throughMs, log, logCount)
     if (last.index < due)
       violations.push(`${what} as complete at ${throughMs}, but ${due} was committed before`)
     // The replica may have committed more in this very event. The invariants learn and verify that only at its end.
-    const commit = Math.max(invariants!.group(group).commit, host.group(group)?.raft.raft.log.committed ?? 0)
+    const replica = [...host.replicas.all()].findLast(each => groupIdOf(each) === group)
+    const commit = Math.max(invariants!.group(group).commit, replica?.raft.raft.log.committed ?? 0)
     if (entries.length > 0 && last.index > commit) violations.push(`${what}, but only ${commit} is committed`)
   }
 
-  private checkLoss({ controller }: Node, { log, last }: ReadExcerpt): void {
-    const { settings, violations } = this.cluster
-    const lacking = this.lacking.get(`${log} ${last.index}`)
-    if (lacking === null) return
-    const members = membersOf(controller.metadata!.shards.get(log === settings.shardCount ? metaGroup : log)!)
+  private checkLoss({ controller }: Node, { log, last }: ReadExcerpt, logCount: number): void {
+    const { violations } = this.cluster
+    const { settings, shards } = controller.metadata!
+    const lacking = this.lacking.get(`${this.timeline.groupOf(log, logCount)} ${last.index}`)
+    // archive.ts checks the loss of parents.
+    if (lacking === null || logCount !== settings.shardCount + 1) return
+    const members = membersOf(shards.get(log === settings.shardCount ? metaGroup : log)!)
     const other = members.find(({ node }) => lacking?.has(node) !== true)
     if (other !== undefined)
       violations.push(`log ${log} is called lost after ${last.index}, but ${other.node} may have its entries`)

@@ -3,7 +3,7 @@ import { readBlocks } from '../../../src/backup/archive/format.ts'
 import type { Range } from '../../../src/backup/archive/ranges.ts'
 import type { Storage } from '../../../src/backup/objects/storage.ts'
 import type { Prng } from '../../../src/base/lib/prng.ts'
-import { entriesOf } from '../../../src/cluster/shard/archive/excerpts.ts'
+import { entriesOf, inherited } from '../../../src/cluster/shard/archive/excerpts.ts'
 import {
   decodeEntry,
   isEffectsEntry,
@@ -27,12 +27,21 @@ export async function cutsOf(storage: Storage, { files, base }: Range<Backup>, r
     for await (const { excerpts } of readBlocks(storage, file))
       for (const excerpt of excerpts)
         for (const entry of entriesOf(excerpt)) {
-          const operations = entry.index > base.positions[excerpt.log]!.index ? operationsOf(entry) : []
+          const logCount = file.header.positions.length
+          const operations =
+            entry.index > inherited(base.positions, logCount)[excerpt.log]!.index ? operationsOf(entry) : []
           for (const [i, isOfKind] of kinds.entries())
-            if (operations.some(isOfKind)) found[i]!.push({ log: excerpt.log, index: entry.index - 1 })
+            if (operations.some(isOfKind))
+              found[i]!.push({ log: excerpt.log, logCount, index: entry.index - 1 })
         }
   const [any, ...others] = found.flatMap(cuts => (cuts.length === 0 ? [] : cuts[random.below(cuts.length)]!))
-  return any === undefined ? [] : [any, found[0]!.findLast(({ log }) => log === any.log) ?? any, ...others]
+  return any === undefined
+    ? []
+    : [
+        any,
+        found[0]!.findLast(({ log, logCount }) => log === any.log && logCount === any.logCount) ?? any,
+        ...others,
+      ]
 }
 
 const kinds: readonly ((operation: Operation) => boolean)[] = [

@@ -9,36 +9,33 @@ import {
 } from '../../../src/core/keyspace/transactions/rows.ts'
 
 export class ParallelPieces {
-  private readonly shards: readonly RowStore[]
   /** By shard, the transactions of which it has had a piece. */
-  private readonly seen: Set<string>[]
+  private readonly seen = new Map<RowStore, Set<string>>()
 
-  constructor(shards: readonly RowStore[]) {
-    this.shards = shards
-    this.seen = shards.map(rows => {
-      const ids = new Set(heldIn(rows).keys())
-      const put = rows.put.bind(rows)
-      rows.put = (row, value) => {
-        if (row[0] === prefixes.prepared && decodePrepared(value).step === pieceSteps.parallel)
-          ids.add(row.slice(1))
-        put(row, value)
-      }
-      return ids
-    })
+  watch(rows: RowStore): void {
+    const ids = new Set(heldIn(rows).keys())
+    this.seen.set(rows, ids)
+    const put = rows.put.bind(rows)
+    rows.put = (row, value) => {
+      if (row[0] === prefixes.prepared && decodePrepared(value).step === pieceSteps.parallel)
+        ids.add(row.slice(1))
+      put(row, value)
+    }
   }
 
   /** Runs the completion. `outcomes` has those of each shard. Returns what is wrong, or null. */
   async check(
+    shards: readonly RowStore[],
     outcomes: readonly Map<string, Outcome>[],
     complete: () => Promise<void>,
   ): Promise<string | null> {
-    const before = this.shards.map(heldIn)
+    const before = shards.map(heldIn)
     await complete()
     for (const [primary, held] of before.entries())
       for (const [id, others] of held) {
         if (others.length === 0 || outcomes[primary]!.has(id)) continue
-        const isApplied = !heldIn(this.shards[primary]!).has(id)
-        if (isApplied && !others.every(shard => this.seen[shard]!.has(id)))
+        const isApplied = !heldIn(shards[primary]!).has(id)
+        if (isApplied && !others.every(shard => this.seen.get(shards[shard]!)!.has(id)))
           return `shard ${primary} has applied a parallel commit that lacks a piece`
         const isPartly = others.some(shard => outcomes[shard]!.get(id)?.isCommitted === true)
         if (!isApplied && (isPartly || others.every(shard => before[shard]!.has(id))))

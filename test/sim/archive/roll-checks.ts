@@ -22,7 +22,6 @@ import {
   outcomesIn,
   preparedIn,
 } from '../../../src/core/keyspace/transactions/rows.ts'
-import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { installCopy, scratchStore } from '../backups.ts'
 import { wrongRowsIn } from '../row-rules.ts'
 import type { SimCluster } from '../sim-cluster.ts'
@@ -40,6 +39,7 @@ export interface Backup extends Base {
 /** The last entry of one log that is not too late. */
 export interface Cut {
   readonly log: number
+  readonly logCount: number
   readonly index: number
 }
 
@@ -75,27 +75,39 @@ export async function checkRollForward(
     await installCopy(states[log]!, copy.manifest, async (part, position, length) =>
       copy.read(part, position, length),
     )
-  const outcomes = states.slice(0, -1).map(recordOutcomes)
-  const parallel = new ParallelPieces(states.slice(0, -1))
-  const rolling = new RollForward({ ...moment, states, store, files: range.files })
+  const [recorded, parallel] = [new Map<RowStore, Map<string, Outcome>>(), new ParallelPieces()]
+  const watched = (state: ReplicaState) => {
+    recorded.set(state, recordOutcomes(state))
+    parallel.watch(state)
+    return state
+  }
+  for (const state of states.slice(0, -1)) watched(state)
+  const rolling = new RollForward({
+    ...moment,
+    states,
+    store: { images: store.images, open: id => watched(store.open(id)), destroy: id => store.destroy(id) },
+    files: range.files,
+  })
   if (cut !== undefined) endEarly(rolling, cut)
   await rolling.apply()
-  const committed = cut === undefined ? timeline.committedBefore(atMs) : []
+  const shards = rolling.replicas.map(id => store.open(id))
+  if (shards.length >= states.length) cluster.coverage.see('rolledThroughDoubling')
   for (const [log, { index }] of rolling.positions.entries()) {
-    const state = states[log]!
-    const group = log === states.length - 1 ? metaGroup : log
+    const state = shards[log] ?? states.at(-1)!
+    const group = timeline.groupOf(log, shards.length + 1)
     const where = `group ${group} ends at ${index}`
-    if (index < (committed[log] ?? 0)) return `${where}, but ${committed[log]} was committed before`
+    const due = cut === undefined ? timeline.committedBefore(atMs, log, shards.length + 1) : 0
+    if (index < due) return `${where}, but ${due} was committed before`
     if (logClockOf(state) > atMs) return `${where}, ${logClockOf(state) - atMs} ms too late`
     // A replica that applies several entries in one turn is not observed between them.
-    const recorded = cluster.invariants!.group(group).digests.get(index)
-    if (recorded === undefined) continue
-    if (recorded.digest !== digestOf(state)) return `${where} with other rows than ${recorded.by} had there`
+    const known = cluster.invariants!.group(group).digests.get(index)
+    if (known === undefined) continue
+    if (known.digest !== digestOf(state)) return `${where} with other rows than ${known.by} had there`
     cluster.coverage.see('rolledForward')
   }
   if (rolling.heldBackMs < atMs) cluster.coverage.see('entryHeldBack')
-  const wrong = await parallel.check(outcomes, () => rolling.complete())
-  const shards = states.slice(0, -1)
+  const outcomes = shards.map(shard => recorded.get(shard)!)
+  const wrong = await parallel.check(shards, outcomes, () => rolling.complete())
   return (
     wrong ??
     splitTransactionIn(shards, outcomes) ??
@@ -104,11 +116,12 @@ export async function checkRollForward(
   )
 }
 
-function endEarly(rolling: RollForward, { log, index }: Cut): void {
+function endEarly(rolling: RollForward, { log, logCount, index }: Cut): void {
   const inside = rolling as unknown as { enqueue(excerpt: Excerpt, header: Header, file: number): void }
   const enqueue = inside.enqueue.bind(inside)
   inside.enqueue = (excerpt, header, file) => {
-    if (excerpt.log !== log || excerpt.last.index <= index) return enqueue(excerpt, header, file)
+    const isCut = excerpt.log === log && header.positions.length === logCount && excerpt.last.index > index
+    if (!isCut) return enqueue(excerpt, header, file)
     const entries = entriesOf(excerpt).filter(entry => entry.index <= index)
     const last = entries.at(-1)
     if (last !== undefined) enqueue({ ...excerpt, last, entries: packEntries(entries) }, header, file)

@@ -82,10 +82,11 @@ export async function copyAll(
     return (await execute(node, plainCall('GET', [key], callMsMax))).revision
   }
   const barrier = hasBarrier ? await node.copies.takeBarrier() : null
+  if (barrier !== null && barrier.shards.length !== shardCount) return null
   const startRevisions = hasBarrier ? null : await Promise.all(shards.map(revisionOf))
   const copies: ReplicaState[] = []
   for (const shard of shards) {
-    const rows = await copyShard(cluster, node, shard, barrier?.shards[shard] ?? null)
+    const rows = await copyShard(cluster, node, shard, barrier?.shards[shard] ?? null, shardCount)
     if (maySplitTransaction(rows, startRevisions?.[shard] ?? null)) {
       cluster.coverage.see('backupStartedOver')
       return null
