@@ -1,8 +1,7 @@
 import type { Job } from '../../base/api/byte-progress.ts'
-import { hasCode, isTransient } from '../../base/errors.ts'
 import { pause, sleep } from '../../base/lib/clock.ts'
 import type { BackupRecord } from '../../core/metadata/metadata.ts'
-import { type BackupRun, type BackupSource, backUp, resumeMsMax } from '../dump/backup.ts'
+import { type BackupRun, type BackupSource, backUp, isRetriable, resumeMsMax } from '../dump/backup.ts'
 import { sharingThread } from '../dump/pace.ts'
 import { bytesOf, type Manifest } from '../format/manifest.ts'
 import { TakenOver } from '../format/new-file.ts'
@@ -65,9 +64,6 @@ const attemptPauseMs = 250
 const retryMsMax = 600_000
 /** Each compresses on one of the four threads that also sync the journal. */
 const shardsAtOnce = 2
-
-/** Leaders move, and a node that restarts loses the copies that it holds. */
-const isRetriable = (error: unknown) => isTransient(error) || hasCode(error, 'NO_SUCH_TRANSFER')
 
 export class BackupSchedule {
   private readonly options: ScheduleOptions

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { hasCode, RemoteError, RoundhouseError } from '../../base/errors.ts'
+import { hasCode, isTransient, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { pause } from '../../base/lib/clock.ts'
 import { programVersion } from '../../base/lib/version.ts'
 import { idleMsDefault } from '../../base/transfer/leases.ts'
@@ -121,6 +121,9 @@ const passesMax = 3
 /** A shard's copy may have only part of a transaction across shards. */
 class SplitTransaction extends Error {}
 
+/** Leaders move, shards double, and a node that restarts loses the copies that it holds. */
+export const isRetriable = (error: unknown) => isTransient(error) || hasCode(error, 'NO_SUCH_TRANSFER')
+
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
   requireKnownLevel(run.storage.path, await source.featureLevel())
   try {
@@ -161,7 +164,7 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
 async function writeAtOneCount(source: BackupSource, run: BackupRun): Promise<Manifest> {
   const shardCount = await source.shardCount()
   return await writeBackup(source, { ...run, shardCount }).catch(async (error: unknown) => {
-    if (!hasCode(error) || (await source.shardCount().catch(() => 0)) <= shardCount) throw error
+    if (!isRetriable(error) || (await source.shardCount().catch(() => 0)) <= shardCount) throw error
     return await writeAtOneCount(source, run)
   })
 }
