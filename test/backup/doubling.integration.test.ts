@@ -12,6 +12,7 @@ import { sourceOf } from '../../src/tools/cli/backup/backup-source.ts'
 import { Nodes } from '../../src/tools/cli/core/connection.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { archived, contentOf, moment, run, start } from './archive/cli.ts'
+import { exported } from './import/cluster/pair.ts'
 
 const { signal } = new AbortController()
 const accounts = Array.from({ length: 8 }, (_, i) => `account:${i}`)
@@ -161,28 +162,21 @@ describe('a cluster that doubles', () => {
       assert.deepEqual(await contentOf(null, '--from', join(root, name)), content)
   })
 
-  it('is followed by "backup --follow" and by an import', async () => {
+  it('is followed by "backup --follow" and by an import', async t => {
     const directory = join(root, 'followed')
     const copy = await startCluster({ nodes: 1, shardCount: 1 })
     const url = `roundhouse://${cluster.addresses[0]}`
     const following = start(cluster, 'backup', directory, '--follow')
     const importing = start(copy, 'import', url, '--follow')
-    const isCopied = async () => {
-      const keysOf = async (each: Cluster) =>
-        (await contentOf(each)).filter(line => !line.includes('"stream"'))
-      const expected = (await keysOf(cluster)).join()
-      await eventually('the import catches up', 60_000, async () => (await keysOf(copy)).join() === expected)
-    }
     try {
-      await Promise.all([archived(directory), isCopied()])
+      await archived(directory)
+      await eventually('the import follows', 60_000, () => /^following/m.test(importing.shell.stderr.text()))
       await Promise.all([double(cluster, 8), double(copy, 2)])
       await fill(cluster, 1)
-      const [{ ranges }] = await Promise.all([archived(directory), isCopied()])
-      assert.equal(ranges.length, 1)
-      assert.deepEqual(await contentOf(null, '--from', directory, '--at', 'latest'), await contentOf(cluster))
       await run(copy, 'import', url, '--finish')
-      const { status, stderr } = await importing.ended
-      assert.equal(status, 0, stderr)
+      assert.deepEqual(await exported(t, copy.addresses[0]!), await exported(t, cluster.addresses[0]!))
+      assert.equal((await archived(directory)).ranges.length, 1)
+      assert.deepEqual(await contentOf(null, '--from', directory, '--at', 'latest'), await contentOf(cluster))
     } finally {
       for (const { shell } of [following, importing]) shell.controller.abort()
       await Promise.all([following.ended, importing.ended])
