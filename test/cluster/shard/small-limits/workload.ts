@@ -23,8 +23,9 @@ import { encodeRecord } from '../../../../src/core/keyspace/streams/record.ts'
 import { aborted, noLocks } from '../../../../src/core/keyspace/transactions/rows.ts'
 import { encodeWhole } from '../../../../src/core/keyspace/types/whole-value.ts'
 import { consumerRequest } from '../../../core/commands/consumer-request.ts'
+import { derivedCalls } from '../../../core/commands/growth/derived-calls.ts'
 import { producerRequest } from '../../../core/commands/producer-request.ts'
-import { randomCall } from '../../../core/commands/redis/random-calls.ts'
+import { randomCall, randomForms } from '../../../core/commands/redis/random-calls.ts'
 import { sessionId } from '../../../core/commands/shard.ts'
 import { compressed } from '../../../sim/compression.ts'
 import { script } from '../leader.ts'
@@ -93,7 +94,7 @@ const words: Readonly<Record<string, string>> = {
 }
 
 /** What `randomCall` lacks. `a|b` is a choice, and `#` a digit. A longer read of records would end where a checkpoint has. */
-const forms = `
+const listedForms = `
   PING ; ECHO a ; DBSIZE ; DATABASE.SIZES ; KEYS * ; SCAN 0 COUNT 1000 ; RANDOMKEY ; KEY.EXPIRING 1000
   OBJECT ENCODING {k}s1|{k}h1|{k}l1|{k}S1|{k}z1 ; MEMORY USAGE {k}s1|{k}h1|{k}l1 ; DELEX {k}s1 IFEQ a ; KEY.TAIL {k}x1
   GEORADIUS_RO {k}g1 0 0 5000 km ASC ; GEORADIUSBYMEMBER_RO {k}g1 a 5000 km ASC ; SPOP pool1|pool2 #
@@ -126,6 +127,19 @@ const forms = `
 `
   .trim()
   .split(/\s*[\n;]\s*/)
+
+const keys = {
+  generic: '{k}s1',
+  string: '{k}s1',
+  bitmap: '{k}s1',
+  hash: '{k}h1',
+  list: '{k}l1',
+  set: '{k}S1',
+  'sorted-set': '{k}z1',
+  stream: '{k}x1',
+  geo: '{k}g1',
+}
+const forms = [...listedForms, ...derivedCalls([...listedForms, ...randomForms], keys)]
 
 /** Each of these rewrites a large value with a few bytes of arguments. */
 const rewrites = [

@@ -196,12 +196,12 @@ const words: Readonly<Record<string, readonly string[]>> = {
   R: ['0', '100', '300', '5000', '20000'],
 }
 
-const lines = forms.trim().split('\n')
+export const randomForms = forms.trim().split('\n')
 
 /** `isKnown` selects the supported commands. */
 export function randomCall(random: Prng, isKnown: (name: string) => boolean): string[] {
   for (;;) {
-    const line = lines[random.below(lines.length)]!
+    const line = randomForms[random.below(randomForms.length)]!
     const call = line.split(' ').flatMap(part => drawn(part, random))
     if (isKnown(call[0]!)) return call
   }
