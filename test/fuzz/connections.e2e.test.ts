@@ -28,7 +28,10 @@ const grownBytesMax = 256 * 2 ** 20
 const heapFlags = '--max-old-space-size=128 --max-semi-space-size=4'
 const alone = { nodes: 1, shardCount: 4, runtime: [], env: { NODE_OPTIONS: heapFlags } }
 const responseMsMax = 5_000
-/** In a flood of connections, the kernel may drop a segment and repeat it only seconds later. */
+/**
+ * Node.js accepts one connection per turn of its event loop. So a new one waits a turn for each of the `atOnce` others, and for those
+ * that were reset meanwhile: about 135 turns, each of which an overloaded machine can stretch to 40 ms or more.
+ */
 const closeMsMax = 30_000
 
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')

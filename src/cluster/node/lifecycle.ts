@@ -111,14 +111,20 @@ export class Lifecycle {
     await parts.host.stop()
   }
 
-  /** Returns at once if no follower can take over. */
+  /**
+   * Also ends the node's sweeps. If one followed the end of a watch, and no other replica had its changes, the watch could not
+   * continue after the restart. Returns at once if no follower can take over and no sweep is in flight.
+   */
   private async handOver(untilMs: number): Promise<void> {
     const { parts } = this
     const { clock } = parts.options
     const { count, replicasMin, everyMs } = handOverWaves
     const size = Math.max(replicasMin, [...parts.host.all()].length / count)
-    for (let wave = 1; parts.controller.handOver(wave * size) > 0 && clock.now() < untilMs; wave++)
+    for (let wave = 1; ; wave++) {
+      const isSwept = parts.host.sweeps.stop()
+      if ((parts.controller.handOver(wave * size) === 0 && isSwept) || clock.now() >= untilMs) return
       await sleep(clock, everyMs)
+    }
   }
 
   fail(error: Error): void {

@@ -11,11 +11,11 @@ import { invalid } from '../../base/errors.ts'
 import { fits, isCount } from '../../base/lib/shape.ts'
 import { tryJsonObject } from '../../base/lib/try-json.ts'
 import { isTransfer } from '../../base/transfer/parts.ts'
+import type { ReplicaLag } from '../../core/gossip/member.ts'
 import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
 import type { JoinRequest } from '../../core/metadata/commands.ts'
 import { metaGroup, type NodeRecord } from '../../core/metadata/metadata.ts'
 import { optional } from '../../core/metadata/rows.ts'
-import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { InstallOutcome, KeySelection, RewindReport, ShardBarrier, ShardCopy } from './backup/ports.ts'
 import type { LoadReport, NodeMetrics, Once, PasswordUse, VerifyResult } from './control/ports.ts'
@@ -133,7 +133,7 @@ export interface ShardSync {
 export interface SyncReport {
   /** The shards that it leads. */
   readonly led: readonly ShardSync[]
-  readonly lags: readonly Lag[]
+  readonly lags: readonly ReplicaLag[]
   /** The shards in which it knows a leader, and the nodes that it does not hear from. */
   readonly following: readonly number[]
   readonly silent: readonly string[]

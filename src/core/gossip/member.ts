@@ -47,15 +47,18 @@ export interface OverdueLocks {
 /** What a replica that is behind is doing (shard/catch-up/follower-lag.ts). Gossip carries the position in this list. */
 export const lagStates = ['absent', 'waiting', 'snapshot', 'log'] as const
 
-/** A replica that is not in sync, as its leader reports it (`Lag` in shard/catch-up/catch-up.ts). */
+/** A replica that is not in sync, as its leader reports it (shard/catch-up/catch-up.ts). */
 export interface ReplicaLag {
   readonly shard: number
   readonly node: string
   readonly isVoter: boolean
   readonly state: (typeof lagStates)[number]
   readonly bytes: number
+  /** Null if there is no estimate. */
   readonly secondsLeft: number | null
+  /** Its snapshot must be sent without pauses. */
   readonly isHurried: boolean
+  /** The shard's writers are slowed for it. */
   readonly isThrottled: boolean
 }
 

@@ -308,14 +308,30 @@ describe('a watch in the client', () => {
     })
   })
 
-  it('resumes automatically after a node outage, and fails if the missed changes are gone', async t => {
-    // A sweep of an earlier test's keys could follow the end of the watch, and the only node would restart without that change.
-    const cluster = await startCluster({ nodes: 1 })
-    const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+  it('continues after a restart of the only node, which was sweeping other keys', async t => {
+    const alone = await startCluster({ nodes: 1 })
+    const own = await connect({ addresses: alone.addresses, timeout: 20_000 })
     t.after(async () => {
-      await client.destroy()
-      await cluster.stop()
+      await own.destroy()
+      await alone.stop()
     })
+    const watcher = own.watch({ key: 'kept' })
+    await watcher.ready()
+    const seen = take(watcher, 1)
+    const keys = Array.from({ length: 8_000 }, (_, i) => `{kept}other${i}`)
+    const first = own.watch({ key: '{kept}first' })
+    await first.ready()
+    const script = "for _, key in ipairs(KEYS) do redis.call('set', key, '', 'px', 200) end"
+    await own.eval(script, ['{kept}first', ...keys])
+    // Keys expire in the order of their names, so the sweeps of the others have only begun.
+    await take(first, 2)
+    await alone.nodes[0]!.stop()
+    await alone.nodes[0]!.start()
+    await own.set('kept', 1)
+    assert.deepEqual(await seen, ['set kept=1'])
+  })
+
+  it('resumes automatically after a node outage, and fails if the missed changes are gone', async () => {
     const old = client.watch({ prefix: 'on:' })
     await old.ready()
     const { cursor } = old

@@ -6,12 +6,13 @@
  * that a member lacks while it is catching up are *protected*, and write-throttle.ts bounds them instead. A member that keeps
  * making progress therefore never needs a second snapshot.
  */
+import type { ReplicaLag } from '../../../core/gossip/member.ts'
 import type { Retention } from '../../../core/raft/types.ts'
 import type { HostLimits, HostOptions } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { UncommittedBudget } from '../writes/proposal.ts'
-import { expectedForMs, FollowerLag, type LagState, reviewMs, type Sync } from './follower-lag.ts'
+import { expectedForMs, FollowerLag, reviewMs, type Sync } from './follower-lag.ts'
 import type { Snapshotter, TransferProgress } from './snapshotter.ts'
 import {
   allowedBytesPerSecond,
@@ -21,21 +22,6 @@ import {
   needsThrottle,
   WriteThrottle,
 } from './write-throttle.ts'
-
-/** A member that is behind, as its leader reports it. */
-export interface Lag {
-  readonly shard: number
-  readonly node: string
-  readonly isVoter: boolean
-  readonly state: LagState
-  readonly bytes: number
-  /** Null if there is no estimate. */
-  readonly secondsLeft: number | null
-  /** Its snapshot must be sent without pauses. */
-  readonly isHurried: boolean
-  /** The shard's writers are slowed for it. */
-  readonly isThrottled: boolean
-}
 
 /** A leader's knowledge of its followers in one term. */
 interface Led {
@@ -65,7 +51,7 @@ export class CatchUp {
   private reviewedAtMs = 0
   private throttledCount = 0
   /** As of the last review. */
-  lags: readonly Lag[] = []
+  lags: readonly ReplicaLag[] = []
 
   constructor(
     options: HostOptions,
@@ -149,7 +135,7 @@ export class CatchUp {
       reviewed.push(replica)
     }
     const pressure = trailing === 0 ? null : this.pressure()
-    const lags: Lag[] = []
+    const lags: ReplicaLag[] = []
     this.throttledCount = 0
     for (const replica of reviewed) {
       const led = this.ledBy(replica)
@@ -309,8 +295,8 @@ function isHelped({ sync, isCatchingUp }: FollowerLag): boolean {
   return sync === 'behind' && isCatchingUp
 }
 
-function lagsOf(replica: Replica, { followers, isHurried, throttle }: Led): Lag[] {
-  return [...followers].flatMap(([id, follower]): Lag[] => {
+function lagsOf(replica: Replica, { followers, isHurried, throttle }: Led): ReplicaLag[] {
+  return [...followers].flatMap(([id, follower]): ReplicaLag[] => {
     const node = replica.nodeOf(id)
     if (follower.sync !== 'behind' || node === null) return []
     const { state, bytes, secondsLeft, isCatchingUp } = follower

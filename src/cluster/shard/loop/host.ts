@@ -74,7 +74,7 @@ export class Host implements Loop {
   readonly elections: Elections
   readonly transfers: Transfers
   private readonly hungDisk: HungDisk
-  private readonly sweeps: SweepScheduler
+  readonly sweeps: SweepScheduler
   private readonly ready: ReadyHandler
   private readonly rounds: ReadRounds
   private progressed = new Set<Replica>()

@@ -50,6 +50,7 @@ export class SweepScheduler {
   /** Neither starts as an integer, or V8 would discard the optimized loop of the host at the first sweep. */
   private paidMs = Number.NEGATIVE_INFINITY
   private isWaking = false
+  private isStopped = false
 
   constructor(clock: Clock, loop: Pick<Loop, 'dirty' | 'wake'>) {
     this.clock = clock
@@ -68,13 +69,19 @@ export class SweepScheduler {
     this.resting.clear()
   }
 
+  /** Proposes no further sweep. Returns whether those in flight have ended. */
+  stop(): boolean {
+    this.isStopped = true
+    return this.inFlight.size === 0
+  }
+
   forget(replica: Replica): void {
     for (const each of [this.ready, this.inFlight, this.resting]) each.delete(replica)
   }
 
   /** `isBehind`: committed background entries are waiting on this node, so it keeps only one sweep of its own in flight. */
   propose(isBehind: boolean): void {
-    if (this.ready.size === 0) return
+    if (this.ready.size === 0 || this.isStopped) return
     const nowMs = this.clock.now()
     let inFlightMs = 0
     for (const { proposedMs, estimateMs } of this.inFlight.values())

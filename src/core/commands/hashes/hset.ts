@@ -18,7 +18,6 @@ export const hset = write({
   usage,
   returns: 'custom',
   rights: writeOnly,
-  arity: { min: 3, max: Number.POSITIVE_INFINITY },
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: rejectOdd },
   check(args) {
     if (args.length === 4) parseTtl(args[3]!)

@@ -142,7 +142,6 @@ const copy = write({
   returns: 'boolean',
   rights: readFirstWriteOthers,
   events: 'copy_to',
-  arity: { min: 2, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   work: 'unbounded',
   redis: {

@@ -28,7 +28,6 @@ export const xadd = write({
   summary: 'Appends an entry to a stream key and returns its ID',
   usage,
   returns: 'custom',
-  arity: { min: 4, max: Number.POSITIVE_INFINITY },
   rights: writeOnly,
   redis: { since: '5.0.0', group: 'stream', flags: 'denyoom fast', reply: 'bulk' },
   check: args => void parseAdd(args),

@@ -34,7 +34,6 @@ export const xgroup = write({
   usage:
     'CREATE | SETID | DESTROY | CREATECONSUMER | DELCONSUMER key group [id | $ | consumer] [MKSTREAM] [ENTRIESREAD count]',
   returns: 'custom',
-  arity: { min: 3, max: Number.POSITIVE_INFINITY },
   keys: 'second',
   redis: {
     since: '5.0.0',

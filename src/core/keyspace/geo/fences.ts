@@ -9,6 +9,7 @@ import type { RowStore } from '../rows/row-store.ts'
 import { endOf, numberKey, prefixes, readNumber, systemRows, writeCount, writeNumber } from '../rows/rows.ts'
 import { lockOf, type PartitionId, type Partitions } from '../streams/partitions.ts'
 import { encodeRecords } from '../streams/record.ts'
+import type { GeoObject } from './object-rows.ts'
 
 /**
  * Geofences: areas whose events are appended to a stream by the same entry that moves an object, in the object's shard.
@@ -73,13 +74,6 @@ interface Creation {
   readonly revision: number
   /** The last object ID processed for initial events, or null when they are complete. */
   readonly after: string | null
-}
-
-/** An object's state before the current entry. */
-export interface OldObject {
-  readonly position: Position
-  readonly expiresAtMs: number | null
-  readonly revision: number
 }
 
 const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
@@ -183,7 +177,7 @@ export class Fences {
    * Emits the events for a change. `position` is null for a removal. Throws OVERLOADED if the entry has too many
    * events.
    */
-  changed(namespace: string, id: string, old: OldObject | undefined, position: Position | null): void {
+  changed(namespace: string, id: string, old: GeoObject | undefined, position: Position | null): void {
     const fences = this.of(namespace)
     if (fences.length === 0) return
     const { logNowMs } = this.keys
@@ -248,7 +242,7 @@ export class Fences {
   }
 
   /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
-  start(fence: Fence, objects: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
+  start(fence: Fence, objects: Iterable<GeoObject & { readonly id: string }>, objectsMax: number): number {
     const creation = this.creationOf(fence)
     const { area } = this.load().all.find(({ id }) => id === fence.id)!
     let visited = 0
@@ -292,7 +286,7 @@ export function shapeWords(shape: Shape): readonly string[] {
 }
 
 /** True if the object predates the fence and its initial event has not been emitted yet. */
-function isUnreported({ after, revision }: Creation, id: string, object: OldObject): boolean {
+function isUnreported({ after, revision }: Creation, id: string, object: GeoObject): boolean {
   return after !== null && id > after && object.revision <= revision
 }
 

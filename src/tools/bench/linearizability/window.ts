@@ -12,6 +12,7 @@
  * exponential and binary search from the end can find the necessary operations one at a time. The result is minimal by
  * inclusion: no operation can be removed from it.
  */
+import { firstWhere } from '../../../base/lib/bisect.ts'
 import type { State } from './model.ts'
 import type { Operation } from './operation.ts'
 import type { Partition } from './partition.ts'
@@ -176,13 +177,6 @@ function fewestRequired(
 function fewest(max: number, suffices: (count: number) => boolean): number {
   let high = 1
   while (high < max && !suffices(high)) high *= 2
-  let low = Math.floor(high / 2)
-  high = Math.min(high, max)
-  // Invariant: `high` is sufficient and `low` is not (0 never is).
-  while (high - low > 1) {
-    const middle = (low + high) >> 1
-    if (suffices(middle)) high = middle
-    else low = middle
-  }
-  return high
+  // Half of `high` is not sufficient, and 0 never is.
+  return firstWhere(Math.floor(high / 2) + 1, Math.min(high, max), suffices)
 }

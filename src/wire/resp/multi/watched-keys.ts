@@ -2,6 +2,7 @@
 
 import { hasCode } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { guard, revision, watch } from '../../../core/commands/server/guard.ts'
 import type { RespClient } from '../client.ts'
@@ -13,7 +14,7 @@ const callsAtOnce = 512
 
 /** Returns the token of each key of the selected database. */
 export function tokensOf(client: RespClient, keys: readonly Bytes[]): Promise<number[]> {
-  return inSteps(keys, key => tokenOf(client, key))
+  return inParallel(keys, callsAtOnce, key => tokenOf(client, key))
 }
 
 /** Checks keys of the selected database outside of a transaction. */
@@ -28,18 +29,7 @@ export async function areUnchanged(client: RespClient, watched: Tokens): Promise
       throw error
     }
   }
-  return (await inSteps([...watched], isUnchanged)).every(Boolean)
-}
-
-/** Makes one call per item, a limited number at a time. */
-async function inSteps<Item, Result>(
-  items: readonly Item[],
-  call: (item: Item) => Promise<Result>,
-): Promise<Result[]> {
-  const results: Result[] = []
-  for (let from = 0; from < items.length; from += callsAtOnce)
-    results.push(...(await Promise.all(items.slice(from, from + callsAtOnce).map(call))))
-  return results
+  return (await inParallel([...watched], callsAtOnce, isUnchanged)).every(Boolean)
 }
 
 /** Watching an existing key is a read. Only a missing key costs a write. */
