@@ -29,7 +29,7 @@ async function openClient(node: number, database = 0): Promise<Client> {
 }
 
 function openRedis(node: number, db = 0, port = portOfAddress(cluster.addresses[node]!)): Redis {
-  const redis = new Redis(port, '127.0.0.1', { db, retryStrategy: null })
+  const redis = new Redis(port, '127.0.0.1', { db, retryStrategy: null, protocol: 2 })
   closers.push(() => redis.disconnect())
   return redis
 }
