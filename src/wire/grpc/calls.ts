@@ -266,6 +266,7 @@ export class GrpcCalls implements RequestService {
         encoding,
         isGokv,
         sessionText: headerOf(headers, sessionHeader),
+        userAgent: headerOf(headers, 'user-agent'),
         connection,
         onDenied,
       })

@@ -1,4 +1,5 @@
 /** roundhouse.v1.Shards: the shard map, at once or when the cluster has a node that the caller does not know. */
+import { needsFixedCount, withFirstCount } from '../../base/api/fixed-count.ts'
 import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
 import { MapRequest, MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import { NextMapRequest, ShardsService } from '../../base/gen/roundhouse/v1/shards.ts'
@@ -21,10 +22,14 @@ const checkMs = 2_000
 interface Waiter {
   readonly known: ReadonlySet<string>
   readonly untilMs: number
+  readonly isFixed: boolean
   readonly respond: (map: () => Buffer) => void
 }
 
-const encodeMap = (status: ClusterStatus) => encodeMessage(MapResponse, mapMessage(status))
+function encodeMap(status: ClusterStatus, isFixed: boolean): Buffer {
+  const map = mapMessage(status)
+  return encodeMessage(MapResponse, isFixed ? withFirstCount(map) : map)
+}
 
 export class ShardsHandlers {
   private readonly options: ProtocolOptions
@@ -37,7 +42,7 @@ export class ShardsHandlers {
 
   handlers(): Handlers<typeof shardsMethods> {
     return {
-      map: unaryOf(this.options.onUnexpected)((_, service) => encodeMap(service.status())),
+      map: unaryOf(this.options.onUnexpected)((_, service, _principal, _session, { userAgent }) => encodeMap(service.status(), needsFixedCount(userAgent))),
       nextMap: (call, callback) => this.wait(call, callback),
     }
   }
@@ -57,6 +62,7 @@ export class ShardsHandlers {
     const waiter: Waiter = {
       known: new Set(request.message.knownAddresses),
       untilMs: clock.now() + nextMapWaitMs,
+      isFixed: needsFixedCount(call.userAgent),
       respond: map => respond(callback, memory, onUnexpected, map),
     }
     this.waiters.add(waiter)
@@ -80,11 +86,11 @@ export class ShardsHandlers {
     try {
       const status = this.options.node.status()
       const addresses = addressesIn(status.nodes)
-      let map: Buffer | undefined
+      const maps: Buffer[] = []
       for (const waiter of this.waiters) {
         if (nowMs < waiter.untilMs && addresses.every(address => waiter.known.has(address))) continue
         this.waiters.delete(waiter)
-        waiter.respond(() => (map ??= encodeMap(status)))
+        waiter.respond(() => (maps[Number(waiter.isFixed)] ??= encodeMap(status, waiter.isFixed)))
       }
     } catch (error) {
       for (const waiter of this.waiters)
