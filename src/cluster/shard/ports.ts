@@ -1,4 +1,5 @@
 import type { Bytes } from '../../base/lib/bytes.ts'
+import type { Pausable } from '../../base/lib/pausable.ts'
 import type { Staged } from '../../base/transfer/download.ts'
 import type { Part } from '../../base/transfer/parts.ts'
 import type { AwaitedLoad, Image, ImageKind } from '../../core/keyspace/rows/image.ts'
@@ -137,6 +138,8 @@ export interface ReplicaState extends RowStore {
    * write them again after a crash. A NO_SPACE rejection may be retried.
    */
   inheritRecords(parent: ReplicaState): Promise<void>
+  /** Does most of the work of `inheritRecords` ahead, while the parent still appends. It pauses after each partition. Throws NO_SPACE. */
+  linkRecords(parent: ReplicaState): Pausable<void>
   /** Opens the checkpoint's record logs if they are not open yet. Throws CORRUPT if records are missing. */
   openRecords(): void
   /**

@@ -380,12 +380,32 @@ export class Segment {
     this.indexedBytes = this.bytes
   }
 
-  /** An index file is replaced and never changed, so it can be shared. */
-  linkInto(directory: string): void {
+  /**
+   * Links the files whose paths are not in `linked` into `directory`, and adds those. An index file is replaced and never changed,
+   * so the one of an active segment is worth a link only if `isFinal`. Returns whether it has linked the store.
+   */
+  linkInto(directory: string, linked: Set<string>, isFinal: boolean): boolean {
     const { disk } = this.context
-    const name = `${directory}/${segmentName(this.baseOffset)}`
-    disk.link(this.storePath, name + storeSuffix)
-    if (disk.exists(this.indexPath)) disk.link(this.indexPath, name + indexSuffix)
+    const isNew = !linked.has(this.storePath)
+    const hasIndex = (isFinal || this.isSealed) && !linked.has(this.indexPath) && disk.exists(this.indexPath)
+    for (const path of [...(isNew ? [this.storePath] : []), ...(hasIndex ? [this.indexPath] : [])]) {
+      disk.link(path, directory + path.slice(this.context.directory.length))
+      linked.add(path)
+    }
+    return isNew
+  }
+
+  /** Returns a cooled segment for the links in another directory, without reading them. */
+  copy(context: SegmentContext): Segment {
+    assert(!this.hasRemains, `${this.storePath}: shared after a failed write`)
+    const index = this.isSealed ? null : HeapIndex.copyOf(this.index!, context.timeOf)
+    const copy = new Segment(context, this.baseOffset, null, index, this.sealedEnd)
+    copy.salt = this.salt
+    copy.sealedFirstMs = this.sealedFirstMs
+    copy.restingEnd = this.isSealed ? null : this.end
+    copy.hasTail = this.hasTail
+    copy.indexedBytes = this.indexedBytes
+    return copy
   }
 
   /** Closes the segment and saves an active segment's index, so that the next open needs no scan. Does not sync. */

@@ -301,10 +301,25 @@ export class SegmentedLog {
       }))
   }
 
-  /** Creates `directory` with links to the files from the start on, and to their indexes. The caller syncs it. */
-  linkInto(directory: string): void {
-    this.context.disk.makeDirectory(directory)
-    for (const segment of this.segments) segment.linkInto(directory)
+  /**
+   * Gives `directory` links to the files from the start on, unless their paths are in `linked`. Returns true if the caller must
+   * sync it.
+   */
+  linkInto(directory: string, linked: Set<string>, isFinal: boolean): boolean {
+    if (linked.size === 0) this.context.disk.makeDirectory(directory)
+    return this.segments.filter(segment => segment.linkInto(directory, linked, isFinal)).length > 0
+  }
+
+  /** Returns the log that continues this one in `directory`, after the final `linkInto`. This log must never append again. */
+  continueIn(directory: string, linked: ReadonlySet<string>): SegmentedLog {
+    const context = { ...this.context, directory }
+    const first = this.segments[0]!.baseOffset
+    // These were linked before they were trimmed.
+    const trimmed = [...linked]
+      .map(path => baseOffsetOf(path.slice(this.context.directory.length + 1)))
+      .flatMap(base => (base !== null && base < first ? [Segment.forUnlinking(context, base, first)] : []))
+    const segments = this.segments.map(segment => segment.copy(context))
+    return new SegmentedLog(context, this.segmentBytesMax, this.start, segments, trimmed, [])
   }
 
   /**

@@ -105,6 +105,8 @@ export class RecordLogs implements RecordStore {
   private readonly unsyncedDirectories = new Set<string>()
   /** Those of adopted logs. They wait for the next checkpoint, because one in progress may have synced them too early. */
   private readonly adoptedDirectories: string[] = []
+  /** By log, the paths of a parent's files that have links here, until the logs are inherited. */
+  private readonly linked = new Map<string, Set<string>>()
 
   constructor(context: RecordContext, directory: string) {
     this.context = context
@@ -137,24 +139,41 @@ export class RecordLogs implements RecordStore {
     }
   }
 
+  /** Links the files that `parent` has so far for the partitions in `rows`, so that `inherit` has little left. Throws NO_SPACE. */
+  linkAhead(parent: RecordLogs, rows: PartitionRows): void {
+    for (const { log, start, end } of logsOf(rows)) if (start < end) this.link(parent, log, false)
+  }
+
   /**
    * Adds the logs of the partitions in `rows` by linking the files of `parent`, which must never append again. It keeps reading
-   * its records, because these logs write only after them. A failed call can be repeated. Throws NO_SPACE, CORRUPT.
+   * its records, because these logs write only after them. A failed call can be repeated. Throws NO_SPACE.
    */
   inherit(parent: RecordLogs, rows: PartitionRows): void {
-    const { disk } = this.context
+    for (const { log, start, end } of logsOf(rows)) {
+      if (this.logs.has(log)) continue
+      const source = start < end ? this.link(parent, log, true) : null
+      assert(start === end || source?.nextOffset === end, `${parent.directory}/${log} is not written up to ${end}`)
+      this.add(log, source?.continueIn(`${this.directory}/${log}`, this.linked.get(log)!) ?? null, start)
+    }
+    // These logs were dropped or emptied after their files were linked.
+    for (const log of this.linked.keys())
+      if (this.logs.get(log)?.segments == null) setAside(this.context, `${this.directory}/${log}`)
+    this.linked.clear()
+  }
+
+  /** Returns the parent's log, or null if that has no files. */
+  private link(parent: RecordLogs, log: string, isFinal: boolean): SegmentedLog | null {
+    const source = parent.logs.get(log)?.segments ?? null
+    if (source === null) return null
+    const directory = `${this.directory}/${log}`
+    const linked = this.linked.get(log) ?? new Set()
+    this.linked.set(log, linked)
     try {
-      for (const { log, start, end } of logsOf(rows)) {
-        if (this.logs.has(log)) continue
-        if (start < end) {
-          const directory = `${this.directory}/${log}`
-          disk.removeTree(directory)
-          parent.logs.get(log)!.segments!.linkInto(directory)
-          this.adoptedDirectories.push(...ancestorsOf(directory))
-        }
-        this.resume(log, start, end)
-      }
+      if (source.linkInto(directory, linked, isFinal)) this.adoptedDirectories.push(...ancestorsOf(directory))
+      return source
     } catch (error) {
+      // Some links may exist, and a repeated call would not report them.
+      this.adoptedDirectories.push(...(linked.size > 0 ? ancestorsOf(directory) : []))
       if (!isNoSpace(error)) throw error
       throw new RoundhouseError('NO_SPACE', { what: 'records', why: (error as Error).message })
     }

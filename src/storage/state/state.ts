@@ -332,6 +332,15 @@ class LayeredState implements ReplicaState {
     this.listener = listener
   }
 
+  *linkRecords(parent: ReplicaState): Pausable<void> {
+    assert(parent instanceof LayeredState && parent.base === this.base, 'the parent is in another store')
+    if (this.base.recordContext === null) return
+    for (const row of [...this.range(...partitionRows)]) {
+      this.recordLogs.linkAhead(parent.recordLogs, [row])
+      yield
+    }
+  }
+
   async inheritRecords(parent: ReplicaState): Promise<void> {
     assert(parent instanceof LayeredState && parent.base === this.base, 'the parent is in another store')
     assert(

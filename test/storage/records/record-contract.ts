@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { pack } from '../../../src/base/lib/packed.ts'
+import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/cluster/shard/ports.ts'
 import { Keyspace } from '../../../src/core/keyspace/keyspace.ts'
 import type { PartitionId } from '../../../src/core/keyspace/streams/partitions.ts'
@@ -164,6 +165,31 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       await reopen()
       const again = store.open(2)
       assert.deepEqual([valuesOf(again), valuesOf(again, other)], [named(12, 32), named(30, 32)])
+    })
+
+    it('links the records of a child ahead, and drops those that the parent has dropped since', async () => {
+      const parent = store.open(1)
+      for (let i = 0; i < 30; i++) for (const id of [one, other]) at(parent, 5).append(id, key, [pack(some(i, i + 1))])
+      await parent.checkpoint(meta(5))
+      const child = await startChild(2)
+      runToEnd(child.linkRecords(parent))
+      await child.checkpoint(meta(0))
+      for (let i = 30; i < 60; i++) {
+        at(parent, 6).append(one, key, [pack(some(i, i + 1))])
+        if (i % 10 === 0) await parent.checkpoint(meta(6))
+      }
+      at(parent, 6).trim(one, 45)
+      at(parent, 6).trim(other, 30)
+      await parent.checkpoint(meta(6))
+      await startChild(2)
+      await child.inheritRecords(parent)
+      await child.checkpoint(meta(6))
+      assert.deepEqual(valuesOf(child), named(45, 60))
+      const storesOf = (replica: number) =>
+        filesOf(harness.disk, `streams/${replica}/1/3/0-5`).filter(path => path.endsWith('.store')).length
+      await until(() => storesOf(2) === storesOf(1) && harness.disk.list('streams/2/1/3').length === 1)
+      await reopen()
+      assert.deepEqual([valuesOf(store.open(2)), valuesOf(store.open(2), other)], [named(45, 60), []])
     })
 
     it('splits a parent again whose child was left unfinished', async () => {
