@@ -1088,7 +1088,7 @@ export const mutations: readonly Mutation[] = [
     name: 'changes-unbounded',
     reason: 'The key changes retained for watches are never discarded.',
     file: 'src/core/keyspace/watch/changes.ts',
-    find: 'if (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) this.trim()',
+    find: 'if (this.bytes > this.bytesMax || this.next - this.first > this.changesMax) this.trim()',
     replace: '',
   },
   {

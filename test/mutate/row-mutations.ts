@@ -3,6 +3,22 @@ import type { Mutation } from './mutations.ts'
 
 export const rowMutations: readonly Mutation[] = [
   {
+    name: 'halves-miss-a-changed-row',
+    reason: 'The children of a doubling keep an old copy of a row that has changed behind their scan.',
+    file: 'src/core/keyspace/doubling/halves.ts',
+    find: 'if (!isSame) this.replace(child, row, old, wanted)',
+    replace: 'if (!isSame && old === undefined) this.replace(child, row, old, wanted)',
+    needsDoubling: true,
+  },
+  {
+    name: 'halves-misplace-elements',
+    reason: 'The elements of a collection go to the child of a doubling that does not have its key.',
+    file: 'src/core/keyspace/doubling/owners.ts',
+    find: '(low! > 0 ? 1 : 0) | (high! > 0 ? 2 : 0)',
+    replace: '(low! > 0 ? 2 : 0) | (high! > 0 ? 1 : 0)',
+    needsDoubling: true,
+  },
+  {
     name: 'memtable-lends-its-bytes',
     reason: 'A read gets a view of the memtable, which the next write of that row overwrites.',
     file: 'src/storage/state/memtable.ts',

@@ -193,7 +193,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (mix.slicesWrites) setLimits(slicedWriteLimits)
   Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
-  Object.assign(changeLimits, { changesMax: swarm.changesMax })
+  Object.assign(changeLimits, { changesMax: swarm.changesMax, scaleMax: 1 })
   setPackedLimits(packedLimitsOf(seed))
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
   // These clocks drift by up to 5%, so that it shows within a run.

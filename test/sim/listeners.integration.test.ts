@@ -100,9 +100,9 @@ for (const role of ['leader', 'follower', 'outsider'] as const) {
   })
 
   it(`a watch on the ${role} gets every change of a load that outruns its delivery`, async t => {
-    const { bytesMax } = changeLimits
-    Object.assign(changeLimits, { bytesMax: 32 * 1024 })
-    t.after(() => Object.assign(changeLimits, { bytesMax }))
+    const { bytesMax, scaleMax } = changeLimits
+    Object.assign(changeLimits, { bytesMax: 32 * 1024, scaleMax: 1 })
+    t.after(() => Object.assign(changeLimits, { bytesMax, scaleMax }))
     const { cluster, leader, [role]: machine } = await start()
     const seen = await listen(cluster, machine, 10)
     const keys = Array.from({ length: 1_500 }, (_, i) => `${i}`)

@@ -75,7 +75,7 @@ export const exempt: Readonly<Record<string, readonly string[]>> = {
     'streams/batch:*',
     'partition-transactions:*.openMax',
     'transactions/limits:*.(preparedMax|lockedKeysMax|operationsMax|pieceBytesMax|pieceArgumentsMax)',
-    'watch/changes:changeLimits.(entryChangesMax|valueBytesMax|bytesMin|bytesMax)',
+    'watch/changes:changeLimits.(entryChangesMax|valueBytesMax|bytesMin|bytesMax|scaleMax)',
     'channels:countBytesMax',
     'subscriber-directory:batchCharsMax',
     'trial/(listings:listedBytesMax|pass:pausedBytesMax)',

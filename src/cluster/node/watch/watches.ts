@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { checkDatabase } from '../../../core/commands/shared/databases.ts'
+import { scaleFor } from '../../../core/keyspace/scale.ts'
 import {
   ChangeRing,
   changeLimits,
@@ -272,7 +273,9 @@ export class Watches implements WatchService, WatchOwner {
   /** Gives a ring its share. Its minimum shrinks with the total, or the minimums alone would exceed a small one. */
   private limitRing(ring: ChangeRing, rings: number): void {
     const total = this.options.ringsBytesMax ?? watchLimits.nodeBytesMax
-    ring.limit(total / rings, (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax)
+    const bytesMin = (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax
+    const shardCount = this.options.shardCount()
+    ring.limit(total / rings, bytesMin, shardCount === null ? 1 : scaleFor(shardCount))
   }
 
   /** Serves a node that has no replica of the shard. */

@@ -153,14 +153,12 @@ export class Children {
       const { children, isThrough, tookMs } = await (isLast ? increment() : background.run(increment))
       if (isThrough && children !== null) return children
       if (isThrough && !this.isFilled) {
+        if (this.hasRecords) await this.linkRecords(states)
         this.isFilled = true
         this.options.onFilled()
       }
       const bytesMax = childLimits.memtablesBytesMax / (this.isFilled ? replicas.size : 1)
-      if (!isLast && states[0]!.memtableBytes + states[1]!.memtableBytes >= bytesMax) {
-        const configuration = encodeConfiguration(blankConfiguration(parent.group))
-        await all(states, child => child.checkpoint({ index: 0, term: 0, configuration }))
-      }
+      if (!isLast && states[0]!.memtableBytes + states[1]!.memtableBytes >= bytesMax) await this.save(states)
       if (parent.children !== null) continue
       if (this.isFilled && parent.unwrittenBytes >= bytesMax && this.hasRecords)
         parent.checkpointWantedAt = parent.appliedIndex
@@ -176,6 +174,24 @@ export class Children {
   private get hasRecords(): boolean {
     const range = [prefixes.partition, endOf(prefixes.partition)] as const
     return this.parent.state.recordBytes > 0 || this.parent.state.range(...range).next() !== null
+  }
+
+  /** Each partition needs a directory, and a sync of it. That would take too long in the pause. */
+  private async linkRecords(states: readonly ReplicaState[]): Promise<void> {
+    for (const child of states) {
+      const work = child.linkRecords(this.parent.state)
+      const increment = async () => {
+        this.check()
+        return work.next().done
+      }
+      while (!(await this.options.background.run(increment)));
+    }
+    await this.save(states)
+  }
+
+  private save(states: readonly ReplicaState[]): Promise<void> {
+    const configuration = encodeConfiguration(blankConfiguration(this.parent.group))
+    return all(states, child => child.checkpoint({ index: 0, term: 0, configuration }))
   }
 
   private rest(ms: number): Promise<void> {

@@ -3,7 +3,7 @@ import { databaseOfRow } from '../../keyspace/rows/database-rows.ts'
 import { bytesOf, type RowValue } from '../../keyspace/rows/long-row.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { systemRows } from '../../keyspace/rows/rows.ts'
-import { type ChangeRing, changeLimits, type RowChange } from '../../keyspace/watch/changes.ts'
+import type { ChangeRing, RowChange } from '../../keyspace/watch/changes.ts'
 import type { Step } from '../machine/key-events.ts'
 import { isGeoObjectRow, isKeyHeader } from './changes.ts'
 
@@ -96,7 +96,7 @@ class HeldChanges {
     const database = databaseOfRow(change.row)
     const count = (this.counts.get(database) ?? 0) + 1
     this.counts.set(database, count)
-    if (count > changeLimits.entryChangesMax) this.overfull.add(database)
+    if (count > this.ring.entryChangesMax) this.overfull.add(database)
   }
 
   clear(): void {

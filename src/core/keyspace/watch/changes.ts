@@ -98,6 +98,8 @@ export const changeLimits = {
   /** Bounds for the memory budget that a node assigns to one ring. */
   bytesMin: 256 * 1024,
   bytesMax: 4 * 1024 * 1024,
+  /** The limits above apply to 64 shards, and are multiplied by up to this factor with fewer. */
+  scaleMax: 8,
   /** Longer values are not retained. */
   valueBytesMax: 64 * 1024,
 } as const
@@ -175,6 +177,7 @@ export class ChangeRing {
   /** The part of `bytes` that the values take. */
   private valueBytes = 0
   private bytesMax: number = changeLimits.bytesMax
+  private scale = 1
   private keptAfter = Number.POSITIVE_INFINITY
   /** The size of the latest entry, and of the largest one since the ring was last within its budget. */
   private readonly entryBytes = { index: 0, latest: 0, largest: 0 }
@@ -243,9 +246,18 @@ export class ChangeRing {
     this.trim()
   }
 
-  /** Sets the memory budget. */
-  limit(bytesMax: number, bytesMin: number = changeLimits.bytesMin): void {
-    this.bytesMax = Math.min(changeLimits.bytesMax, Math.max(bytesMin, Math.floor(bytesMax)))
+  get changesMax(): number {
+    return this.scale * changeLimits.changesMax
+  }
+
+  get entryChangesMax(): number {
+    return this.scale * changeLimits.entryChangesMax
+  }
+
+  /** Sets the memory budget, and the factor of the limits of a shard with many slots (../scale.ts). */
+  limit(bytesMax: number, bytesMin: number = changeLimits.bytesMin, scale = 1): void {
+    this.scale = Math.min(scale, changeLimits.scaleMax)
+    this.bytesMax = Math.min(this.scale * changeLimits.bytesMax, Math.max(bytesMin, Math.floor(bytesMax)))
     this.trim()
   }
 
@@ -257,6 +269,7 @@ export class ChangeRing {
   /** Replaces the contents with the changes of a parent shard that belong to this child, so that a watch can continue in it. */
   inherit(parent: ChangeRing, isOwn: (key: Bytes, database: number) => boolean): void {
     this.reset(this.entry.index)
+    this.scale = parent.scale
     this.trimmedIndex = parent.trimmedIndex
     this.trimmed = [...parent.trimmed]
     this.lastGapIndex = parent.lastGapIndex
@@ -354,7 +367,7 @@ export class ChangeRing {
   ): void {
     const { entry } = this
     const database = databaseOfRow(row)
-    if (this.isWithheld || this.counts[database]!++ >= changeLimits.entryChangesMax)
+    if (this.isWithheld || this.counts[database]!++ >= this.entryChangesMax)
       this.noteGap(database, entry.index)
     else this.push(entry.index, entry.changes++, row, kind, type, timeMs, entry.events.of(row), header)
   }
@@ -411,7 +424,7 @@ export class ChangeRing {
     entryBytes.latest = bytes + (entryBytes.index === index ? entryBytes.latest : 0)
     entryBytes.largest = Math.max(entryBytes.largest, entryBytes.latest)
     entryBytes.index = index
-    if (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) this.trim()
+    if (this.bytes > this.bytesMax || this.next - this.first > this.changesMax) this.trim()
   }
 
   private grow(): void {
@@ -436,7 +449,7 @@ export class ChangeRing {
     }
     // The values that wait for a listener must not displace the history.
     const bytesMax = this.bytesMax + (keptFrom < newest ? this.valueBytes : 0)
-    while (this.bytes > bytesMax || this.next - this.first > changeLimits.changesMax) {
+    while (this.bytes > bytesMax || this.next - this.first > this.changesMax) {
       const index = this.indexAt(this.first)
       if (index >= keptFrom) break
       const slot = this.first & slots.mask

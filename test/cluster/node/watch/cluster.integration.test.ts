@@ -270,9 +270,9 @@ describe('watches on a cluster', () => {
 
   it('notify a reader that fell too far behind, and say where to resume', { timeout: 180_000 }, async t => {
     // The nodes are in this process.
-    const { changesMax } = changeLimits
-    Object.assign(changeLimits, { changesMax: 1_600 })
-    t.after(() => Object.assign(changeLimits, { changesMax }))
+    const { changesMax, scaleMax } = changeLimits
+    Object.assign(changeLimits, { changesMax: 1_600, scaleMax: 1 })
+    t.after(() => Object.assign(changeLimits, { changesMax, scaleMax }))
     const slow = await watch(0, prefix('{slow}'))
     const ofEntry = 500
     const write = (entry: number) =>
