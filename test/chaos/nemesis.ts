@@ -353,8 +353,13 @@ export class Nemesis {
       case 'double':
         return async () => {
           await this.setShardCount(victim, 2)
-          // This cancels the doubling if other faults have held it up.
-          return how < 0.25 ? () => this.setShardCount(victim, 1) : () => {}
+          if (how < 0.25) {
+            // The next doubling must not use what a canceled one has left.
+            await this.sleep(much * 1_000)
+            await this.setShardCount(victim, 1)
+            await this.setShardCount(victim, 2)
+          }
+          return () => {}
         }
     }
   }

@@ -236,6 +236,10 @@ describe("a late copy of a call with the client's session", () => {
   const pin: Step = ({ placement }, session) =>
     placement.move({ shard: 0, role: 'leader', from: null, to: 'node1' }, session)
   const unpin: Step = ({ placement }, session) => placement.unpin(null, session)
+  const count =
+    (count: number | 'auto'): Step =>
+    ({ placement }, session) =>
+      placement.setShardCount(count, session)
   const fence = words('GEO.FENCE.CREATE fleet depot orders CIRCLE 1 2 300')
   const unfence = words('GEO.FENCE.DELETE fleet depot')
 
@@ -247,6 +251,7 @@ describe("a late copy of a call with the client's session", () => {
     ['delete a stream that it did not find the first time', [], remove, [create, produce]],
     ['truncate a new stream', [create, produce], truncate, [remove, create, produce]],
     ['set a factor that was in force the first time', [pause(true)], factor(3), [factor(2)]],
+    ['hand over a shard count that was fixed since', [pause(true)], count('auto'), [count(64)]],
     ['pause rebalancing again', [], pause(true), [pause(false)]],
     ['restart a canceled leave', [pause(true)], leave, [stay]],
     ['cancel a later leave', [pause(true)], stay, [leave]],
@@ -268,12 +273,12 @@ describe("a late copy of a call with the client's session", () => {
         )
       const recorded = async () => {
         await wait(cluster, 1_000)
-        const { pins, isPaused, nodes, settings, fences, streams } = first.controller.metadata!
+        const { pins, isPaused, nodes, settings, isShardCountAuto, fences, streams } = first.controller.metadata!
         const described = streams.has('orders')
           ? await finish(cluster, first.streams.describe('orders'))
           : null
         const records = described?.partitions.map(({ records }) => records)
-        return { pins, isPaused, nodes, settings, fences, streams: [...streams.values()], records }
+        return { pins, isPaused, nodes, settings, isShardCountAuto, fences, streams: [...streams.values()], records }
       }
       for (const step of before) await finish(cluster, step(first, null))
       const original = await outcomeAt(first)

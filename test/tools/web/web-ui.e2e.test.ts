@@ -75,6 +75,19 @@ describe('the web UI in a browser', { skip }, () => {
     }),
   )
 
+  it('shows a doubling, and then the new shards', () =>
+    Cluster.with({ nodes: 1, shardCount: 2 }, async cluster => {
+      const { address } = cluster.node(1)
+      const page = await open(address)
+      await cluster.client.rebalance(address, 'pause')
+      await cluster.client.setShardCount(address, 4)
+      await page.getByText(/^The cluster is doubling 2 shards to 4, /).waitFor()
+      await page.getByRole('button', { name: 'Resume', exact: true }).click()
+      await page.getByText(/slots in 4 shards/).waitFor()
+      await page.getByText('No replicas are moving.').waitFor()
+      await end(page)
+    }))
+
   it(
     'shows a restore that reports to another node',
     shared(async ({ nodes }) => {

@@ -60,6 +60,7 @@ const finite: readonly Row[] = [
   ['rebalance --watch --nodes 9', 2],
   ['rebalance --watch', 1],
   ['replication-factor 2', 2],
+  ['shard-count 4', 3],
   ['move 0 node1 --leader', 2],
   ['leave node2 --allow-under-replicated --force', /leaves|leaving/],
   ['replace node2 node2', 1],
