@@ -273,12 +273,22 @@ describe("a late copy of a call with the client's session", () => {
         )
       const recorded = async () => {
         await wait(cluster, 1_000)
-        const { pins, isPaused, nodes, settings, isShardCountAuto, fences, streams } = first.controller.metadata!
+        const { pins, isPaused, nodes, settings, isShardCountAuto, fences, streams } =
+          first.controller.metadata!
         const described = streams.has('orders')
           ? await finish(cluster, first.streams.describe('orders'))
           : null
         const records = described?.partitions.map(({ records }) => records)
-        return { pins, isPaused, nodes, settings, isShardCountAuto, fences, streams: [...streams.values()], records }
+        return {
+          pins,
+          isPaused,
+          nodes,
+          settings,
+          isShardCountAuto,
+          fences,
+          streams: [...streams.values()],
+          records,
+        }
       }
       for (const step of before) await finish(cluster, step(first, null))
       const original = await outcomeAt(first)
