@@ -3,9 +3,9 @@
  * engine. `with`, `stale` and `buffers` create further views of the same engine with other settings.
  */
 
-import { followsDoublings } from '../base/api/fixed-count.ts'
 import { keysAmong, type ResultKind } from '../base/api/command-facts.ts'
 import { databaseCount } from '../base/api/databases.ts'
+import { followsDoublings } from '../base/api/fixed-count.ts'
 import { type Admin, adminOf } from './cluster/admin.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'

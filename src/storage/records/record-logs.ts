@@ -152,7 +152,10 @@ export class RecordLogs implements RecordStore {
     for (const { log, start, end } of logsOf(rows)) {
       if (this.logs.has(log)) continue
       const source = start < end ? this.link(parent, log, true) : null
-      assert(start === end || source?.nextOffset === end, `${parent.directory}/${log} is not written up to ${end}`)
+      assert(
+        start === end || source?.nextOffset === end,
+        `${parent.directory}/${log} is not written up to ${end}`,
+      )
       this.add(log, source?.continueIn(`${this.directory}/${log}`, this.linked.get(log)!) ?? null, start)
     }
     // These logs were dropped or emptied after their files were linked.

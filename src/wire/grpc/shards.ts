@@ -42,7 +42,9 @@ export class ShardsHandlers {
 
   handlers(): Handlers<typeof shardsMethods> {
     return {
-      map: unaryOf(this.options.onUnexpected)((_, service, _principal, _session, { userAgent }) => encodeMap(service.status(), needsFixedCount(userAgent))),
+      map: unaryOf(this.options.onUnexpected)((_, service, _principal, _session, { userAgent }) =>
+        encodeMap(service.status(), needsFixedCount(userAgent)),
+      ),
       nextMap: (call, callback) => this.wait(call, callback),
     }
   }

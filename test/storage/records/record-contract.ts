@@ -169,7 +169,8 @@ export function recordContract(name: string, create: () => RecordHarness): void 
 
     it('links the records of a child ahead, and drops those that the parent has dropped since', async () => {
       const parent = store.open(1)
-      for (let i = 0; i < 30; i++) for (const id of [one, other]) at(parent, 5).append(id, key, [pack(some(i, i + 1))])
+      for (let i = 0; i < 30; i++)
+        for (const id of [one, other]) at(parent, 5).append(id, key, [pack(some(i, i + 1))])
       await parent.checkpoint(meta(5))
       const child = await startChild(2)
       runToEnd(child.linkRecords(parent))
