@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml end to end. It builds the image, starts three nodes, and reaches them from the host and from
 # inside the network, also with Kafka clients. It then adds a fourth node, kills processes with -9, recreates all
-# containers on their volumes, lets addresses change hands, removes a node, and deletes a volume. Finally it starts over
+# containers on their volumes, lets addresses change hands, doubles the shards for a fifth node, removes a node, and deletes a volume. Finally it starts over
 # beside a running node4, and tests docker-compose.tls.yml.
 # The script needs kcat. It prints each check, exits with status 0 only if all of them pass, and
 # always removes its containers, volumes and network.
@@ -261,6 +261,7 @@ share=$(look "$p1" 'Math.floor(s.nodes.reduce((sum, n) => sum + n.replicas, 0) /
 so "$moved replicas moved for a share of $share: at most 1.15 times that" [ $((moved * 100)) -le $((share * 115)) ]
 for port in "$p1" "$p2" "$p3" "$p4"; do so "the 500 keys through $port" holds "$port"; done
 within 60 'node4 is healthy' healthy node4
+is 'the shards of four nodes' 8 "$(look "$p1" s.shards.length)"
 is 'kcat -L lists node4' "127.0.0.1:$p1 127.0.0.1:$p2 127.0.0.1:$p3 127.0.0.1:$p4" "$(brokers "$p4")"
 
 # --- Crashes --------------------------------------------------------------------------------------------------------
@@ -321,17 +322,25 @@ within 60 'every shard has a leader and three voters' whole "$p1"
 load 4 "127.0.0.1:$p2"
 for port in "$p1" "$p3"; do so "the 500 keys through $port" holds "$port"; done
 
-say 'a new node takes the address of a stopped one'
+say 'a fifth node takes the address of a stopped one, and the shards double without that one'
 address=$(ip_of node3)
 quiet compose stop node3
 quiet compose up -d --no-build node5
 is 'the address of node5' "$address" "$(ip_of node5)"
 within 90 'node5 is alive, and node3 is not' judge "$p1" \
   "s.nodes.filter(n => n.state === 'alive').map(n => n.node_id).sort().join() === 'node1,node2,node4,node5'"
+within 120 'the cluster has 16 shards' judge "$p1" 's.shards.length === 16 && s.rebalance.doubling === undefined'
+so 'the 500 keys in the new shards' holds "$p2"
 load 5 "127.0.0.1:$p1"
 quiet compose start node3
 for port in "$p1" "$p3"; do within 60 "$port sees five members" alive "$port" 5; done
 so 'the 500 keys through node3, at its new address' holds "$p3"
+so 'rebalance --watch --nodes 5 returns' watched rebalance --watch --nodes 5 --node "127.0.0.1:$p3"
+within 60 'balanced' balanced "$p3"
+so 'the replicas are equal' watched verify --node "127.0.0.1:$p3"
+is 'the Kafka records' "$(seq 0 23 | xargs)" "$(kafka "$p3" -C -t news -e | sort -n | xargs)"
+quiet kafka "$p1" -P -t news <<<24
+is 'the Kafka group continues at its offsets' 24 "$(kafka "$p3" -G outside -X auto.offset.reset=earliest -c 1 news)"
 so 'leave node5 completes' watched leave node5 --node "127.0.0.1:$p1"
 within 30 'its container exits' exited node5
 quiet compose --profile all rm -f node5

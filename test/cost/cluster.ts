@@ -78,6 +78,7 @@ export async function startCluster(checkout: string, directory: string, nodes: n
       host: '127.0.0.1',
       port: String(port),
       'data-dir': join(directory, idOf(port)),
+      'shard-count': '64',
       'disk-reserve': '0',
       'journal-budget': '256MiB',
       'scrub-interval': '0',

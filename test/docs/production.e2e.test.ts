@@ -21,7 +21,6 @@ import { eventually } from '../support/cluster-harness.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { modulePath } from '../support/program.ts'
 import { bucket, credentials, isolatedEnv, missingS3, S3Server } from '../support/s3-server.ts'
-import { scale } from '../support/scale.ts'
 import { type Application, type Connections, startApplication } from './production-application.ts'
 
 const root = resolve(import.meta.dirname, '../..')
@@ -159,7 +158,7 @@ it('the cluster of docs/operations/production.md runs an application through the
         await run(host, block!.replace('@node1', `@node${number}`))
         if (!block!.includes('systemctl enable')) continue
         const { command, env } = enabledUnit(join(directory, host), `machine${number}`)
-        nodes.set(host, start(host, command, { ...env, SHARD_COUNT: `${scale(4, 64)}` }))
+        nodes.set(host, start(host, command, env))
       }
     }
     return outputs

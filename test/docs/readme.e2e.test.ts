@@ -13,7 +13,6 @@ import { OwnProcess, removeDirectory, temporaryDirectory } from '../../src/tools
 import { basePort } from '../support/base-port.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { programPath } from '../support/cluster-program.ts'
-import { scale } from '../support/scale.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const missing = ['curl', 'grpcurl', 'kcat', 'redis-cli'].find(name => spawnSync(name, ['--help']).error)
@@ -97,7 +96,6 @@ it('the examples of the README work in their order on one cluster', { skip }, as
     PATH: `${dirname(process.execPath)}:${join(root, 'node_modules/.bin')}:${process.env.PATH}`,
     TMPDIR: directory,
     ROUNDHOUSE_NODE: `127.0.0.1:${port}`,
-    SHARD_COUNT: `${scale(4, 64)}`,
   }
   const inBash = (line: string) => {
     const script = line.replaceAll('./roundhouse', `node '${programPath()}'`).replaceAll('npx ', '')

@@ -252,7 +252,7 @@ export const table = {
   shardCount: setting(
     'shard_count',
     powerOfTwo(1, 4096),
-    64,
+    8,
     'Number of shards of a new cluster. Unless it is set, the cluster doubles its shards as it grows. `roundhouse shard-count` raises it.',
   ),
   replicationFactor: setting(

@@ -50,7 +50,7 @@ describe('settings', () => {
     assert.deepEqual([settings.host, settings.port, settings.bootstrap], ['0.0.0.0', 8080, false])
     assert.deepEqual(
       [settings.shardCount, settings.replicationFactor, settings.vNodeCount, settings.gossipPeerCount],
-      [64, 3, 128, 2],
+      [8, 3, 128, 2],
     )
     assert.deepEqual(
       [settings.heartbeatIntervalMs, settings.messageTimeoutMs, settings.cleanupIntervalMs],

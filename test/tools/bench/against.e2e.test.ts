@@ -186,7 +186,7 @@ describe('bench --against', () => {
 
   it('runs SET and GET twice each at 1, 64 and 256 in flight, and kills leaders on request', () => {
     const { calls, inFlight, rounds, kills, shardCount } = plan({})
-    assert.deepEqual([calls, inFlight, rounds, kills, shardCount], [['set', 'get'], [1, 64, 256], 2, 0, 64])
+    assert.deepEqual([calls, inFlight, rounds, kills, shardCount], [['set', 'get'], [1, 64, 256], 2, 0, 8])
     assert.deepEqual([plan({}, ['failover']).calls, plan({}, ['failover']).kills], [[], 10])
   })
 

@@ -25,7 +25,7 @@ const defaults = {
   inFlight: '1,64,256',
   rounds: '2',
   kills: '10',
-  shards: '64',
+  shards: '8',
   keys: '10000',
   keyBytes: '16',
   valueBytes: '128',

@@ -34,7 +34,7 @@ export const verifySubcommand: Subcommand = {
   },
   examples: [
     ['verify', 'verifies all shards, one at a time'],
-    ['verify 17 meta -o json', 'prints the digests of two shards'],
+    ['verify 7 meta -o json', 'prints the digests of two shards'],
   ],
   notes: `Shards keep serving during verification. Exits with status 0 if all replicas are equal, 1 if some differ or a key is damaged, and 75 if some did not respond. Nodes also compare the replicas once a day (--verify-interval).`,
   async run(input, shell) {
