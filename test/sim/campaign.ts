@@ -3,6 +3,7 @@ import { Prng } from '../../src/base/lib/prng.ts'
 import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
 import { shortRunLimits } from '../../src/core/commands/scripts/supervision.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
+import { unscaled } from '../../src/core/keyspace/scale.ts'
 import { transactionLimits } from '../../src/core/keyspace/transactions/limits.ts'
 import { changeLimits } from '../../src/core/keyspace/watch/changes.ts'
 import { packedLimitsOf, setPackedLimits } from '../core/keyspace/packed-limits.ts'
@@ -207,6 +208,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (variant === 0) Object.assign(transactionLimits, { largePieceBytes: 1, incrementItemsMax: 1 })
   // Others prepare and finish one shard after another.
   if (variant === 1) transactionLimits.inFlightArgumentsMax = 1
+  const { shardCount: usualUnscaledCount } = unscaled
+  unscaled.shardCount = mix.doubles ? 2 * (swarm.settings.shardCount ?? 1) : 1
   let result: RunResult
   try {
     result = await run(seed, swarm, mix, faults, logs)
@@ -217,6 +220,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     if (wrong !== null) return { ...result, violations: [wrong] }
   } finally {
     restoreLimits()
+    unscaled.shardCount = usualUnscaledCount
   }
   if (isPlain(options, result) && seed % seedsPerCatchUp === firstCatchUpSeed) {
     const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))

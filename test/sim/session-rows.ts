@@ -14,11 +14,16 @@ import type { SessionTable } from '../../src/core/keyspace/sessions.ts'
 /** The size of the outcome header that precedes a stored reply. */
 const responseBytesMax = 64
 
-/** Returns what is wrong with a row that replaces `before`, or null. */
-export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
-  const max = countLimitOf(key)
-  if (max !== null) {
-    const count = readNumber(value, 0)
+/** Returns what is wrong with a row that replaces `before`, or null. `scale` is the factor of the cluster's first shards. */
+export function wrongSessionRow(
+  key: string,
+  value: Bytes,
+  before: () => Bytes | undefined,
+  scale: number,
+): string | null {
+  const limit = countLimitOf(key)
+  if (limit !== null) {
+    const [count, max] = [readNumber(value, 0), scale * limit]
     return count > max ? `${count} ${key.slice(1, 9)} in a shard, the limit is ${max}` : null
   }
   return key[0] === prefixes.receipt && before() !== undefined ? 'a single-use write is applied again' : null

@@ -15,6 +15,7 @@ import type { RaftLimits, RaftSettings } from '../../src/cluster/shard/replica/r
 import { nodeUncommittedBytesMax } from '../../src/cluster/shard/writes/proposal.ts'
 import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
 import { systemRows } from '../../src/core/keyspace/rows/rows.ts'
+import { scaleFor } from '../../src/core/keyspace/scale.ts'
 import { metaGroup } from '../../src/core/metadata/metadata.ts'
 import { planMemory } from '../../src/server/memory-plan.ts'
 import { pageBytes } from '../../src/storage/journal/frame.ts'
@@ -302,7 +303,9 @@ export class SimMachine {
         this.state,
         read => stateDisk.inspect(read),
         (key, value, before) => {
-          const wrong = wrongSessionRow(key, value, before) ?? wrongPreparedRow(key, value, before)
+          const wrong =
+            wrongSessionRow(key, value, before, scaleFor(this.cluster.firstShardCount)) ??
+            wrongPreparedRow(key, value, before)
           if (wrong !== null) invariants.violated(`${this.nodeId}: ${wrong}`)
         },
         wrong => invariants.violated(`${this.nodeId}: ${wrong}`),

@@ -12,9 +12,10 @@
 import type { RowStore } from './rows/row-store.ts'
 import { readCount, systemRows } from './rows/rows.ts'
 
-const unscaledShardCount = 64
+/** The simulator lowers this count, so that its few shards reach their limits. */
+export const unscaled = { shardCount: 64 }
 
-export const scaleFor = (shardCount: number) => Math.max(1, unscaledShardCount / shardCount)
+export const scaleFor = (shardCount: number) => Math.max(1, Math.floor(unscaled.shardCount / shardCount))
 
 export const scaleOf = (rows: Pick<RowStore, 'get'>) => Math.max(1, readCount(rows, systemRows.scale))
 
