@@ -4,7 +4,7 @@ import { type Bytes, latin1Of, toLatin1 } from '../../base/lib/bytes.ts'
 import { PackedWalk } from '../../base/lib/packed.ts'
 import type { KeyPart } from '../restore/key-writer.ts'
 
-/** `observable` ignores what differs although nobody has written: a HyperLogLog's cached count, and idle times. */
+/** `observable` ignores what differs although no client has written: a HyperLogLog's cached count, and idle times. */
 export type Strictness = 'exact' | 'observable'
 
 /**

@@ -38,9 +38,9 @@ export interface Changes {
   everything(databases: readonly number[], reason: string | null): void
   /**
    * The source has itself copied a change of this item, such as "partition orders/0". That is progress, and at the end of a
-   * drain it shows that the source is still in use.
+   * drain it shows that the source is still in use. With `earlierMs`, the call only gives the times of its last changes since 1970.
    */
-  copied(item: string): void
+  copied(item: string, earlierMs?: readonly number[]): void
   /** Ends the subscription, because changes may be lost. After a temporary error, the source is subscribed to again. */
   fail(error: unknown): void
   /** For work outside the calls of the subscription, which the caller retries. */

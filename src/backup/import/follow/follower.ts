@@ -205,7 +205,9 @@ export class Follower {
     return {
       isDryRun,
       everything,
-      copied: item => {
+      copied: (item, earlierMs) => {
+        const toMonotonic = (wallMs: number) => performance.now() - (Date.now() - wallMs)
+        if (earlierMs) return this.writers.onEarlier(item, earlierMs.map(toMonotonic))
         this.patience.onProgress()
         // The pauses of the first copy are the import's own.
         if (this.backlog.complete !== null) this.writers.onChange(item, performance.now())

@@ -15,13 +15,23 @@ export class Writers {
 
   /** A slow writer shows in the pauses of its own item, or in those of the whole source if each of its writes has a new key. */
   onChange(item: string, nowMs: number): void {
-    for (const each of ['', item]) {
-      const last = this.bursts.get(each)
-      const pauseMs = nowMs - (last?.toMs ?? nowMs)
-      const isSteady = last !== undefined && Math.abs(pauseMs - last.pauseMs) < burstMs
-      if (last !== undefined && pauseMs < burstMs) last.toMs = nowMs
-      else this.bursts.set(each, { fromMs: nowMs, toMs: nowMs, pauseMs, isSteady })
-    }
+    for (const each of ['', item]) this.add(each, nowMs, true)
+  }
+
+  /**
+   * Changes from before the import only make a drain wait, and never name a writer as `later`. Otherwise no repeated import could
+   * succeed until the next write of a stopped writer was due. The times must ascend.
+   */
+  onEarlier(item: string, timesMs: readonly number[]): void {
+    for (const atMs of timesMs) this.add(`${item}, earlier`, atMs, false)
+  }
+
+  private add(item: string, atMs: number, mayBeSteady: boolean): void {
+    const last = this.bursts.get(item)
+    const pauseMs = atMs - (last?.toMs ?? atMs)
+    const isSteady = mayBeSteady && last !== undefined && Math.abs(pauseMs - last.pauseMs) < burstMs
+    if (last !== undefined && pauseMs < burstMs) last.toMs = atMs
+    else this.bursts.set(item, { fromMs: atMs, toMs: atMs, pauseMs, isSteady })
   }
 
   /** Every writer that repeats its last pause writes again by `untilMs`, or only after `endMs`. `later` is one of those with a timer. */

@@ -142,7 +142,7 @@ export class KafkaSource implements Source {
     await this.failures.attempt('all topics and groups', () => requireVisible(brokers, isSelected))
   }
 
-  private async contextOf(signal: AbortSignal, onCopied: (item: string) => void): Promise<StreamsContext> {
+  private async contextOf(signal: AbortSignal, onCopied: Changes['copied']): Promise<StreamsContext> {
     const { brokers, target, ledgerOf, isSelected } = this.options
     const { from, failures, name: source } = this
     const { auditStream } = await catalogOf(target)

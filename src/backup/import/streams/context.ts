@@ -1,6 +1,7 @@
 import type { Stream } from '../../../base/gen/roundhouse/v1/streams.ts'
 import type { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
+import type { Changes } from '../source.ts'
 import type { StreamSides } from './ports.ts'
 
 /** What the copies of the streams and groups of one subscription share. */
@@ -13,8 +14,7 @@ export interface StreamsContext extends StreamSides {
   check?(stream: Stream): void
   /** Throws if the source only hides a stream that it no longer lists. */
   requireDeleted?(stream: string): Promise<void>
-  /** See `Changes.copied`. */
-  onCopied(item: string): void
+  readonly onCopied: Changes['copied']
   /** Lowers the number of partitions that are copied together, and with it the memory. */
   readonly partitionsAtOnce?: number
   readonly signal: AbortSignal

@@ -8,9 +8,20 @@ import {
 } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
+import { clocksApartMs } from '../follow/copied-keys.ts'
+import type { Changes } from '../source.ts'
 import { missingRecord } from './missing-record.ts'
 import type { KafkaBatch, Page, StreamReader, StreamSides } from './ports.ts'
-import { describe, firstRecord, pageOf, type Range, rangeOf, readBytes, readerOf } from './reads.ts'
+import {
+  describe,
+  firstRecord,
+  pageOf,
+  type Range,
+  rangeOf,
+  readBytes,
+  readerOf,
+  recordsOf,
+} from './reads.ts'
 import { lacksTombstone } from './removed-tombstones.ts'
 import { isSameRecord } from './same-record.ts'
 
@@ -41,8 +52,7 @@ export interface PartitionOptions extends StreamSides {
   readonly signal: AbortSignal
   /** Returns the offset up to which the copy with this ID is known to have only copied records. */
   ownEndOf?(id: bigint, partition: number): number
-  /** See `Changes.copied`. */
-  onCopied(item: string): void
+  readonly onCopied: Changes['copied']
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
 }
@@ -78,6 +88,8 @@ const appendBytesMax = 4 * 2 ** 20
 const plainCallsMax = 256
 /** A gap that compaction may have left is filled like one of aborted records only up to this length. */
 const filledGapMax = 50_000
+/** The pace of a partition's producers is read from this many of its last offsets. */
+const paceOffsets = 100
 
 export const recreatedText =
   'it was deleted and recreated at the source; delete it here too, and restart the mirror'
@@ -105,6 +117,7 @@ export class PartitionMirror {
   private areGapsAborted = false
   /** The copy's gaps before this offset need no further check. */
   private checkedTo = 0
+  private hasReadPace = false
   private readonly options: PartitionOptions
 
   constructor(options: PartitionOptions) {
@@ -158,6 +171,7 @@ export class PartitionMirror {
         this.hasPassedGap = this.isResumed = false
         await this.copyAbortedTail(source)
         if (reached > source.start) this.syncedMs = ranges.atMs
+        if (!this.hasReadPace) await this.readPace(source, ranges.source!.timestampMs === 0n)
         return
       } catch (error) {
         this.isTrusted = false
@@ -168,6 +182,24 @@ export class PartitionMirror {
         failedAt = this.progress.next
       }
     }
+  }
+
+  /** A short or repeated copy sees no write of a slow producer, but the last records show when its next one is due. */
+  private async readPace({ start, end }: Range, isKafka: boolean): Promise<void> {
+    const { target, stream, partition, onCopied } = this.options
+    const at = { stream, partition, offset: Math.max(start, end - paceOffsets) }
+    const timesMs: number[] = []
+    try {
+      // The copy of a Kafka record has the time of its copy, beside that of its producer.
+      for await (const record of recordsOf(readerOf(target), at, end))
+        timesMs.push(Number((isKafka ? record.producerTimestampMs : record.timestampMs) ?? 0))
+    } catch (error) {
+      // The partition ends with aborted records, or retention has overtaken the read.
+      if (!isRange(error)) throw error
+    }
+    const earlierMs = timesMs.filter(ms => ms <= Date.now() + clocksApartMs).sort((a, b) => a - b)
+    onCopied(`partition ${this.name}`, earlierMs)
+    this.hasReadPace = true
   }
 
   private rejection(why: string): RoundhouseError {

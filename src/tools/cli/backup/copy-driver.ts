@@ -34,6 +34,8 @@ export interface Copy extends Pick<FollowOptions, 'vanished' | 'overwrites' | 'i
   readonly followsUntil?: AbortSignal | undefined
   /** Present if the source names each key once, and reports no changes. The drain starts when it has ended. */
   readonly scan?: { readonly ended: AbortController; readonly keys: { done: number; left: number } }
+  /** The source cannot change, or the drain of an earlier database has already watched it. */
+  readonly isQuiet?: boolean
   /** Runs once the first copy is complete, if the operator has yet to start the drain. */
   onFollowing?(): void
 }
@@ -91,7 +93,7 @@ export class Driver {
       abort: nodes.signal,
       follows: followsUntil !== undefined,
       retryMs: nodes.timeoutMs,
-      quietMs: scan ? 0 : quietMs,
+      quietMs: copy.isQuiet ? 0 : quietMs,
       quietMsMax,
       temporary: (error, hasCopied) => temporaryOf(error, nodes.signal, hasCopied),
       rejection: error => {

@@ -200,7 +200,8 @@ async function importDatabase(
   const source = new ScanOnce(endpoint, into)
   const isDryRun = input.options['dry-run'] === true
   const copy = { subcommand: 'import', source, scan: source, filter, destination, isDryRun } as const
-  const driver = new Driver(copy, nodes, shell)
+  const isQuiet = endpoint.local !== undefined || (cursorPrefix !== '' && from === null)
+  const driver = new Driver({ ...copy, isQuiet }, nodes, shell)
   const { follower } = driver
   const omissions = await driver.run(from).catch(error => {
     const next = source.isResumable ? (follower.backlog.complete?.position ?? null) : null

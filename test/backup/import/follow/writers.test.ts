@@ -24,6 +24,13 @@ describe('a drain', () => {
   it('names a writer with a timer that it cannot wait for', () =>
     assert.deepEqual(expected(...of('a', 0, 0.5, 300, 300.5, 600))[1], { item: 'a', pauseMs: 299_500 }))
 
+  it('waits for a writer that only the last records show, but never names it', () => {
+    const writers = new Writers()
+    writers.onEarlier('a', [0, 4_000, 4_100])
+    writers.onEarlier('b', [-600_000, -300_000, 0])
+    assert.deepEqual(writers.expectedBy(35_000), { untilMs: 10_100, later: null })
+  })
+
   it('names no writer that is irregular, overdue, or has since been busy', () => {
     assert.equal(expected(...of('a', 0, 300, 500))[1], null)
     assert.equal(expected(...of('a', 0, 300, 600), ['b', 910])[1], null)

@@ -150,6 +150,20 @@ it('a drain fails while a partition or an offset still changes at the source', a
   }
 })
 
+it('a copy that sees no write waits for a producer whose last records show its pace', async t => {
+  const { source, run, names } = await pairOf(t)
+  await source.create('orders')
+  const records = [20_000, 0].map(ageMs => ({ value: 'a', timestampMs: Date.now() - ageMs }))
+  await source.send('orders', batchOf(records))
+  const { ended } = run()
+  await eventually('the copy exists', deadlineMs, async () => (await names()).includes('orders'))
+  // This is longer than a drain watches a source without a pace.
+  await pause(3_000)
+  await source.send('orders', batchOf(['late']))
+  const { exit, err } = await ended
+  assert.match(`${exit} ${err}`, /^1 .*still changing, such as partition orders\/0/s)
+})
+
 it('a position in time finds the same record in an imported topic as in Kafka', async t => {
   const { source, target, exits } = await pairOf(t)
   const records = [1_000, 3_000, 2_000, 4_000].map(timestampMs => ({ value: 'a', timestampMs }))

@@ -550,9 +550,13 @@ describe('an import that follows Redis', () => {
     const finished = await start(t, urlOf(redis!), '--finish').ended
     assert.match(`${finished.exit} ${finished.err}`, /^1 .*the source is still changing, such as key "busy"/s)
     assert.equal((await running.ended).exit, 1)
+    clearInterval(timer)
+    // A one-time copy of one key takes less time than this writer pauses.
+    const slower = setInterval(() => void source('INCR busy'), 700)
+    t.after(() => clearInterval(slower))
     const once = await start(t, urlOf(redis!), '--prefix', 'busy', '--as', 'other').ended
     assert.match(`${once.exit} ${once.err}`, /^1 .*the source is still changing/s)
-    clearInterval(timer)
+    clearInterval(slower)
     // Expiries are no writes.
     for (const i of numbers(100)) await source(`SET brief:${i} 1 PX ${30 * Number(i) + 1}`)
     await (await follow(t)).drain()
