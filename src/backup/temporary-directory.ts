@@ -1,4 +1,4 @@
-/** Space in `TMPDIR`, which in a container is often small, read-only or absent. Both functions throw BACKUP. */
+/** Space in `TMPDIR`, which in a container is often small, read-only or absent. The functions throw BACKUP. */
 import { accessSync, constants } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -7,11 +7,13 @@ import { RoundhouseError } from '../base/errors.ts'
 import { bytesText } from '../base/lib/units.ts'
 import { freeBytes } from '../base/system/free-bytes.ts'
 
+const failure = (why: string) => new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+
 const unusable = ({ code }: NodeJS.ErrnoException) =>
-  new RoundhouseError('BACKUP', {
-    directory: tmpdir(),
-    why: `cannot create temporary files (${code}); set TMPDIR to a writable directory`,
-  })
+  failure(`cannot create temporary files (${code}); set TMPDIR to a writable directory`)
+
+export const noTemporarySpace = (purpose: string) =>
+  failure(`there is no space to ${purpose}; set TMPDIR to a larger disk`)
 
 export function createTemporaryDirectory(purpose: string): Promise<string> {
   return mkdtemp(resolve(tmpdir(), `roundhouse-${purpose}-`)).catch(error => Promise.reject(unusable(error)))
@@ -26,7 +28,6 @@ export function requireTemporarySpace(bytes: number): void {
   } catch (error) {
     throw unusable(error as Error)
   }
-  if (free >= bytes) return
-  const why = `there is no space to prepare the restore, which needs at least ${bytesText(bytes)} and has ${bytesText(free)}; set TMPDIR to a larger disk`
-  throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+  const sizes = `which needs at least ${bytesText(bytes)} and has ${bytesText(free)}`
+  if (free < bytes) throw noTemporarySpace(`prepare the restore, ${sizes}`)
 }

@@ -61,7 +61,6 @@ export async function restored(
     key: (name: Buffer) => name,
     stream: (name: string) => name,
     hasGeoObjects,
-    hasGroups: false,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
   await new WriteBack(target, selection, 'replace', counts).write(

@@ -249,7 +249,6 @@ class Restored {
       key: (name: Buffer) => Buffer.concat([Buffer.from(this.tag), name]),
       stream: (name: string) => name,
       hasGeoObjects: false,
-      hasGroups: false,
     }
     const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
     await new WriteBack(target, selection, 'replace', counts).write(

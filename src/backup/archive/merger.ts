@@ -129,13 +129,15 @@ export class Merger {
       !this.damaged.has(file.name)
     const unknown = files.filter(file => isSmall(file) && !this.known.has(file.name))
     await inParallel(unknown, headersAtOnce, file =>
-      this.reading(file, async () => {
-        const { header } = await this.opened(file)
-        this.known.set(file.name, {
-          series: isAppended(header) ? null : seriesOf(header),
-          start: checksumOf(header),
-        })
-      }),
+      this.opened(file).then(
+        ({ header }) => {
+          this.known.set(file.name, {
+            series: isAppended(header) ? null : seriesOf(header),
+            start: checksumOf(header),
+          })
+        },
+        error => this.noteDamage(file, error),
+      ),
     )
     const seriesIn = (file: ListedFile) =>
       isSmall(file) ? (this.known.get(file.name)?.series ?? null) : null
@@ -204,10 +206,6 @@ export class Merger {
     const header = await readHeader(storage, file, clusterId)
     if (header === null) throw corruptFile(storage.pathOf(file.name), 'its header is truncated')
     return withHeader(file, header)
-  }
-
-  private reading(file: ListedFile, work: () => Promise<void>): Promise<void> {
-    return work().catch(error => this.noteDamage(file, error))
   }
 
   /** Throws any other error. */

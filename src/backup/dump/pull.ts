@@ -62,7 +62,7 @@ export async function installCopy(
  * store. The store provides the rows in order and needs no more memory than a node.
  */
 export class Puller {
-  private readonly state: StateStore
+  readonly state: StateStore
   private readonly directory: string
   /** Keeps the process alive. The store's workers do not, so it would exit while waiting for them. */
   private readonly alive = setInterval(() => {}, 60_000)
@@ -95,4 +95,13 @@ export class Puller {
     clearInterval(this.alive)
     await rm(this.directory, { recursive: true, force: true })
   }
+}
+
+export async function temporaryPuller(directory: string, limits: { readonly replicasMax?: number } = {}) {
+  // LMDB is loaded on demand, because most restores do not need it.
+  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
+  return new Puller(
+    new LmdbStateStore({ directory, isTemporary: true, keyIndexBytesMax: 0, ...limits }),
+    directory,
+  )
 }

@@ -1,9 +1,7 @@
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { databaseAt, namespaceAt } from '../../core/keyspace/rows/image.ts'
-import { headBytes } from '../../storage/state/row-codec.ts'
-
-const checksumBytes = 4
+import { checksumBytes, headBytes } from '../../storage/state/row-codec.ts'
 
 /** Walks a block of packed rows (storage/state/row-codec.ts) without creating anything for the rows that are passed over. */
 export class RowCursor {

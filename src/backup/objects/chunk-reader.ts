@@ -2,9 +2,10 @@
 export class ChunkReader {
   /** The number of bytes that were taken. */
   position = 0
+  /** The number of bytes that have arrived and were not taken. */
+  pendingBytes = 0
   private readonly chunks: AsyncIterator<Buffer>
   private readonly pending: Buffer[] = []
-  private pendingBytes = 0
 
   constructor(chunks: AsyncIterable<Buffer>) {
     this.chunks = chunks[Symbol.asyncIterator]()

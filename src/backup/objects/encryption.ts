@@ -25,7 +25,7 @@ const version = 1
 export const headBytes = 48
 const segmentBytes = 65_536
 const tagBytes = 16
-const sealedBytes = segmentBytes + tagBytes
+export const sealedBytes = segmentBytes + tagBytes
 /** Segments are written and yielded in batches, because each call of the storage has a fixed cost. */
 const batchSegmentsMax = 16
 
@@ -139,33 +139,23 @@ export function unsealerOf(head: Buffer, path: string, keys: Keys): Unseal | nul
   }
 }
 
-/** Yields only bytes that are authentic. Throws like `unsealerOf`. */
-export async function* decrypted(stored: ChunkReader, path: string, keys: Keys): AsyncGenerator<Buffer> {
-  const unseal = unsealerOf(await stored.peek(headBytes), path, keys)
-  if (unseal === null) return yield* stored.rest()
-  stored.skip(headBytes)
+/** The stored range of the segments that have this range of the content. */
+export const sealedRange = (from: number, to: number): [number, number] => [
+  headBytes + Math.floor(from / segmentBytes) * sealedBytes,
+  headBytes + Math.ceil(to / segmentBytes) * sealedBytes,
+]
+
+/** Yields the content from a position, and only bytes that are authentic. `stored` must be at the segment that has it. Throws CORRUPT. */
+export async function* decrypted(stored: ChunkReader, unseal: Unseal, from: number): AsyncGenerator<Buffer> {
   const batch: Buffer[] = []
-  for (let count = 0, isLast = false; !isLast; count++) {
+  let skipped = from % segmentBytes
+  for (let count = Math.floor(from / segmentBytes), isLast = false; !isLast; count++) {
     const segment = await stored.take(sealedBytes)
     isLast = segment.length < sealedBytes
     batch.push(unseal(segment, count))
-    // A reader that wants only a header does not cause a second request.
-    if (isLast || count % batchSegmentsMax === 0) yield joined(batch)
+    // A reader that wants no more than what has arrived does not cause another request.
+    if (stored.pendingBytes >= sealedBytes && batch.length < batchSegmentsMax) continue
+    yield joined(batch).subarray(skipped)
+    skipped = 0
   }
-}
-
-/** Reads a range of the content from the segments that have it. It is shorter if the object ends, or was truncated. */
-export async function decryptedRange(
-  readStored: (position: number, length: number) => Promise<Buffer>,
-  unseal: Unseal,
-  position: number,
-  length: number,
-): Promise<Buffer> {
-  const [first, end] = [Math.floor(position / segmentBytes), Math.ceil((position + length) / segmentBytes)]
-  const stored = await readStored(headBytes + first * sealedBytes, (end - first) * sealedBytes)
-  const segments: Buffer[] = []
-  for (let at = 0; at < stored.length; at += sealedBytes)
-    segments.push(unseal(stored.subarray(at, at + sealedBytes), first + segments.length))
-  const skipped = position % segmentBytes
-  return joined(segments).subarray(skipped, skipped + length)
 }

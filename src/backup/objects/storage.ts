@@ -1,4 +1,5 @@
 /** One folder of an object store, as backups and archives use it. It encrypts and decrypts, and reads ahead. */
+
 import { randomBytes } from 'node:crypto'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -7,24 +8,26 @@ import { ChunkReader } from './chunk-reader.ts'
 import { type DirectoryOptions, DirectoryStore } from './directory.ts'
 import {
   decrypted,
-  decryptedRange,
   encrypting,
   firstSegmentEnd,
   headBytes,
   keyIdOf,
+  sealedBytes,
+  sealedRange,
   type Unseal,
   unsealerOf,
 } from './encryption.ts'
 import { type Keys, noKeys } from './keys.ts'
 import { bucketAt } from './location.ts'
+import type { ReadRange } from './ports.ts'
 import { type Fill, type Listing, type ObjectStore, StorageError } from './ports.ts'
 
 /** The length of one read, and how many of one object are in flight. */
 const localReads = { bytes: 1024 * 1024, count: 1 }
 const remoteReads = { bytes: 2 * 1024 * 1024, count: 3 }
 
-/** A restore has up to 32 such readers at once. The length is a multiple of an encrypted segment. */
-const partialReads = { bytes: 1024 * 1024, count: 2 }
+/** A restore has up to 32 such readers at once. The length is that of 16 encrypted segments, which hold 1 MiB. */
+const partialReads = { bytes: 16 * sealedBytes, count: 2 }
 
 /** The storage has said that the object does not exist. */
 export class MissingObject extends RoundhouseError<'CORRUPT'> {
@@ -77,60 +80,56 @@ export class Storage {
    * Yields an object from its start, in chunks that the caller owns. A caller can stop at any chunk without cleaning up. With
    * `isPeek`, little is read until the second. Throws MissingObject, CORRUPT, StorageError, and BACKUP for want of its key.
    */
-  read(name: string, isPeek = false): AsyncGenerator<Buffer> {
-    return decrypted(new ChunkReader(this.readStored(name, isPeek)), this.pathOf(name), this.keys)
-  }
-
-  private async *readStored(name: string, isPeek: boolean): AsyncGenerator<Buffer> {
-    const { bytes, count } = this.store.isRemote ? remoteReads : localReads
-    const fetch = (position: number, length: number) => {
-      const fetched = this.store.read(this.prefix + name, position, length).then(range => {
-        if (range === null) throw new MissingObject(this.pathOf(name))
-        return range
-      })
-      // The caller may stop before it needs this range.
-      fetched.catch(() => {})
-      return fetched
-    }
-    const first = await fetch(0, isPeek ? firstSegmentEnd : bytes)
-    let position = first.bytes.length
-    const ahead = [Promise.resolve(first)]
-    if (isPeek) yield (await ahead.pop()!).bytes
-    do {
-      for (; position < first.objectBytes && ahead.length <= count; position += bytes)
-        ahead.push(fetch(position, Math.min(bytes, first.objectBytes - position)))
-      if (ahead.length > 0) yield (await ahead.shift()!).bytes
-    } while (ahead.length > 0 || position < first.objectBytes)
+  async *read(name: string, isPeek = false): AsyncGenerator<Buffer> {
+    const reads = this.store.isRemote ? remoteReads : localReads
+    const peekBytes = isPeek ? firstSegmentEnd : null
+    const stored = new ChunkReader(this.readStored(name, 0, Number.POSITIVE_INFINITY, reads, peekBytes))
+    const unseal = unsealerOf(await stored.peek(headBytes), this.pathOf(name), this.keys)
+    if (unseal !== null) stored.skip(headBytes)
+    yield* unseal === null ? stored.rest() : decrypted(stored, unseal, 0)
   }
 
   /** Like `read`, from a position of the content. It reads beyond `expectedBytes` only on demand. */
   async *readFrom(name: string, position: number, expectedBytes: number): AsyncGenerator<Buffer> {
-    const stored = async (at: number, length: number) => {
-      const range = await this.store.read(this.prefix + name, at, length)
-      if (range === null) throw new MissingObject(this.pathOf(name))
-      return range.bytes
+    if (this.keys.all.length > 0 && !this.unsealers.has(name)) {
+      const { bytes: head } = await this.fetch(name, 0, headBytes)
+      this.unsealers.set(name, unsealerOf(head, this.pathOf(name), this.keys))
     }
-    if (this.keys.all.length > 0 && !this.unsealers.has(name))
-      this.unsealers.set(name, unsealerOf(await stored(0, headBytes), this.pathOf(name), this.keys))
-    const unseal = this.unsealers.get(name)
-    const { bytes, count } = partialReads
-    const end = position + expectedBytes
-    const ahead: { readonly length: number; readonly chunk: Promise<Buffer> }[] = []
+    const [unseal, end] = [this.unsealers.get(name), position + expectedBytes]
+    const [from, to] = unseal ? sealedRange(position, end) : [position, end]
     // Many callers stop after the first chunk, so nothing is read ahead of that.
-    for (let at = position, wanted = 1; ; wanted = 1 + count) {
-      while (ahead.length === 0 || (ahead.length < wanted && at < end)) {
-        const length = Math.min(bytes - (at % bytes), at < end ? end - at : bytes)
-        const chunk = unseal ? decryptedRange(stored, unseal, at, length) : stored(at, length)
-        chunk.catch(() => {})
-        ahead.push({ length, chunk })
+    const stored = this.readStored(name, from, to, partialReads, partialReads.bytes)
+    yield* unseal ? decrypted(new ChunkReader(stored), unseal, position) : stored
+  }
+
+  /** Yields the rest of the object, and reads ahead up to `end`. With `peekBytes`, that starts only after a first chunk of that length. */
+  private async *readStored(
+    name: string,
+    from: number,
+    end: number,
+    reads: typeof localReads,
+    peekBytes: number | null,
+  ) {
+    const lengthAt = (at: number, bytes: number) => (at < end ? Math.min(bytes, end - at) : bytes)
+    const first = await this.fetch(name, from, lengthAt(from, peekBytes ?? reads.bytes))
+    const ahead = [Promise.resolve(first)]
+    if (peekBytes !== null) yield (await ahead.pop()!).bytes
+    for (let at = from + first.bytes.length; ahead.length > 0 || at < first.objectBytes; ) {
+      while (at < first.objectBytes && ahead.length <= (at < end ? reads.count : 0)) {
+        const length = Math.min(lengthAt(at, reads.bytes), first.objectBytes - at)
+        ahead.push(this.fetch(name, at, length))
+        // The caller may stop before it needs this range.
+        ahead.at(-1)!.catch(() => {})
         at += length
       }
-      const next = ahead.shift()!
-      const chunk = await next.chunk
-      const isLast = chunk.length < next.length
-      yield chunk
-      if (isLast) return
+      yield (await ahead.shift()!).bytes
     }
+  }
+
+  private async fetch(name: string, position: number, length: number): Promise<ReadRange> {
+    const range = await this.store.read(this.prefix + name, position, length)
+    if (range === null) throw new MissingObject(this.pathOf(name))
+    return range
   }
 
   /** Returns null if the object does not exist. */

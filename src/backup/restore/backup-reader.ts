@@ -1,17 +1,13 @@
-import { tmpdir } from 'node:os'
-import { RoundhouseError } from '../../base/errors.ts'
-import type { RowStore } from '../../core/keyspace/rows/row-store.ts'
 import { type DumpChoice, dump } from '../dump/dump.ts'
-import { type CopyOfShard, Puller, type ReadCopy } from '../dump/pull.ts'
+import { type CopyOfShard, type Puller, type ReadCopy, temporaryPuller } from '../dump/pull.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
-import { readLines } from '../format/shard-file.ts'
 import { readPart } from '../format/snapshot-file.ts'
 import { ChunkReader } from '../objects/chunk-reader.ts'
 import type { Storage } from '../objects/storage.ts'
-import { createTemporaryDirectory } from '../temporary-directory.ts'
+import { createTemporaryDirectory, noTemporarySpace } from '../temporary-directory.ts'
 
-/** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */
+/** Reads the shards of a physical backup without a cluster. They are installed into a temporary state store. */
 export class BackupReader {
   private readonly storage: Storage
   private readonly signal: AbortSignal
@@ -22,44 +18,32 @@ export class BackupReader {
     this.signal = signal
   }
 
-  /**
-   * Provides the shard's lines for the duration of `use`. `streams` and `choice` are as for `dump`, and only save work: a
-   * backup in JSON lines yields all lines. Throws CORRUPT, and BACKUP if there is no temporary space.
-   */
-  withLines(
+  /** Provides the shard's lines, as `dump` returns them, for the duration of `use`. Throws CORRUPT, and BACKUP if there is no temporary space. */
+  async withLines(
     shard: ShardEntry,
     streams: ReadonlyMap<number, string>,
     choice: DumpChoice,
     use: (lines: AsyncIterable<string>) => Promise<void>,
   ): Promise<void> {
-    if (shard.snapshot === undefined) return use(this.interruptible(readLines(this.storage, shard.file)))
-    const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-    return this.withRows(shard, rows => use(this.interruptible(dump(rows, streams, counts, choice))))
-  }
-
-  private async *interruptible(lines: AsyncIterable<string> | Iterable<string>): AsyncGenerator<string> {
-    for await (const line of lines) {
-      this.signal.throwIfAborted()
-      yield line
-    }
-  }
-
-  private async withRows<Result>(
-    shard: ShardEntry,
-    use: (rows: RowStore) => Promise<Result>,
-  ): Promise<Result> {
     const read = readerOf(this.storage, shard, this.signal)
     let isOpen = false
     try {
-      this.puller ??= openPuller()
-      return await (await this.puller).with(shard.shard, copyIn(shard), read, rows => {
+      this.puller ??= createTemporaryDirectory('unpack').then(directory => temporaryPuller(directory))
+      await (await this.puller).with(shard.shard, copyIn(shard), read, rows => {
         isOpen = true
-        return use(rows)
+        const counts = { keys: 0, places: 0, records: 0, groups: 0 }
+        return use(this.interruptible(dump(rows, streams, counts, choice)))
       })
     } catch (error) {
       if (isOpen || !isOutOfSpace(error)) throw error
-      const why = `there is no space to unpack shard ${shard.shard} (${(error as Error).message}); set TMPDIR to a larger disk`
-      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+      throw noTemporarySpace(`unpack shard ${shard.shard} (${(error as Error).message})`)
+    }
+  }
+
+  private async *interruptible(lines: Iterable<string>): AsyncGenerator<string> {
+    for (const line of lines) {
+      this.signal.throwIfAborted()
+      yield line
     }
   }
 
@@ -83,11 +67,4 @@ export function readerOf(storage: Storage, shard: ShardEntry, signal: AbortSigna
     // The frames of a part that has pieces do not end where the requested chunks do.
     return await parts.get(name)!.take(length)
   }
-}
-
-async function openPuller(): Promise<Puller> {
-  // LMDB is loaded on demand, because most restores do not need it.
-  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
-  const directory = await createTemporaryDirectory('unpack')
-  return new Puller(new LmdbStateStore({ directory, isTemporary: true }), directory)
 }

@@ -45,7 +45,6 @@ export function withLinesAsRows(
     key: (name: Buffer, database: number) => (filter.key(name, database) === null ? null : name),
     stream: (name: string, id: number) => (ids.get(name) === id ? name : null),
     hasGeoObjects: filter.hasAllKeys,
-    hasGroups: true,
   }
   let fences: readonly FenceLine[] = []
   const build = async ({ store, save }: TemporaryShards) => {

@@ -2,26 +2,22 @@ import { invalid } from '../../base/errors.ts'
 import { partsOf } from '../../base/lib/lists.ts'
 import type { Outcome } from '../../core/keyspace/groups/kafka/messages.ts'
 import type { GroupLine } from '../format/lines.ts'
-import type { Skipped } from './report.ts'
-import { loweredOffset, offsetsPerCallMax } from './streams/restore-streams.ts'
+import { offsetsPerCallMax } from './streams/restore-streams.ts'
 import type { WriteTarget } from './write-back.ts'
 
-/** Writes the offsets of a group's line with commands. Returns those that were lowered to `ends`. `isForced` evicts members. */
+/** Writes the offsets of a group's line with commands. Those beyond `ends` are lowered. `isForced` evicts members. */
 export async function restoreGroup(
   { group, offsets }: GroupLine,
   target: Pick<WriteTarget, 'run'>,
   ids: ReadonlyMap<string, number>,
   ends: ReadonlyMap<string, number> | null,
   isForced = true,
-): Promise<Skipped[]> {
+): Promise<void> {
   const name = typeof group === 'string' ? Buffer.from(group) : Buffer.from(group.base64, 'base64')
-  const lowered: Skipped[] = []
   const restored = offsets.flatMap(
     ({ stream, partition, offset, metadata = '', leader_epoch: leaderEpoch }) => {
       const id = ids.get(stream)
       const end = ends === null ? offset : (ends.get(`${stream}/${partition}`) ?? 0)
-      if (id !== undefined && offset > end)
-        lowered.push(loweredOffset(name, `${stream}/${partition}`, offset, end))
       return id === undefined
         ? []
         : [{ stream: id, partition, offset: Math.min(offset, end), metadata, leaderEpoch }]
@@ -48,5 +44,4 @@ export async function restoreGroup(
         'a group without members; stop its consumers and repeat the command',
       )
   }
-  return lowered
 }

@@ -1,21 +1,20 @@
 /** Builds a physical backup in a temporary directory, so that any other source can be restored like one. */
 
 import { mkdir, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { RoundhouseError } from '../../base/errors.ts'
 import { emptyBytes } from '../../base/lib/bytes.ts'
 import type { ReplicaState, StateStore } from '../../cluster/shard/ports.ts'
 import { StateMachine } from '../../core/commands/machine/machine.ts'
 import { commands } from '../../core/commands/table.ts'
 import { metaGroup } from '../../core/metadata/metadata.ts'
 import { fullSpeed } from '../dump/pace.ts'
+import { temporaryPuller } from '../dump/pull.ts'
 import { countsOf, positionOf } from '../dump/shard-facts.ts'
 import { writeSnapshot } from '../dump/write-snapshot.ts'
 import type { Manifest, ShardEntry, StreamEntry } from '../format/manifest.ts'
 import { isOutOfSpace } from '../format/new-file.ts'
 import { directoryStorage } from '../objects/storage.ts'
-import { createTemporaryDirectory } from '../temporary-directory.ts'
+import { createTemporaryDirectory, noTemporarySpace } from '../temporary-directory.ts'
 import type { StreamsSource } from './streams/ports.ts'
 
 const memtableBytesMax = 16 * 1024 * 1024
@@ -61,9 +60,7 @@ export async function withTemporaryShards<Result>(
   const directory = await createTemporaryDirectory('restore')
   try {
     const manifest = await buildIn(directory, signal, build).catch((error: Error) => {
-      if (!isOutOfSpace(error)) throw error
-      const why = `there is no space to prepare the restore (${error.message}); set TMPDIR to a larger disk`
-      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+      throw isOutOfSpace(error) ? noTemporarySpace(`prepare the restore (${error.message})`) : error
     })
     return await use({ storage: directoryStorage(directory), manifest })
   } finally {
@@ -76,13 +73,10 @@ async function buildIn(
   signal: AbortSignal,
   build: (shards: TemporaryShards) => Promise<Manifest>,
 ): Promise<Manifest> {
-  // LMDB is loaded on demand, because most restores do not need it.
-  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
   const path = join(directory, 'shards')
   await mkdir(path)
-  const store = new LmdbStateStore({ directory: path, isTemporary: true, replicasMax, keyIndexBytesMax: 0 })
-  // The store's workers do not keep the process alive.
-  const alive = setInterval(() => {}, 60_000)
+  const puller = await temporaryPuller(path, { replicasMax })
+  const store = puller.state
   const save = async (shard: number, streams: readonly StreamEntry[], replica = shard + 1) => {
     const snapshot = await store.open(replica).takeSnapshot()
     const copy = { ...snapshot.manifest, node: 'this machine' }
@@ -102,11 +96,5 @@ async function buildIn(
     const names = new Map(streams.map(({ id, name }) => [id, name]))
     return { ...file, ...countsOf(facts, names), ...positionOf(facts), shard, index: copy.index }
   }
-  try {
-    return await build({ store, save })
-  } finally {
-    await store.close()
-    clearInterval(alive)
-    await rm(path, { recursive: true, force: true })
-  }
+  return await build({ store, save }).finally(() => puller.close())
 }

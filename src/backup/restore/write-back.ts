@@ -68,7 +68,6 @@ export interface Selection {
   readonly hasGeoObjects: boolean
   /** Existing geo objects are kept. */
   readonly keepsGeoObjects?: boolean
-  readonly hasGroups: boolean
 }
 
 export interface WrittenCounts {
@@ -171,8 +170,8 @@ export class WriteBack {
     if ('place' in line) return isDone ? undefined : await this.saveObject(line, number, size)
     if ('partitions' in line) await this.selection.createStream?.(line, isDone)
     else if ('start' in line) await this.open(line)
-    else if ('group' in line) this.selection.hasGroups && this.groups.push(line)
-    else if ('fence' in line) this.selection.hasGroups && this.fences.push(line)
+    else if ('group' in line) this.groups.push(line)
+    else if ('fence' in line) this.fences.push(line)
     else if ('offset' in line) await this.record(line as RecordLine, number, size)
     else if (!isDone) await this.record(line as RecordLine, number, size)
   }

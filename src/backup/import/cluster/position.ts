@@ -9,20 +9,21 @@ import { sum } from '../../../base/lib/lists.ts'
 
 export interface Position {
   readonly cursor: WatchCursor
-  /** By this machine's clock, and not after the cursor was read. Null in the ledgers of releases before 0.9. */
-  readonly takenMs: number | null
+  /** By this machine's clock, and not after the cursor was read. */
+  readonly takenMs: number
   readonly diverged: number
 }
 
 export function positionText({ cursor, takenMs, diverged }: Position): string {
   const text = cursorText(Object.entries(cursor).map(([shard, index]) => [Number(shard), index]))
-  return takenMs === null ? text : `${text}@${takenMs}/${diverged}`
+  return `${text}@${takenMs}/${diverged}`
 }
 
+/** After null, everything is compared. */
 export function parsePosition(text: string): Position | null {
-  const [, shards = '', taken, diverged = 0] = /^([^@]*)(?:@(\d+)\/(\d+))?$/.exec(text) ?? []
+  const [, shards = '', taken, diverged] = /^([^@]*)@(\d+)\/(\d+)$/.exec(text) ?? []
   const cursor = parseCursor(shards)
-  return cursor && { cursor, takenMs: taken === undefined ? null : Number(taken), diverged: Number(diverged) }
+  return cursor && { cursor, takenMs: Number(taken), diverged: Number(diverged) }
 }
 
 export const divergedIn = ({ nodes }: StatusResponse) => sum(nodes.map(node => node.divergedReplicas ?? 0))
@@ -49,7 +50,6 @@ export async function isContinued(
   uptimesMs: () => AsyncIterable<number>,
 ): Promise<boolean> {
   if (isBehind(now, earlier)) return false
-  if (earlier.takenMs === null) return true
   if (now.diverged > earlier.diverged || Date.now() < earlier.takenMs) return false
   for await (const uptimeMs of uptimesMs()) if (Date.now() - uptimeMs <= earlier.takenMs) return true
   return false

@@ -4,7 +4,7 @@
  */
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode } from '../../../base/errors.ts'
-import { type Bytes, fromLatin1, quote } from '../../../base/lib/bytes.ts'
+import { fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { groupBy, partsOf, sum } from '../../../base/lib/lists.ts'
 import { partitionKey, slotsByName } from '../../../core/metadata/partition-slots.ts'
@@ -199,11 +199,6 @@ function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
  * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
  * because the next records would otherwise be skipped silently.
  */
-export const loweredOffset = (group: Bytes, partition: string, offset: number, end: number): Skipped => ({
-  what: `group ${quote(group)} in ${partition}`,
-  why: `its offset ${offset} was lowered to ${end}, the end of the partition`,
-})
-
 function lowered(
   offsets: readonly SavedOffset[],
   transfers: readonly Transfer[],
@@ -215,7 +210,10 @@ function lowered(
     const { group, stream, partition, offset } = saved
     const end = ends.get(`${stream}/${partition}`) ?? 0
     if (offset <= end) return saved
-    skipped.push(loweredOffset(fromLatin1(group), `${streams.get(stream)!.name}/${partition}`, offset, end))
+    skipped.push({
+      what: `group ${quote(fromLatin1(group))} in ${streams.get(stream)!.name}/${partition}`,
+      why: `its offset ${offset} was lowered to ${end}, the end of the partition`,
+    })
     return { ...saved, offset: end }
   })
 }

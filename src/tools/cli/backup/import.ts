@@ -250,7 +250,6 @@ async function importLines(
     },
     hasGeoObjects: filter.hasAllKeys,
     keepsGeoObjects: !overwrite,
-    hasGroups: true,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
   const writer = new WriteBack(
