@@ -31,7 +31,7 @@ const allowedImports: Record<string, readonly string[]> = {
   transfer: base,
   log: ['system', ...base],
   storage: ['log', 'system', 'transfer', 'raft', 'keyspace', ...base],
-  shard: ['transfer', 'raft', 'commands', 'keyspace', ...base],
+  shard: ['transfer', 'raft', 'gossip', 'commands', 'keyspace', ...base],
   metadata: ['raft', 'commands', 'keyspace', 'api', ...base],
   node: [
     'metadata',

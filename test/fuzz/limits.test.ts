@@ -130,9 +130,9 @@ describe('input from a peer', () => {
   })
 
   it('may have only short replica lists, in either encoding', () => {
-    const packed = Array.from({ length: 1_001 }, () => 1)
+    const packed = Array.from({ length: 4_096 }, () => 1)
     const confStates = [
-      Uint8Array.from([0x0a, 0xe9, 0x07, ...packed]),
+      Uint8Array.from([0x0a, 0x80, 0x20, ...packed]),
       Uint8Array.from(packed.flatMap(id => [0x08, id])),
     ]
     for (const confState of confStates) {
@@ -142,7 +142,7 @@ describe('input from a peer', () => {
         Uint8Array.of(0x10, 7, 0x18, 1, 0x20, 2),
         sized(0x72, sized(0x1a, confState)),
       ])
-      assert.throws(() => decodeFrame(sized(0x12, message)), /at most 1000 replicas/)
+      assert.throws(() => decodeFrame(sized(0x12, message)), /a configuration of at most 4096 bytes/)
     }
   })
 

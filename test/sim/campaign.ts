@@ -16,7 +16,7 @@ import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
-import { DoublingOperator } from './doubling/operator.ts'
+import { DoublingOperator, waitsForLongCalls } from './doubling/operator.ts'
 import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
 import { missFlush } from './erasures/unswept-flush.ts'
@@ -434,7 +434,7 @@ async function run(
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
     // Throttled moves and followers may be slower than the clients' writes. They must finish once the clients stop.
     const isThrottled = pullMs > healMs / 4 || throttlesFollowers(cluster.settings)
-    if (!isEnded && !isBroken() && isThrottled) {
+    if (!isEnded && !isBroken() && (isThrottled || waitsForLongCalls(cluster))) {
       workload!.stop()
       isEnded = await wait(4 * healMs)
     }
@@ -448,7 +448,7 @@ async function run(
   await settle('healing')
   if (isBroken()) return finish()
   if (doubling !== null && violations.length === 0) {
-    const wrong = await doubling.finish()
+    const wrong = await doubling.finish(() => workload!.stop())
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('a doubling')

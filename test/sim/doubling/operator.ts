@@ -12,6 +12,11 @@ const shardCountMax = 8
 const pauseMsMax = 2_500
 const pollMs = 4
 const finishMs = 120_000
+const longCallsMs = 30_000
+
+/** With the smallest limits, the calls of a busy cluster take longer than a hold may wait. It must succeed once the clients stop. */
+export const waitsForLongCalls = ({ machines }: SimCluster) =>
+  machines.some(({ node }) => node?.controller.metadata?.doubling?.waitsFor?.startsWith('long calls'))
 
 export class DoublingOperator {
   private readonly cluster: SimCluster
@@ -76,13 +81,14 @@ export class DoublingOperator {
     this.isOver = true
   }
 
-  /** After healing, the doubling must complete under load. Returns what is wrong, or null. */
-  async finish(): Promise<string | null> {
+  /** After healing, the doubling must complete under load, unless that has long calls. Returns what is wrong, or null. */
+  async finish(stopClients: () => void): Promise<string | null> {
     const { cluster, targetCount } = this
     const { world, machines } = cluster
     const untilMs = world.nowMs + finishMs
     while (!hasShards(cluster, targetCount) && world.nowMs < untilMs && !world.isOver?.()) {
       this.request(targetCount)
+      if (world.nowMs > untilMs - finishMs + longCallsMs && waitsForLongCalls(cluster)) stopClients()
       await world.run(world.nowMs + 1_000, () => hasShards(cluster, targetCount))
     }
     if (hasShards(cluster, targetCount)) return null

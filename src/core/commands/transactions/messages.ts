@@ -383,7 +383,10 @@ export function unwrapCommitted(reply: Reply): Reply {
 /** Appends the number of doublings to a note, because the division of a transaction into pieces depends on it. */
 export function withDoublings(note: Bytes, doublings: number): Bytes {
   if (doublings === 0 || note.length === 0) return note
-  return Buffer.concat([note, encodeReplies([nil, count(doublings)])])
+  const writer = new ByteWriter()
+  writer.raw(note)
+  writer.raw(encodeReplies([nil, count(doublings)]))
+  return writer.finish()
 }
 
 export function doublingsIn({ note }: Committed): number {

@@ -69,7 +69,10 @@ function fateOf(operation: Operation, { host, replica, send }: Scene): string {
   return passedIn(replica) > 0 ? 'pass' : 'go'
 }
 
-const waitOrReject = ({ isLeader }: Scene['replica']) => (isLeader ? 'wait' : 'reject')
+/** A parent that has split still leads, but applies nothing more. */
+const hasEnded = ({ halted, children }: Scene['replica']) => halted !== null || children !== null
+const waitOrReject = (replica: Scene['replica']) =>
+  replica.isLeader && !hasEnded(replica) ? 'wait' : 'reject'
 
 const probes: readonly (readonly [name: string, column: keyof Rules, probe: (scene: Scene) => string])[] = [
   ['a write', 'write', scene => fateOf(op('SET', 'k', 'v'), scene)],
@@ -137,7 +140,7 @@ const probes: readonly (readonly [name: string, column: keyof Rules, probe: (sce
         return count > 0
       }
       if (isApplied(true)) return 'finish'
-      return isApplied(false) ? 'go' : replica.halted === null ? 'wait' : 'reject'
+      return isApplied(false) ? 'go' : hasEnded(replica) ? 'reject' : 'wait'
     },
   ],
 ]
