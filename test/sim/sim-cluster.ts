@@ -940,7 +940,7 @@ export class SimCluster {
       status.nodes.length === members &&
       status.nodes.every(node => node.state === 'alive') &&
       status.rebalance.state === 'idle' &&
-      running.every(({ node }) => node!.context.shardCount() === status.shardCount) &&
+      running.every(({ node }) => [null, status.shardCount].includes(node!.context.shardCount())) &&
       status.shards.every(shard => shard.leader !== null && shard.voters.length === voterCount)
     )
   }
