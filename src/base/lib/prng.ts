@@ -74,3 +74,30 @@ export class Prng implements Random {
     return new Prng(this.uint32())
   }
 }
+
+/** Gives the numbers of a `Prng` with this seed, for a caller that usually draws none. */
+export class LazyPrng implements Random {
+  private readonly seed: number
+  private created: Prng | null = null
+
+  constructor(seed: number) {
+    this.seed = seed
+  }
+
+  private get prng(): Prng {
+    this.created ??= new Prng(this.seed)
+    return this.created
+  }
+
+  next(): number {
+    return this.prng.next()
+  }
+
+  below(bound: number): number {
+    return this.prng.below(bound)
+  }
+
+  bytes(length: number): Uint8Array {
+    return this.prng.bytes(length)
+  }
+}

@@ -170,10 +170,17 @@ export class RespClient implements PipelineProtocol<Request> {
 
   /** The order that the command which is starting must enter, besides that of its shards. One that runs alone needs none. */
   get totalOrder(): TotalOrder | undefined {
-    const { pipeline, dispatcher } = this
+    const { pipeline } = this
     if (this.isOrderTotal ? pipeline.isExclusive : pipeline.runningGroup !== scriptsAcrossGroup)
       return undefined
-    this.ownTotalOrder ??= new TotalOrder({
+    this.ownTotalOrder ??= this.newTotalOrder()
+    return this.ownTotalOrder
+  }
+
+  /** In the getter, these closures would cost every command an allocation. */
+  private newTotalOrder(): TotalOrder {
+    const { pipeline, dispatcher } = this
+    return new TotalOrder({
       takeSequence: () => dispatcher.takeSequence(),
       isBackedUp: () => pipeline.waitsForClient(),
       // NOLOOP recognizes the connection's own changes by their revisions, except those of scripts.
@@ -183,7 +190,6 @@ export class RespClient implements PipelineProtocol<Request> {
         return known?.access !== 'read' && known?.keys !== 'script'
       },
     })
-    return this.ownTotalOrder
   }
 
   get isBlocked(): boolean {

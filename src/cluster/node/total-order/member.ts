@@ -1,6 +1,7 @@
 import type { CallSize, PlannedCall } from '../../../base/api/batch-planner.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import { shortList } from '../../../base/lib/short-list.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
 import { exec } from '../../../core/commands/server/exec.ts'
@@ -69,14 +70,12 @@ function findShape(call: Call, host: OrderHost): Shape {
   const outer = host.commands.get(call.command)
   if (shardCount === null || outer === undefined) return unknownShape
   const shards: number[] = []
-  let [mayJoinBatch, hasScript, mayLeaveShard] = [
-    outer.operations === undefined || outer === exec,
-    false,
-    false,
-  ]
+  let mayJoinBatch = outer.operations === undefined || outer === exec
+  let hasScript = false
+  let mayLeaveShard = false
   let mayPublish = false
   let units = 0
-  const written: Bytes[] = []
+  const written = shortList<Bytes>()
   let keys: readonly Bytes[] = []
   for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
     const command = host.commands.get(name)!

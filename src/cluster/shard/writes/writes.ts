@@ -96,6 +96,11 @@ export class Writes {
   constructor(replica: ReplicaView, options: WritesOptions) {
     this.replica = replica
     this.options = options
+    options.machine.proposedRequest = (index, term, position) => {
+      const entry = this.proposed.get(index)
+      // An entry of another term has replaced the proposed one.
+      return entry?.term === term ? (entry.writes[position]?.request ?? null) : null
+    }
     this.loading = new LoadingWrites(replica, options, write => this.admit(write))
     this.runs = new LeaderRuns(replica, options, {
       queued: () => this.queued,

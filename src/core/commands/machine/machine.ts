@@ -39,7 +39,9 @@ import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-result.ts'
 import { integerBytes } from '../shared/integer.ts'
+import { commit, prepare } from '../transactions/commands.ts'
 import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
+import type { AnyPieceRequest } from '../transactions/messages.ts'
 import { Participant } from '../transactions/participant.ts'
 import { countAhead } from './count-ahead.ts'
 import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './envelope.ts'
@@ -110,6 +112,8 @@ export class StateMachine {
   readonly sizes: DatabaseSizes
   /** Set by the last entry of a parent. The caller must apply no further one. */
   children: ChildMembers | null = null
+  /** Returns the request of a transaction's step that this replica has proposed at this position of an entry, or null. */
+  proposedRequest: (index: number, term: number, position: number) => AnyPieceRequest | null = () => null
   private readonly base: RowStore
   private readonly rows: Overlay
   /** Records key changes for watches, if not null. */
@@ -341,7 +345,10 @@ export class StateMachine {
     this.rows.readBytes = 0
     let bytesMax = count > 1 ? this.usedBytes + splitLimits.incrementBytesMax : 0
     for (let i = 0; i < count; i++) {
-      const result = this.applyWrite(index, index + this.raised + i, term, envelopes[first + i]!, standIn)
+      const envelope = envelopes[first + i]!
+      // After a split, the proposer has only the remaining writes.
+      const request = first === 0 && hasPiece(envelope) ? this.proposedRequest(index, term, i) : null
+      const result = this.applyWrite(index, index + this.raised + i, term, envelope, request, standIn)
       results[i] = result
       if (i + 1 === count) break
       if (result.kind === 'replies') for (const reply of result.replies) bytesMax -= bytesOfReply(reply)
@@ -485,6 +492,7 @@ export class StateMachine {
     const { command: name, args } = envelope.operations[0]!
     const revision = index + this.raised
     const nowMs = this.startWrite(revision, term, envelope)
+    this.participant.proposed = this.proposedRequest(index, term, 0)
     const command = this.operations.commandOf(name)
     const isNew = session === null || this.keyspace.sessions.check(session, nowMs, level).kind === 'new'
     const standIn = isNew ? yield* runAhead(command, args, this.participant) : command
@@ -529,9 +537,11 @@ export class StateMachine {
     revision: number,
     term: number,
     envelope: Envelope | null,
+    request: AnyPieceRequest | null = null,
     standIn?: Command,
   ): Applied {
     const nowMs = this.startWrite(revision, term, envelope)
+    this.participant.proposed = request
     const isSweep = isSweepEnvelope(envelope)
     const applied: Applied =
       envelope === null
@@ -701,6 +711,11 @@ function clockRow(clockMs: number, index: number): Bytes {
 }
 
 const envelopesOf = (bytes: Bytes): Envelopes => (bytes.length === 0 ? noOperation : decodeEntry(bytes))
+
+function hasPiece(envelope: Envelope | null): boolean {
+  const name = envelope?.operations[0]?.command
+  return name === prepare.name || name === commit.name
+}
 
 const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name
 

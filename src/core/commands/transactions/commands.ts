@@ -34,7 +34,10 @@ export const prepare = write({
   name: 'TXN.PREPARE',
   summary: 'Runs a piece of a transaction without applying it, and locks its keys',
   frees: args => hasFlag(args, 'frees'),
-  run: (keyspace, args) => runToEnd(participantOf(keyspace).prepare(decodePrepare(args))),
+  run(keyspace, args) {
+    const participant = participantOf(keyspace)
+    return runToEnd(participant.prepare(participant.requestIn(args, decodePrepare)))
+  },
 })
 
 export const commit = write({
@@ -43,7 +46,10 @@ export const commit = write({
   summary: 'Applies the primary piece of a transaction and records that it has committed',
   frees: args => hasFlag(args, 'frees'),
   takes: args => hasFlag(args, 'takes'),
-  run: (keyspace, args) => runToEnd(participantOf(keyspace).commit(decodeCommit(args))),
+  run(keyspace, args) {
+    const participant = participantOf(keyspace)
+    return runToEnd(participant.commit(participant.requestIn(args, decodeCommit)))
+  },
 })
 
 /** Accepted on a full disk: the piece was admitted by PREPARE, and its locks must not outlast the outage. */

@@ -44,8 +44,8 @@ export function* runAhead(
 }
 
 function workOf({ name }: Command, args: readonly Bytes[], participant: Participant): Pausable<Reply> {
-  if (name === prepare.name) return participant.prepare(decodePrepare(args))
+  if (name === prepare.name) return participant.prepare(participant.requestIn(args, decodePrepare))
   return name === commit.name
-    ? participant.commit(decodeCommit(args))
+    ? participant.commit(participant.requestIn(args, decodeCommit))
     : participant.finish(decodeFinish(args))
 }

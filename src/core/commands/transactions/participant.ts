@@ -22,6 +22,7 @@ import {
   noShards,
   type Outcome,
   outcomeIn,
+  type PreparedPiece,
   pieceSteps,
   transactionArena,
   withdrawals,
@@ -39,6 +40,7 @@ import type { KeyEvents } from '../machine/key-events.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { done } from '../shared/replies.ts'
 import {
+  type AnyPieceRequest,
   type Commit,
   committedReply,
   drawnReply,
@@ -97,6 +99,8 @@ export class Participant {
   readonly locks = new Locks()
   /** The LOCKED error that the current entry or read has met. It overrides whatever the command made of it. */
   met: RoundhouseError | null = null
+  /** The request of the current write, if this node has decoded the same bytes before it proposed them. */
+  proposed: AnyPieceRequest | null = null
   readonly removals = new Removals()
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
@@ -104,6 +108,8 @@ export class Participant {
   private readonly events: KeyEvents
   /** A cache of `storedPiece`. An entry counts only if the holder has its revision and step, because its PREPARE may have been undone. */
   private readonly decoded = new ChurnMap<string, { revision: number; step: number; piece: Piece }>()
+  /** The row that the last PREPARE has written, which `noteWrite` then need not decode. */
+  private written: { readonly row: Bytes; readonly prepared: PreparedPiece } | null = null
   private isEntry = false
   private isSweep = false
   private readonly checkAccess = (key: string) => {
@@ -133,7 +139,7 @@ export class Participant {
   start(access: 'entry' | 'sweep' | 'read' | 'stale read'): void {
     this.isSweep = access === 'sweep'
     this.isEntry = this.isSweep || access === 'entry'
-    this.met = null
+    this.met = this.proposed = null
     this.keyspace.keys.onAccess = this.locks.size === 0 || access === 'stale read' ? null : this.checkAccess
   }
 
@@ -147,11 +153,22 @@ export class Participant {
     const namespace = row.charCodeAt(0)
     if (namespace === preparedCode) {
       const id = row.slice(1)
-      this.locks.note(id, value)
+      this.locks.note(id, value, value === this.written?.row ? this.written.prepared : undefined)
+      this.written = null
       if (value === null) this.decoded.delete(id)
     } else if (namespace === headerCode && (value === null || this.isSweep))
       this.removals.note(row, this.keyspace.revision)
     else if (row === systemRows.flushed && !this.isSweep) this.removals.reset(this.keyspace.revision)
+  }
+
+  /** Returns the request of the current write, whose arguments these must be. */
+  requestIn<Request extends AnyPieceRequest>(
+    args: readonly Bytes[],
+    decode: (args: readonly Bytes[]) => Request,
+  ): Request {
+    const { proposed } = this
+    this.proposed = null
+    return (proposed as Request | null) ?? decode(args)
   }
 
   // --- The protocol -----------------------------------------------------------------------------------------------------
@@ -201,10 +218,9 @@ export class Participant {
       this.decoded.set(id, { revision, step, piece: writing })
     }
     const withdrawal = request.mayBeWithdrawn === true ? withdrawals.open : withdrawals.none
-    this.rows.put(
-      prefixes.prepared + id,
-      encodePrepared({ primaryShard, revision, step, shards, withdrawal, locks, writes }),
-    )
+    const prepared = { primaryShard, revision, step, shards, withdrawal, locks, writes }
+    this.written = { row: encodePrepared(prepared), prepared }
+    this.rows.put(prefixes.prepared + id, this.written.row)
     return responseOf([revision], replies)
   }
 

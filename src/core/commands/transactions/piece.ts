@@ -4,7 +4,7 @@ import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
-import { Prng } from '../../../base/lib/prng.ts'
+import { LazyPrng } from '../../../base/lib/prng.ts'
 import { bySeed, type DrawMethod } from '../../keyspace/draw-method.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, limitsOf } from '../../keyspace/limits.ts'
@@ -251,12 +251,14 @@ export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
   onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
   expiryObserver: ExpiryObserver | null = null
-  /** The piece has passed the limit on its size when it was prepared, and must not fail now. */
+  /** The piece has taken its locks and passed the limit on its size when it was prepared, and must not fail now. */
   isCommitted = false
   private incrementArguments = 0
   /** The step of the last write. */
   private step: number | null = null
   private readonly accessed = new Map<string, boolean>()
+  private readonly noteRead = (key: string) => this.access(key, false)
+  private readonly noteWrite = (key: string) => this.access(key, true)
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
   private readonly table: CommandTable
@@ -353,7 +355,7 @@ export class PieceRunner {
     const entryMeter = this.rows.meter
     const isExclusive = isWriting(command)
     // Each operation has its own seed, so that omitting the reads does not change the writes.
-    const random = new Prng(piece.seed + operation.position)
+    const random = new LazyPrng(piece.seed + operation.position)
     keys.useRandom(random)
     const enter = () => {
       // The timestamps of a partition's records must never decrease, and they are in no reply.
@@ -365,7 +367,7 @@ export class PieceRunner {
       keys.drawMethod = isDraw(command, piece.level)
         ? (sampling ?? { kind: 'given', rowNames: operation.drawn ?? [] })
         : bySeed
-      keys.onAccess = key => this.access(key, isExclusive)
+      keys.onAccess = isExclusive ? this.noteWrite : this.noteRead
       // A rehearsal meters the whole step.
       this.rows.meter = meter ?? entryMeter
       this.rows.limit = this.isCommitted ? null : keys
@@ -441,6 +443,7 @@ export class PieceRunner {
   }
 
   private access(key: string, isExclusive: boolean): void {
+    if (this.isCommitted) return
     const held = this.accessed.get(key)
     if (held === true || held === isExclusive) return
     this.onLock?.(key, isExclusive, held === undefined)

@@ -41,6 +41,8 @@ interface Part {
   readonly positions: readonly number[]
 }
 
+const firstKey: readonly number[] = [0]
+
 export class Split {
   /** The operations of each shard, in ascending order of shards. */
   pieces = new Map<number, PieceOperation[]>()
@@ -58,7 +60,8 @@ export class Split {
     this.statements = statements
     if (shardCount === null) return
     for (const statement of statements)
-      for (const group of this.start(statement, shardCount)) this.addPart(group)
+      if (statement.keys.length === 1) this.addWhole(shardOfSlot(statement.slots[0]!, shardCount))
+      else for (const group of this.start(statement, shardCount)) this.addPart(group)
     this.sortPieces()
   }
 
@@ -92,11 +95,25 @@ export class Split {
   private addPart([shard, positions]: Group): void {
     const position = this.parts.length - 1
     const { command, args: all } = this.statements[position]!
-    const operations = this.pieces.get(shard) ?? []
-    this.pieces.set(shard, operations)
     const args = this.isDivided ? argsOfPart(command, all, positions) : all
-    const index = operations.push({ command: command.name, args, position }) - 1
+    const index = this.append(shard, { command: command.name, args, position })
     this.parts[position]!.push({ shard, index, positions })
+  }
+
+  /** Adds the next statement, which has one key. Most do, and they need no groups. */
+  private addWhole(shard: number): void {
+    const position = this.parts.length
+    const { command, args } = this.statements[position]!
+    const index = this.append(shard, { command: command.name, args, position })
+    this.parts.push([{ shard, index, positions: firstKey }])
+  }
+
+  /** Returns the operation's index in the shard's piece. */
+  private append(shard: number, operation: PieceOperation): number {
+    const operations = this.pieces.get(shard)
+    if (operations !== undefined) return operations.push(operation) - 1
+    this.pieces.set(shard, [operation])
+    return 0
   }
 
   private sortPieces(): void {
@@ -110,12 +127,10 @@ export class Split {
 
   /** Returns one reply per statement, given the replies of each piece. */
   combine(replies: ReadonlyMap<number, readonly Reply[]>): Pausable<Reply[]> {
+    const replyOf = ({ shard, index }: Part) => replies.get(shard)![index]!
     return mapWithPauses(this.statements, ({ command, args }, i) => {
-      const parts = this.parts[i]!.map(({ shard, index, positions }) => ({
-        positions,
-        reply: replies.get(shard)![index]!,
-      }))
-      if (parts.length === 1) return parts[0]!.reply
+      if (this.parts[i]!.length === 1) return replyOf(this.parts[i]![0]!)
+      const parts = this.parts[i]!.map(part => ({ positions: part.positions, reply: replyOf(part) }))
       const rejected = parts.find(({ reply }) => rejectionIn(reply) !== undefined)
       try {
         return rejected?.reply ?? command.gather!(parts, args)

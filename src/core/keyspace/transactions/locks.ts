@@ -38,19 +38,20 @@ export class KeyClaims<Owner> {
     return this.byKey.has(key)
   }
 
-  add(owner: Owner, locks: Iterable<Lock>): void {
+  /** Unlike an iterator, `forEach` allocates nothing for each key. */
+  add(owner: Owner, locks: KeyLocks): void {
     let sole: SoleClaim<Owner> | undefined
-    for (const [key, isExclusive] of locks) {
+    locks.forEach((isExclusive, key) => {
       const claims = this.byKey.get(key)
       if (sole?.[1] !== isExclusive) sole = [owner, isExclusive]
       if (claims === undefined) this.byKey.set(key, sole)
       else if (claims instanceof Map) claims.set(owner, isExclusive)
       else this.byKey.set(key, new Map([claims, sole]))
-    }
+    })
   }
 
-  remove(owner: Owner, locks: Iterable<Lock>): void {
-    for (const [key] of locks) {
+  remove(owner: Owner, locks: KeyLocks): void {
+    for (const key of locks.keys()) {
       const claims = this.byKey.get(key)
       const isFree = claims instanceof Map ? claims.delete(owner) && claims.size === 0 : claims?.[0] === owner
       if (isFree) this.byKey.delete(key)
@@ -68,7 +69,8 @@ export class KeyClaims<Owner> {
 
   excludesAny(locks: KeyLocks, isIgnored?: (owner: Owner) => boolean): boolean {
     if (this.byKey.size === 0) return false
-    for (const [key, isExclusive] of locks) if (this.excludes(key, isExclusive, isIgnored)) return true
+    for (const key of locks.keys())
+      if (this.byKey.has(key) && this.excludes(key, locks.get(key)!, isIgnored)) return true
     return false
   }
 }
@@ -97,8 +99,8 @@ export class Locks {
     for (const [id, piece] of preparedIn(rows)) this.add(id, piece)
   }
 
-  /** Follows a committed change of a piece's row. `value` is null for a deletion. */
-  note(id: string, value: Bytes | null): void {
+  /** Follows a committed change of a piece's row. `value` is null for a deletion. `known` is its decoded form. */
+  note(id: string, value: Bytes | null, known?: PreparedPiece): void {
     if (this.postponed !== null) {
       this.postponed.push([id, value])
       return
@@ -106,7 +108,7 @@ export class Locks {
     const old = this.holders.get(id)
     if (old !== undefined) this.keys.remove(id, old.locks)
     if (value === null) this.holders.delete(id)
-    else this.add(id, decodePrepared(value))
+    else this.add(id, known ?? decodePrepared(value))
   }
 
   /**
@@ -164,9 +166,9 @@ export class Locks {
   }
 }
 
-function* inIncrements(locks: Iterable<Lock>, handle: (part: readonly Lock[]) => void): Pausable<void> {
+function* inIncrements(locks: Iterable<Lock>, handle: (part: KeyLocks) => void): Pausable<void> {
   for (const part of partsOf(locks, transactionLimits.unpausedArgumentsMax)) {
-    handle(part)
+    handle(new Map(part))
     if (part.length === transactionLimits.unpausedArgumentsMax) yield
   }
 }

@@ -141,10 +141,10 @@ export function* locksIn(prepared: Bytes): Generator<Lock> {
 
 export function writeLocks(writer: ByteWriter, locks: KeyLocks): void {
   writer.varint(locks.size)
-  for (const [key, isExclusive] of locks) {
+  locks.forEach((isExclusive, key) => {
     writer.byte(isExclusive ? 1 : 0)
     writer.sizedLatin1(key)
-  }
+  })
 }
 
 export function readLocks(reader: ByteReader): KeyLocks {

@@ -165,9 +165,24 @@ export interface FoundChanges {
   readonly upTo: number
 }
 
+/** Stands in for the events and the rows of an entry while one change that was held back is noted. */
+class StepSource {
+  events = ''
+  old: Bytes | undefined
+
+  of(): string {
+    return this.events
+  }
+
+  get(): Bytes | undefined {
+    return this.old
+  }
+}
+
 export class ChangeRing {
   /** The expired keys whose removal `note` has seen. */
   expiredKeys = 0
+  private readonly step = new StepSource()
   private slots = new Columns(slotsMin)
   private first = 0
   private next = 0
@@ -344,11 +359,13 @@ export class ChangeRing {
 
   /** Like `note`, for a change that was held back. One with another revision starts the next step of the entry. */
   noteStep({ revision, row, value, events, old }: RowChange): void {
-    const { entry, isWithheld } = this
+    const { entry, isWithheld, step } = this
     if (revision !== undefined && revision !== entry.index) this.startOperation(revision, entry.timeMs, false)
     this.isWithheld = isWithheld
-    entry.events = { of: () => events }
-    this.note(row, value, { get: () => old })
+    step.events = events
+    step.old = old
+    entry.events = step
+    this.note(row, value, step)
   }
 
   /** A flush does not name its keys. Its row has the entry's revision for each database that the entry has flushed. */
