@@ -130,6 +130,8 @@ class PipelineRules {
     const { steps } = coordinator.node!.router.transactions
     const { finish } = steps
     steps.finish = (...args) => this.pause(100).then(() => finish.apply(steps, args))
+    // A write that is sent at the instant of the reply would count as concurrent.
+    await this.pause(1)
     await incrementAll('later', [lost])
   }
 

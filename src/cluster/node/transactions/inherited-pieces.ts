@@ -3,11 +3,15 @@
  * of the pieces that it inherits were acknowledged. It therefore defers all changes of keys until those pieces are finished. That
  * takes a few round trips, also if their coordinator has crashed (resolver.ts). Only the order of changes depends on this.
  */
+import { bufferOf } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
+import { prepare } from '../../../core/commands/transactions/commands.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 
 /** A piece that waits for another failed shard, or for the lease of a silent coordinator, must not stop this shard too. */
 const deferredMsMax = 250
+/** A new leader searches this much of its unapplied log for pieces, and assumes that a longer one has some. */
+const searchedBytesMax = 256 * 1024
 
 interface Succession {
   readonly term: number
@@ -22,7 +26,6 @@ export const isCaughtUp = (replica: Replica): boolean => replica.appliedTerm ===
 
 export class InheritedPieces {
   private readonly clock: Clock
-  /** Only replicas that have held a piece are here. The others do not pay a round trip for each change of leader. */
   private readonly successions = new WeakMap<Replica, Succession>()
 
   constructor(clock: Clock) {
@@ -53,17 +56,25 @@ export class InheritedPieces {
 
   private successionOf(replica: Replica): Succession | undefined {
     const known = this.successions.get(replica)
-    if (known === undefined && replica.locks.size === 0) return undefined
-    const term = replica.isLeader ? replica.raft.term : 0
-    if (known !== undefined && (known.term === term || term === 0)) return known
+    const { term } = replica.raft
+    if (!replica.isLeader || known?.term === term) return known
     if (known !== undefined) end(known)
-    // A leader that has not held a piece before has prepared its first one itself.
-    const isNew = term > 0 && (known !== undefined || !isCaughtUp(replica))
-    const succession: Succession = { term, ids: null, deferred: isNew ? [] : null }
+    // Each PREPARE of this term passes here first. A shard without pieces pays no round trip for a change of leader.
+    const mayInherit = replica.locks.size > 0 || mayHaveUnappliedPiece(replica)
+    const succession: Succession = { term, ids: null, deferred: mayInherit ? [] : null }
     this.successions.set(replica, succession)
-    if (isNew) this.clock.after(deferredMsMax, () => end(succession))
+    if (mayInherit) this.clock.after(deferredMsMax, () => end(succession))
     return succession
   }
+}
+
+/** A follower applies entries late, so its locks do not show all pieces. A value that contains the name only costs a round trip. */
+function mayHaveUnappliedPiece(replica: Replica): boolean {
+  if (isCaughtUp(replica)) return false
+  const { log } = replica.raft.raft
+  const entries = log.slice(replica.appliedIndex + 1, log.lastIndex() + 1, searchedBytesMax)
+  if (entries?.at(-1)?.index !== log.lastIndex()) return true
+  return entries.some(({ data }) => bufferOf(data).includes(prepare.name))
 }
 
 function end(succession: Succession): void {

@@ -171,6 +171,8 @@ describe('a packed write that has met a lock', () => {
       gate.review()
       return submitted.splice(0).map(({ name }) => name)
     }
+    // The replica leads before it prepares these pieces.
+    gate.progressed(replica as unknown as Replica)
     const lockOf = (key: string) => ({ primaryShard: 1, step: 0, locks: new Map([[key, true]]) })
     for (const key of 'ab')
       replica.locks.note(key, encodePrepared({ ...lockOf(key), revision: 1, writes: emptyBytes }))
