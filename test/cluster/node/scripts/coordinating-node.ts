@@ -52,6 +52,7 @@ export class CoordinatingNode extends ScriptedNode {
         delays: { shortestWaitMs: 0 },
       },
       shardCount: () => shardCount,
+      doublings: () => 0,
       nodeId: 'coordinator',
       candidates: () => [],
       peers: { onRefused: () => {} },
