@@ -135,9 +135,11 @@ export function withMix(swarm: Swarm, mix: Mix, seed: number): Swarm {
     ...swarm.settings.raftLimits,
     ...(mix.abortsTransfers && { maxUncommittedEntriesSize: 300 }),
   }
+  // A doubling waits for quorums and moves, so under all the faults it would rarely get past its preparation before they end.
+  const keptShare = mix.doubles ? [0.1, 0.25, 0.5][random.below(3)]! : 1
   return {
     ...swarm,
-    faults,
+    faults: faults.filter(() => random.next() < keptShare),
     settings: { ...swarm.settings, hostLimits, raftLimits },
     ...(mix.erasures === 'all keys' && { isForked: false, partitionsLeader: false }),
   }

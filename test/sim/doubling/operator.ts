@@ -11,6 +11,7 @@ import { hasShards } from './double-shards.ts'
 const shardCountMax = 8
 const pauseMsMax = 2_500
 const pollMs = 4
+const splitCrashChance = 0.1
 const finishMs = 120_000
 const longCallsMs = 30_000
 
@@ -31,7 +32,7 @@ export class DoublingOperator {
     this.cluster = cluster
     this.injector = injector
     this.random = random
-    this.crashChance = [0, 0.05, 0.25][random.below(3)]!
+    this.crashChance = [0, 0.05, 0.15][random.below(3)]!
     this.targetCount = Math.min(shardCountMax, cluster.settings.shardCount * (random.next() < 0.4 ? 4 : 2))
     this.next()
     this.poll()
@@ -68,8 +69,8 @@ export class DoublingOperator {
       const phase = `${node.controller.metadata?.doubling?.phase} ${hasSplit} ${replicas.length}`
       const isNew = phase !== this.phases.get(machine)
       this.phases.set(machine, phase)
-      if (!isNew || node.controller.metadata?.doubling === undefined || random.next() >= this.crashChance)
-        continue
+      const chance = this.crashChance + (hasSplit ? splitCrashChance : 0)
+      if (!isNew || node.controller.metadata?.doubling === undefined || random.next() >= chance) continue
       cluster.coverage.see(hasSplit ? 'crashedWhileSplitting' : 'crashedBeforeSplit')
       const victims = random.next() < 0.25 ? cluster.machines : [machine]
       for (const victim of victims) this.injector.crash(victim, random.below(1_500))
