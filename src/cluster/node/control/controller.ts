@@ -214,8 +214,13 @@ export class Controller {
       if (group === null) {
         // The replica has left its unknown group only if it is out of every group. A forgotten ID is not.
         // Stale metadata would take a child of a doubling for such a replica.
-        const isKnown = metadata.children === undefined || host.group(metaGroup)?.isFresh === true
-        if (isKnown && [...metadata.shards.keys()].every(each => isOut(metadata, each, id)))
+        const isKnown =
+          (metadata.children ?? metadata.doublings) === undefined || host.group(metaGroup)?.isFresh === true
+        if (
+          isKnown &&
+          [...metadata.shards.keys()].every(each => isOut(metadata, each, id)) &&
+          !this.reportOrphans(metadata)
+        )
           this.destroy(null, id)
         continue
       }
@@ -228,6 +233,22 @@ export class Controller {
       // A removed replica does not lead, so its copy starts at once (backup/barrier-copies.ts).
       else if (!replica.awaitsCopy) this.destroyIfOut(metadata, replica.group, replica.id)
     }
+  }
+
+  /** A replica whose group is unknown may be a parent, whose children nothing would start. Returns whether any are unreported. */
+  private reportOrphans(metadata: ClusterMetadata): boolean {
+    const { host, nodeId } = this.options
+    if (metadata.doublings === undefined) return false
+    const orphans = [...metadata.shards].flatMap(([group, { voters, unfit }]) =>
+      voters
+        .filter(
+          ({ node, replica }) => node === nodeId && !host.replicas.has(replica) && !unfit.includes(replica),
+        )
+        .filter(() => group !== metaGroup && !host.replicas.hasAncestor(group))
+        .map(({ replica }) => ({ group, replica })),
+    )
+    for (const { group, replica } of orphans) this.reportUnfit(metadata, group, replica)
+    return orphans.length > 0
   }
 
   private createMissing(
