@@ -25,6 +25,7 @@ import { isPatient } from './routing/busy-shards.ts'
 import { CallGate } from './routing/call-gate.ts'
 import { failureOf, mayResend, partlyFailed, stoppedEarly } from './routing/call-outcome.ts'
 import { HeldCalls } from './routing/held-calls.ts'
+import { joinInherited } from './routing/inherited-parts.ts'
 import { type LocatedCall, locate, type Part, type Routing, severalShards } from './routing/located-call.ts'
 import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
 import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
@@ -324,6 +325,7 @@ export class Router implements CallTarget {
     { command, args }: ResolvedCall,
     call: Call,
   ): Promise<CallResult> {
+    const doublings = this.gate.routedUnder()
     const results = await Promise.allSettled(this.startParts(parts, call))
     const gathered: GatherPart[] = []
     let lagMs = 0
@@ -340,7 +342,8 @@ export class Router implements CallTarget {
       revision = Math.max(revision, result.value.revision)
       if (command.destroys) stampMs = Math.min(stampMs, result.value.stampMs ?? 0)
     }
-    const reply = command.gather!(gathered, args)
+    const shards = parts.map(({ shard }) => shard)
+    const reply = command.gather!(joinInherited(command, gathered, shards, doublings), args)
     return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
   }
 
@@ -348,7 +351,7 @@ export class Router implements CallTarget {
   async inOrder(call: Call, run: (unordered: Call) => Promise<CallResult>): Promise<CallResult> {
     const { order, ...unordered } = changedCall(call, {})
     if (order === undefined || call.isAlone === true) return await run(call)
-    const earlier = order.enterPublish()
+    const earlier = order.followAll()
     const reservation = order.enterAll()
     try {
       await earlier.previous

@@ -3,18 +3,21 @@ import { describe, it } from 'node:test'
 import { sessionId } from '../../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type Call, execute, plainCall } from '../../../src/cluster/node/ports.ts'
+import type { JournalWriter } from '../../../src/cluster/shard/loop/journal-writer.ts'
 import type { Reply } from '../../../src/core/commands/command.ts'
 import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
+import { encodeWhole } from '../../../src/core/keyspace/types/whole-value.ts'
 import { call, deadMs, finish, settleMs, wait } from '../by-hand.ts'
 import { textOf } from '../client.ts'
 import { keyIn } from '../fork.ts'
+import { callOf, withSession } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { doubleShards, hasShards, requestShards } from './double-shards.ts'
 
 const keys = Array.from({ length: 40 }, (_, i) => `key:${i}`)
 
-async function boot(nodes = 3, seed = 1): Promise<SimCluster> {
-  const cluster = new SimCluster(seed, { shardCount: 2, isWatched: true })
+async function boot(nodes = 3, seed = 1, isWatched = true): Promise<SimCluster> {
+  const cluster = new SimCluster(seed, { shardCount: 2, isWatched })
   assert.ok(await cluster.boot(nodes))
   await wait(cluster, 1_000)
   await call(cluster, cluster.machines[0]!, 'MSET', ...keys.flatMap(key => [key, `value of ${key}`]))
@@ -47,6 +50,25 @@ describe('a doubling', () => {
     void last.start()
     await wait(cluster, deadMs)
     assert.ok(hasShards(cluster, 8))
+    first.crash()
+    await wait(cluster, 5_000)
+    await assertIntact(cluster, last)
+  })
+
+  it('replaces the children of a parent whose configuration is lost', async () => {
+    const cluster = await boot(3, 1, false)
+    const [first, , last] = cluster.machines as [SimMachine, SimMachine, SimMachine]
+    const { journal } = last.node!.host as unknown as { journal: JournalWriter }
+    const { id } = last.node!.host.group(0)!
+    void journal.persist({ replica: id, hardState: null, entries: [], configuration: Uint8Array.of(1) })
+    await wait(cluster, 100)
+    last.crash()
+    await wait(cluster, deadMs)
+    await doubleShards(cluster)
+    void last.start()
+    const hasAll = () => [0, 1, 2, 3].every(shard => (last.node!.host.group(shard)?.appliedIndex ?? 0) > 0)
+    assert.ok(await wait(cluster, settleMs, () => hasAll() && cluster.isSettled(3)), 'a child is missing')
+    assert.ok(!last.node!.host.replicas.has(id))
     first.crash()
     await wait(cluster, 5_000)
     await assertIntact(cluster, last)
@@ -92,6 +114,46 @@ describe('a doubling', () => {
       const texts = (reply: Reply) => (reply.kind === 'list' ? repliesOf(reply) : [reply]).map(textOf)
       for (const [call, reply] of sent) assert.deepEqual(texts(await send(call)), texts(reply), call.command)
       assert.equal(await call(cluster, cluster.machines[0]!, 'GET', keysIn('more', 3)[0]!), before)
+    }
+  })
+
+  it('counts the reply of a parent once in the retry of a write that is not atomic', async () => {
+    const cluster = await boot()
+    const [machine] = cluster.machines as [SimMachine]
+    const sent: [call: Call, text: string | null][] = []
+    const send = async (call: Call) => textOf((await finish(cluster, execute(machine.node!, call))).reply)
+    const value = encodeWhole({
+      type: 'string',
+      elements: [fromUtf8('loaded')],
+      how: 'new',
+      expiresAtMs: null,
+    })
+    for (const count of [4, 8]) {
+      for (const shards of [
+        [1, 0, 3, 2],
+        [6, 0, 4, 1, 7],
+      ]) {
+        const names = shards.map(shard => `{${keyIn(shard, 8)}}${sent.length}`)
+        for (const name of names.slice(1, 4)) {
+          await call(cluster, machine, 'GEO.SAVE', 'fleet', name, '1', '2')
+          await call(cluster, machine, 'SET', name, 'kept')
+        }
+        const loading = plainCall(
+          'KEY.LOAD',
+          names.flatMap(name => [fromUtf8(name), value]),
+          5_000,
+        )
+        for (const [plain, text] of [
+          [callOf('GEO.DELETE', 'fleet', ...names), '3'],
+          [loading, 'wkkkw'.slice(0, names.length)],
+        ] as const) {
+          const call = withSession(machine.node!, plain)
+          assert.equal(await send(call), text)
+          sent.push([call, text])
+        }
+      }
+      await doubleShards(cluster, count)
+      for (const [call, text] of sent) assert.equal(await send(call), text)
     }
   })
 

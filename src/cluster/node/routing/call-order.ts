@@ -27,6 +27,8 @@ export class CallOrder {
   returnedBytes = 0
   /** The calls that wait for memory for their replies. */
   reserving = 0
+  /** The number of positions that messages have taken. */
+  messages = 0
   private readonly queues = new QueueTable()
   private nextPublish = new PublishTicket()
   private reservation: Reservation | null = null
@@ -41,6 +43,12 @@ export class CallOrder {
 
   /** The caller must leave the ticket. */
   enterPublish(): PublishTicket {
+    this.messages++
+    return this.followAll()
+  }
+
+  /** Like `enterPublish`, for a call that also needs a shard. */
+  followAll(): PublishTicket {
     const publishing = this.nextPublish
     this.nextPublish = publishing.close()
     return publishing

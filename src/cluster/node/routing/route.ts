@@ -14,6 +14,7 @@ import { keysByShard, Split } from '../../../core/commands/transactions/split.ts
 import type { Call } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from './context.ts'
+import { partCommandOf } from './inherited-parts.ts'
 import type { Part } from './located-call.ts'
 import { needsPacking, needsPauses } from './packed-writes.ts'
 
@@ -116,7 +117,7 @@ export class Routes {
     if (command.across !== undefined) return { kind: 'plan', plan: planAcross(command, args, shardCount) }
     const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
       shard,
-      command,
+      command: partCommandOf(command, this.cluster.doublings()),
       args: argsOfPart(command, args, positions),
       positions,
     }))

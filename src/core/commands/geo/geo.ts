@@ -1,7 +1,9 @@
 /** Commands on geo objects and geofences. */
 
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { read, write } from '../command.ts'
 import { rejectSyntax } from '../shared/errors.ts'
 import { isWord } from '../shared/groups.ts'
@@ -35,19 +37,36 @@ const geoGet = read({
   },
 })
 
-const geoDelete = write({
+function deleteObjects({ geoObjects }: Keyspace, [namespace, ...ids]: readonly Bytes[]): number {
+  let deleted = 0
+  for (const id of ids) if (geoObjects.delete(toLatin1(namespace!), toLatin1(id))) deleted++
+  return deleted
+}
+
+const deletion = { usage: 'namespace id [id …]', keys: 'behind-first', frees: true } as const
+
+export const geoDelete = write({
+  ...deletion,
   name: 'GEO.DELETE',
   summary: 'Deletes geo objects and returns how many existed',
-  usage: 'namespace id [id …]',
-  keys: 'behind-first',
-  frees: true,
   gather: sumCounts,
   check: ([namespace]) => checkNamespace(namespace!),
-  run(keyspace, [namespace, ...ids]) {
-    let deleted = 0
-    for (const id of ids) if (keyspace.geoObjects.delete(toLatin1(namespace!), toLatin1(id))) deleted++
-    return count(deleted)
-  },
+  run: (keyspace, args) => count(deleteObjects(keyspace, args)),
+})
+
+/** One shard's part of a GEO.DELETE, once the shards have doubled (node/routing/inherited-parts.ts). */
+export const geoDeletePart = write({
+  ...deletion,
+  name: 'GEO.DELETE.PART',
+  summary: 'Deletes geo objects, and returns how many existed and how many were named',
+  since: featureLevels.doubling,
+  isInternal: true,
+  isRouted: true,
+  mayBeAtomic: false,
+  run: (keyspace, args) => ({
+    kind: 'value',
+    value: fromLatin1(`${deleteObjects(keyspace, args)} ${args.length - 1}`),
+  }),
 })
 
 const geoCount = read({
@@ -131,6 +150,7 @@ export const geoCommands = [
   geoSave,
   geoGet,
   geoDelete,
+  geoDeletePart,
   geoWithin,
   geoNearest,
   geoCount,
