@@ -158,7 +158,13 @@ export class Lifecycle {
     }
     if (this.doublings !== (metadata.doublings ?? 0)) {
       this.doublings = metadata.doublings ?? 0
-      for (const part of [parts.leaderContact, parts.watches, parts.movements, parts.streams.tails])
+      for (const part of [
+        parts.callPause,
+        parts.leaderContact,
+        parts.watches,
+        parts.movements,
+        parts.streams.tails,
+      ])
         part.doubled()
     }
     parts.heartbeats.registered()

@@ -25,6 +25,7 @@ import {
 } from './ports.ts'
 import { executeOnNode } from './pubsub/commands.ts'
 import { isOnOneKey } from './router.ts'
+import { ReroutedCall, type Rerouter } from './routing/rerouted-call.ts'
 import { Trace } from './slow-log/trace.ts'
 import { usableReplica } from './transactions/trial/local-shard.ts'
 
@@ -103,12 +104,20 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     if (running === null) router.submit(fitted, receiver)
     else passOutcome(running, receiver)
   }
+  const rerouter: Rerouter = {
+    gate: router.gate,
+    start,
+    isRead: ({ command }) => thisRelease.commands.get(command.toUpperCase())?.access === 'read',
+  }
+  let entered = 0
+  const enter: CallTarget['submit'] = (call, receiver) =>
+    start(call, call.hops > 0 ? receiver : new ReroutedCall(rerouter, entered++, call, receiver))
   const orderHost: OrderHost = {
     commands: thisRelease.commands,
     clock: parts.options.clock,
     shardCount: parts.context.shardCount,
     gate: router.gate,
-    submit: start,
+    submit: enter,
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
     commitMs: () => host.delays.shortestWaitMs,
@@ -121,7 +130,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     submit(call, receiver) {
       if (router.gate.isHolding && call.hops === 0)
         router.gate.park('node', call, receiver, () => node().submit(call, receiver))
-      else if (call.totalOrder === undefined) start(call, receiver)
+      else if (call.totalOrder === undefined) enter(call, receiver)
       else call.totalOrder.add(orderHost, fitKeys(call), receiver)
     },
     heartbeat(heartbeat) {

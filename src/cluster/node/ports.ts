@@ -26,7 +26,7 @@ export interface OrderHost extends CallTarget {
   readonly clock: Clock
   shardCount(): number | null
   /** See routing/call-gate.ts. */
-  readonly gate: { readonly isClosed: boolean; whenOpen(start: () => void): void }
+  readonly gate: { readonly isSwitching: boolean; whenOpen(start: () => void): void }
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
   level(): number

@@ -18,7 +18,7 @@ describe('a total order that is abandoned', () => {
       level: () => supportedLevel,
       submit: (_, receiver) => void running.push(receiver),
       count: () => {},
-      gate: { isClosed: false, whenOpen: () => {} },
+      gate: { isSwitching: false, whenOpen: () => {} },
     } satisfies Partial<OrderHost> as unknown as OrderHost
     const order = new TotalOrder({ takeSequence: () => null, isBackedUp: () => false })
     const effects: string[] = []

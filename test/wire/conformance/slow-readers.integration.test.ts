@@ -124,7 +124,7 @@ it('delays no upload for the writes that wait until their Redis client reads', a
       void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
     },
     count: () => {},
-    gate: { isClosed: false, whenOpen: () => {} },
+    gate: { isSwitching: false, whenOpen: () => {} },
   } satisfies Partial<OrderHost> as unknown as OrderHost
   service.onExecute = call =>
     execute({ submit: (_, receiver) => call.totalOrder!.add(host, call, receiver) }, call)

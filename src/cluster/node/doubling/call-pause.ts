@@ -1,6 +1,6 @@
 /**
- * The pause that a node's clients see during a doubling (docs/internals/doubling.md). Safety does not depend on it: it only spares them
- * the error that a call gets if the count changes while it is in flight.
+ * The pause that a node's clients see during a doubling (docs/internals/doubling.md). Safety does not depend on it: it only keeps
+ * calls from being in flight when the count changes, because not all of them can start again (routing/rerouted-call.ts).
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -50,6 +50,23 @@ export class CallPause {
         throw new RoundhouseError('NOT_READY', { why: 'a call is still running' })
     }
     gate.close()
+  }
+
+  /** Must be called when the count has changed. A node that has missed the hold pauses now, until its calls in flight have ended. */
+  doubled(): void {
+    const { gate } = this.options
+    if (gate.isBehind && gate.returned === null) void this.catchUp()
+  }
+
+  private async catchUp(): Promise<void> {
+    const { clients, gate, clock, host } = this.options
+    const endPause = clients.pause()
+    gate.catchUp()
+    // A timer also lets the last call reach its receiver.
+    do await sleep(clock, pollMs)
+    while (gate.isBehind && !host.isStopped)
+    gate.endCatchUp()
+    endPause()
   }
 
   private async endAfter(hold: number): Promise<void> {

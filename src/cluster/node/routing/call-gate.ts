@@ -3,10 +3,12 @@
  *
  * A call of several steps computes the numbers of its shards once, and may use them much later. Normally a doubling closes this gate
  * while no call is in flight, and the new ones wait here, unrouted. On a node that has missed that, `routedUnder` stays behind until
- * the calls in flight have ended. None of them can reach a shard meanwhile (shard-calls.ts), so they end quickly.
+ * the calls in flight have ended. None of them can reach a shard meanwhile (shard-calls.ts), so they end quickly. They then
+ * start again (rerouted-call.ts), ahead of those that have arrived meanwhile.
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Call, CallReceiver } from '../ports.ts'
+import { type ReroutedCall, restartAll } from './rerouted-call.ts'
 
 type Entrance = 'node' | 'router'
 
@@ -28,6 +30,8 @@ export class CallGate {
   /** Clients wait at their connections (backup/client-hold.ts), so these have one call per background task or waiting client. */
   private readonly parked: Record<Entrance, Parked[]> = { router: [], node: [] }
   private heldUnder = 0
+  /** The calls of a former count that wait to start again. Null except between `catchUp` and `endCatchUp`. */
+  returned: ReroutedCall[] | null = null
 
   constructor(doublings: () => number) {
     this.doublings = doublings
@@ -39,9 +43,19 @@ export class CallGate {
     return this.routed
   }
 
+  /** Whether calls of a former count are in flight. */
+  get isBehind(): boolean {
+    return this.routedUnder() !== this.doublings()
+  }
+
+  /** Whether a caller that plans several calls together must wait for `whenOpen`. */
+  get isSwitching(): boolean {
+    return this.isClosed || this.returned !== null
+  }
+
   /** Counts a call until `leave`. Throws DOUBLING while those of the former count are still ending. */
   enter(): void {
-    if (this.routedUnder() !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+    if (this.isBehind) throw new RoundhouseError('DOUBLING', {})
     this.calls++
   }
 
@@ -57,6 +71,20 @@ export class CallGate {
   /** Follows `hold`. No call may be in flight, because it might need another one to finish. */
   close(): void {
     this.isClosed = true
+  }
+
+  /** Holds new calls, and collects those that fail. Unlike `close`, it lets no call in flight wait for another one. */
+  catchUp(): void {
+    this.returned = []
+    this.hold()
+  }
+
+  endCatchUp(): void {
+    const returned = this.returned!
+    this.returned = null
+    this.isClosed = false
+    restartAll(returned)
+    this.open()
   }
 
   /** `hasPlan`: the caller runs the call itself, and may have chosen its shards. */
@@ -79,13 +107,14 @@ export class CallGate {
     }
   }
 
-  /** The gate must be closed, and `start` must not throw. */
+  /** The gate must be switching, and `start` must not throw. */
   whenOpen(start: () => void): void {
     this.parked.router.push({ start, receiver: { receive() {} }, isRouted: false })
   }
 
   /** Starts the calls that have waited, in order. Those at the router have entered the node before the others. */
   open(): void {
+    if (this.returned !== null) return
     this.isHolding = this.isClosed = false
     for (const { start, receiver, isRouted } of [
       ...this.parked.router.splice(0),

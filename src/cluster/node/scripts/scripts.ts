@@ -179,7 +179,7 @@ export class Scripts {
     const { order, callerTimeoutMs } = call
     const startLeftMs = callerTimeoutMs === undefined ? null : countdown(this.options.clock, callerTimeoutMs)
     requireJoined(this.options.shardCount())
-    const position = { kept: new KeptTicket(), publishing: order?.enterPublish(), startLeftMs }
+    const position = { kept: new KeptTicket(), publishing: order?.followAll(), startLeftMs }
     let tickets: Ticket[] = []
     try {
       if (order !== undefined && this.needsAllShards(scriptCall))

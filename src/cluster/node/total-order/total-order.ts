@@ -57,6 +57,8 @@ export class TotalOrder implements CallQueue {
   /** The calls that run outside of a batch, and the first of them. */
   private running = 0
   private firstRunning: Member | null = null
+  /** The count under which they have started. */
+  private runningCount: number | null = null
   /** The members of the running batch. */
   private batch: readonly Member[] | null = null
   private readonly planner = new BatchPlanner(orderedBatchLimits, lightUnitsMax)
@@ -115,7 +117,7 @@ export class TotalOrder implements CallQueue {
 
   private readonly advance = (): void => {
     // Calls that are planned for one shard might run in two after a doubling.
-    if (this.host?.gate.isClosed === true) {
+    if (this.host?.gate.isSwitching === true) {
       this.host.gate.whenOpen(this.advance)
       return
     }
@@ -153,7 +155,8 @@ export class TotalOrder implements CallQueue {
   private join(): boolean {
     const { waiting } = this
     const shard = shapeOf(this.firstRunning!, this.host!).onlyShard
-    if (shard === null) return false
+    // After a doubling, the running calls may be in several shards.
+    if (shard === null || this.runningCount !== this.host!.shardCount()) return false
     const end = waiting.findIndex(
       each => each.kind !== 'call' || shapeOf(each, this.host!).onlyShard !== shard,
     )
@@ -202,6 +205,7 @@ export class TotalOrder implements CallQueue {
   private startEach(members: readonly Member[]): void {
     this.remove(members)
     if (this.running === 0) this.firstRunning = members[0]!
+    this.runningCount = this.host!.shardCount()
     this.running += members.length
     for (const { call, receiver } of members) {
       const receive = (outcome: CallResult | Error) => {
@@ -261,12 +265,15 @@ export class TotalOrder implements CallQueue {
   private async runBatch(members: readonly Member[], calls: readonly BatchedCall[]): Promise<void> {
     const host = this.host!
     const startedMs = host.clock.now()
+    const shardCount = host.shardCount()
     this.batch = members
     const isStepwise = this.isStepwise(members)
     const mayBeMerged = isStepwise || members.every(({ shape }) => shape!.writtenKeys.length === 0)
     const outcome = await runBatch(host, this.connection.takeSequence, calls, { isStepwise, mayBeMerged })
     this.batch = null
     this.resume()
+    // The calls are planned again for the new shards.
+    if (outcome.kind !== 'ended' && shardCount !== host.shardCount()) return
     switch (outcome.kind) {
       case 'ended': {
         const tookMs = host.clock.now() - startedMs

@@ -1,0 +1,94 @@
+/**
+ * A call that entered a node under a former shard count can no longer reach a shard (call-gate.ts). It starts again under the new count
+ * wherever its client could safely send it again, so that the client sees no error.
+ */
+import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import { type Call, type CallReceiver, type CallResult, changedCall, newBatchReport } from '../ports.ts'
+import { afterUnknown, type Failure, failureOf, mayResend } from './call-outcome.ts'
+
+export interface Rerouter {
+  readonly gate: { readonly returned: ReroutedCall[] | null }
+  start(call: Call, receiver: CallReceiver): void
+  isRead(call: Call): boolean
+}
+
+export class ReroutedCall implements CallReceiver {
+  /** The calls of a node are numbered in the order in which they first started. */
+  readonly number: number
+  readonly call: Call
+  private readonly receiver: CallReceiver
+  private readonly rerouter: Rerouter
+  private readonly messages: number | undefined
+  /** The first attempt that may have been applied. */
+  private unknown: Failure | null = null
+  private ended: Deferred<void> | null = null
+
+  constructor(rerouter: Rerouter, number: number, call: Call, receiver: CallReceiver) {
+    this.rerouter = rerouter
+    this.number = number
+    this.call = call
+    this.receiver = receiver
+    this.messages = call.order?.messages
+  }
+
+  receive(outcome: CallResult | Error): void {
+    if (outcome instanceof Error) this.fail(failureOf(outcome))
+    else this.end(outcome)
+  }
+
+  /** Resolves when the call has ended, which may take another restart. */
+  restart(): Promise<void> {
+    const { call } = this
+    this.ended ??= deferred()
+    try {
+      // The owner of a batch must still find in its report that the first attempt may have been applied.
+      this.rerouter.start(call.batch ? changedCall(call, { batch: newBatchReport(call.batch) }) : call, this)
+    } catch (error) {
+      this.receive(error as Error)
+    }
+    return this.ended.promise
+  }
+
+  private fail(last: Failure): void {
+    const { returned } = this.rerouter.gate
+    const failure = this.unknown === null ? last : afterUnknown(this.unknown, last, true)
+    if (returned === null || !this.mayRestart(last)) this.end(failure.error)
+    else {
+      if (last.status === 'unknown' && this.call.session !== null) this.unknown ??= last
+      returned.push(this)
+    }
+  }
+
+  private mayRestart(failure: Failure): boolean {
+    const { call } = this
+    const { order, session, batch } = call
+    // These callers have chosen the shards, or repeat their calls themselves.
+    if (call.shard !== null || call.shards !== undefined || !call.forward || call.chain !== undefined)
+      return false
+    // A total order plans the calls of a batch again if that has applied nothing.
+    if (batch !== undefined)
+      return session !== null && failure.status === 'unknown' && batch.mayBeApplied !== false
+    // A later message of the client has been waiting for this call, and is on its way by now. A total order still holds it back.
+    if (call.totalOrder === undefined && order?.messages !== this.messages) return false
+    // A read whose response was lost could see the writes behind it, which may have been applied.
+    const isRepeatable = this.rerouter.isRead(call)
+      ? order === undefined || call.isAlone === true
+      : session !== null
+    return mayResend(failure, isRepeatable)
+  }
+
+  private end(outcome: CallResult | Error): void {
+    this.receiver.receive(outcome)
+    this.ended?.resolve()
+  }
+}
+
+/** Starts the calls in their first order. Those of a total order were in one shard and may now be in several, so they run in turn. */
+export function restartAll(calls: readonly ReroutedCall[]): void {
+  const latest = new Map<unknown, Promise<void>>()
+  for (const each of calls.toSorted((a, b) => a.number - b.number)) {
+    const { totalOrder } = each.call
+    const ended = latest.get(totalOrder)?.then(() => each.restart()) ?? each.restart()
+    if (totalOrder !== undefined) latest.set(totalOrder, ended)
+  }
+}
