@@ -6,8 +6,8 @@ import { groupBy } from '../../src/base/lib/lists.ts'
 import { codeOfKind } from '../../src/base/net/grpc/status.ts'
 import { failure } from '../../src/wire/http/failure.ts'
 
-/** The type makes the compiler reject an error code without a description. */
-const descriptions: Record<ErrorCode, string> = {
+/** The type makes the compiler reject a missing error code. Null means that the name of the code says all. */
+const descriptions: Record<ErrorCode, string | null> = {
   BACKUP: 'A backup could not be created, verified or restored.',
   BARRIER_IN_USE: 'Another backup is using a barrier. `backup` waits for it.',
   BENCH: 'A benchmark stopped making progress.',
@@ -25,19 +25,19 @@ const descriptions: Record<ErrorCode, string> = {
   DISK_FULL: 'The disks of a quorum of the shard are nearly full.',
   DOUBLING: 'The call met a doubling of the shards, and was not applied. Try again.',
   DUPLICATE_NODE: 'Another process is running with a copy of the same data directory.',
-  EMPTY_KEY: 'The key is empty.',
+  EMPTY_KEY: null,
   EVICTING: 'A restore or import writes to a database that evicts keys.',
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',
   GROUPS_FULL: 'A shard has reached its limit of consumer groups with members or offsets.',
   GROUP_FULL: 'A consumer group limit was reached.',
   GROUP_STRATEGY: 'The consumer group uses a different assignment strategy.',
-  HASH_VALUE_NOT_INTEGER: 'The hash field does not hold an integer.',
+  HASH_VALUE_NOT_INTEGER: null,
   HOP_LIMIT: 'A forwarded request reached a node that is not the leader.',
   IMPORT: 'The import source could not be read or imported.',
-  INDEX_OUT_OF_RANGE: 'The list has no element at this index.',
-  INVALID_ARGUMENT: 'An argument is invalid. The message states what is expected.',
-  INVALID_EXPIRE: 'The expiry time is invalid.',
+  INDEX_OUT_OF_RANGE: null,
+  INVALID_ARGUMENT: null,
+  INVALID_EXPIRE: null,
   LEAVE_REFUSED:
     'The node cannot leave the cluster. The message names the placement rule that this would break.',
   LEVEL_TOO_LOW: 'The command needs a higher feature level than the cluster has.',
@@ -45,34 +45,34 @@ const descriptions: Record<ErrorCode, string> = {
   MIRROR: 'A partition cannot be mirrored.',
   NO_LEADER: 'The shard has no leader that this node can reach.',
   NO_MAJORITY: 'The node reaches no majority of the cluster, so it decides nothing about other nodes.',
-  NO_META_LEADER: 'The meta shard has no leader.',
+  NO_META_LEADER: null,
   NO_SPACE: 'A write to disk failed for lack of space. The node retries it.',
   NO_STREAM_KEY_GROUP: 'The stream key or its consumer group does not exist. Redis clients see `NOGROUP`.',
-  NO_SUCH_GROUP: 'The consumer group does not exist.',
+  NO_SUCH_GROUP: null,
   NO_SCRIPT: 'No script with this SHA-1 is stored. Send its body.',
-  NO_SUCH_KEY: 'The key does not exist.',
+  NO_SUCH_KEY: null,
   NO_SUCH_MEMBER: 'The consumer is not a member of the group and must rejoin.',
-  NO_SUCH_PARTITION: 'The stream has no partition with this number.',
-  NO_SUCH_STREAM: 'The stream does not exist.',
+  NO_SUCH_PARTITION: null,
+  NO_SUCH_STREAM: null,
   NO_SUCH_TRANSFER: 'The requested data transfer does not exist on this node.',
   NOT_A_NUMBER: 'The resulting score would be NaN.',
   NOT_A_PEER: 'The call is reserved for authenticated nodes.',
   NOT_COMPACTED: 'Earlier records must be compacted before a record can follow a gap.',
   NOT_EVERYWHERE: 'The change is committed but has not reached every shard. Repeat the call to wait for it.',
-  NOT_FLOAT: 'The value is not a valid floating-point number.',
+  NOT_FLOAT: null,
   NOT_INTEGER: 'The value is not an integer or is out of range.',
   NOT_LEADER: 'This node is not the leader of the shard. The error names the leader if it is known.',
   NOT_MEMBER: 'The node is not a member of this cluster.',
   NOT_MEMBER_BOUND: 'A bound of a lexicographic range is invalid.',
-  NOT_POSITIVE: 'The value must be positive.',
-  NOT_READY: 'The node is not ready to serve requests.',
+  NOT_POSITIVE: null,
+  NOT_READY: null,
   NOT_SCORE_BOUND: 'A bound of a score range is invalid.',
   OFFSET_OUT_OF_RANGE: 'The partition has no record at this offset.',
   OOM: 'The database is at its size limit, and no key may be evicted.',
   OUTCOME_UNKNOWN: 'The write may or may not have been applied.',
   OVERFLOW: 'The increment or decrement would overflow.',
   OVERLOADED: 'A limit on concurrent work was reached.',
-  PORT_IN_USE: 'Another process is listening on the address.',
+  PORT_IN_USE: null,
   PLACEMENT_REJECTED:
     'The shard cannot be moved there, the replication factor cannot be changed, or the node has already left. The message says why.',
   QUARANTINED: 'The replica on this node is corrupt and out of service.',
@@ -88,7 +88,7 @@ const descriptions: Record<ErrorCode, string> = {
   SESSION_FULL: 'The shard holds too many sessions or unacknowledged replies.',
   SESSION_STALE: 'The sequence number is below the `acked_below` of the session.',
   SETTINGS_DIFFER: 'The cluster-wide settings of the node differ from those of the cluster.',
-  SHUTTING_DOWN: 'The node is shutting down.',
+  SHUTTING_DOWN: null,
   SLOW_SUBSCRIBER: 'The subscriber fell too far behind and its subscription was ended.',
   STALE_GENERATION: 'The consumer used an outdated generation of its group.',
   STALLED:
@@ -99,7 +99,7 @@ const descriptions: Record<ErrorCode, string> = {
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
   STREAMS_FULL: 'The cluster has reached its limit of streams or partitions.',
   STREAM_CHANGED: 'Other requests kept changing the stream while this one tried to.',
-  STREAM_EXISTS: 'A stream with this name already exists.',
+  STREAM_EXISTS: null,
   PRODUCER_FENCED: 'An idempotent Kafka producer sent a batch with an earlier epoch than its last one.',
   PRODUCER_FORGOTTEN:
     'An idempotent Kafka producer continued on a partition that may no longer have its state.',
@@ -116,7 +116,7 @@ const descriptions: Record<ErrorCode, string> = {
   STREAM_KEY_DELETED: 'The stream key was deleted while XREADGROUP waited. Redis clients see `UNBLOCKED`.',
   STREAM_KEY_GROUP_EXISTS: 'The stream key already has this consumer group. Redis clients see `BUSYGROUP`.',
   STREAM_KEY_STATE: 'The stream key is missing, or its entries conflict with the given ID.',
-  SYNTAX: 'The command has a syntax error.',
+  SYNTAX: null,
   TLS: 'A TLS connection could not be established.',
   TOO_LARGE: 'A key, value, record or request exceeds its size limit.',
   TRANSACTIONAL_ID_UNKNOWN: 'A Kafka transactional ID has expired, or has another producer ID.',
@@ -125,15 +125,15 @@ const descriptions: Record<ErrorCode, string> = {
   TRANSACTION_FENCED: 'A newer producer, a timeout or an operator has invalidated this Kafka producer.',
   TRANSACTION_STATE: 'The request does not fit the state of its Kafka transaction.',
   UNAUTHENTICATED: 'Credentials are missing or invalid.',
-  UNKNOWN_COMMAND: 'The command does not exist.',
-  UNKNOWN_NODE: 'The cluster has no member with this ID.',
+  UNKNOWN_COMMAND: null,
+  UNKNOWN_NODE: null,
   UNREACHABLE: 'A node could not be reached.',
   UNSUPPORTED_RELEASE: 'A node or cluster is older than the previous release. Upgrade it first.',
   UNSUPPORTED_ENTRY: 'This release cannot apply a log entry. Upgrade the node.',
   WRONG_ARITY: 'The command has the wrong number of arguments.',
   WRONG_CLUSTER: 'The node and its caller belong to different clusters.',
   WRONG_IDENTITY: 'The certificate of the calling node does not match its ID.',
-  WRONG_TYPE: 'The key holds a different data type.',
+  WRONG_TYPE: null,
 }
 
 const advice: Readonly<Record<ErrorKind, string>> = {
@@ -155,10 +155,15 @@ export function errorsTable(): string {
   const sections = (Object.keys(advice) as ErrorKind[]).map(kind => {
     const codes = (Object.keys(descriptions) as ErrorCode[]).filter(code => kindOf(code) === kind).sort()
     const [usual] = [...groupBy(codes, httpOf)].sort(([, a], [, b]) => b.length - a.length)[0]!
-    const items = codes.map(
-      code =>
-        `- \`${code}\`${httpOf(code) === usual ? '' : ` (HTTP ${httpOf(code)})`}: ${descriptions[code]}`,
-    )
+    const nameOf = (code: ErrorCode) =>
+      `\`${code}\`${httpOf(code) === usual ? '' : ` (HTTP ${httpOf(code)})`}`
+    const plain = codes.filter(code => descriptions[code] === null).map(nameOf)
+    const items = [
+      ...(plain.length > 0 ? [`- ${plain.join(', ')}`] : []),
+      ...codes
+        .filter(code => descriptions[code] !== null)
+        .map(code => `- ${nameOf(code)}: ${descriptions[code]}`),
+    ]
     const statuses = `The gRPC status is ${status[codeOfKind[kind]]}, and the HTTP status is ${usual}.`
     return `## ${kind}\n\n${advice[kind]} ${statuses}\n\n${items.join('\n')}`
   })

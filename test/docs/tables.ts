@@ -56,8 +56,10 @@ function settingsTable(): string {
 
 /** Returns the accepted values as a sentence, without what the page says once for all settings of that form. */
 function valuesOf({ name, accepted }: Form<unknown>): string {
-  if (['a path', 'true or false'].includes(accepted)) return ''
-  if (!['integer', 'duration', 'size', 'address'].includes(name)) return ` Accepted: ${accepted}.`
+  if (['a path', 'true or false', 'an integer from 0 to 65535'].includes(accepted)) return ''
+  if (accepted.startsWith('a reachable host:port')) return ''
+  if (!['integer', 'duration', 'size', 'address'].includes(name))
+    return ` Accepted: ${accepted.replace('comma-separated list', 'list')}.`
   const short = accepted
     .replace(/^(an integer|a duration|a size) from /, '')
     .replace(/, such as [^;(]*[^;( ]/, '')
