@@ -47,9 +47,9 @@ const all: readonly Mutation[] = [
     name: 'call-under-another-count',
     reason:
       'A node accepts a call that was routed under another shard count, so it reaches a shard without its key.',
-    file: 'src/core/commands/machine/call-codec.ts',
-    find: 'const doublings = (flags & flagDoublings) === 0 ? 0 : reader.byte()',
-    replace: 'const doublings = (flags & flagDoublings) === 0 ? 1 : reader.byte()',
+    file: 'src/cluster/node/routing/shard-calls.ts',
+    find: 'return doublings !== this.options.doublings()',
+    replace: 'return doublings < 0',
   },
   {
     name: 'parent-applies-after-its-end',

@@ -17,6 +17,7 @@ import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { DoublingOperator, waitsForLongCalls } from './doubling/operator.ts'
+import { runStagedDoubling, stagedDoublingNames } from './doubling/staged.ts'
 import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
 import { missFlush } from './erasures/unswept-flush.ts'
@@ -31,7 +32,7 @@ import { runImages } from './images.ts'
 import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { LateCopies } from './late-copies.ts'
-import { drawMix, type Mix, noMix, withMix } from './mix.ts'
+import { drawMix, isDoublingSeed, type Mix, noMix, seedsPerDoubling, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
 import { probeReads } from './probes.ts'
@@ -244,6 +245,11 @@ const firstPipelineRulesSeed = 1
 
 /** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
+  if (isDoublingSeed(seed)) {
+    const name = stagedDoublingNames[Math.floor(seed / seedsPerDoubling) % stagedDoublingNames.length]!
+    const wrong = await runStagedDoubling(name, seed)
+    if (wrong !== null) return wrong
+  }
   if (seed % seedsPerFailover === firstFailoverSeed) {
     const wrong = await runFailover(Math.floor(seed / seedsPerFailover))
     if (wrong !== null) return wrong

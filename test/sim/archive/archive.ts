@@ -53,7 +53,7 @@ export class SimArchive {
   wrongShards: Moment['wrongShards'] = () => null
   private readonly cluster: SimCluster
   private readonly random: Prng
-  private readonly volume: Volume
+  readonly volume: Volume
   private readonly timeline: Timeline
   private readonly claims: Claims
   private readonly clusterId: string

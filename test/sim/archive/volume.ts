@@ -41,6 +41,10 @@ export class Volume {
     else this.flakyUntilMs = untilMs
   }
 
+  hangUntil(untilMs: number): void {
+    this.hungUntilMs = untilMs
+  }
+
   heal(): void {
     this.delayMs = 2
     this.timesOut = false
