@@ -1,9 +1,12 @@
 /** Fuzzes the contents of the log, the sessions and the cluster metadata, and the metadata requests of peers. */
 
+import assert from 'node:assert/strict'
+import { isDeepStrictEqual } from 'node:util'
+import { isShardCount } from '../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import { supportedLevel } from '../../src/base/feature-levels.ts'
 import { Malformed } from '../../src/base/lib/byte-reader.ts'
-import { fromUtf8 } from '../../src/base/lib/bytes.ts'
+import { type Bytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import {
   decodeChange,
@@ -25,6 +28,7 @@ import { MetadataReader, metaCommands } from '../../src/core/metadata/commands.t
 import { type ClusterMetadata, metaGroup } from '../../src/core/metadata/metadata.ts'
 import { packedRows } from '../backup/rows-part.ts'
 import { Shard } from '../core/commands/shard.ts'
+import { childOf, splitAtOnce } from '../core/keyspace/doubling/shards.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { damagedJson, Mutator } from './mutate.ts'
@@ -168,8 +172,10 @@ const firstNode = { nodeId: 'node1', storeId: 'f'.repeat(32), ...address, metaRe
 const joiner = { nodeId: 'node2', storeId: 'e'.repeat(32), ...address, level: supportedLevel }
 const voters = [{ replica: 2, node: 'node1' }]
 
+type Requests = readonly (readonly [command: string, request: unknown])[]
+
 /** A valid request for each command, in an order that works on a new cluster. */
-const requests: readonly (readonly [command: string, request: unknown])[] = [
+const requests: Requests = [
   ['META.FOUND', { clusterId: 'c1', settings, node: firstNode, firstReplica: 2 }],
   ['META.JOIN', { ...joiner, expected: { shardCount: 4 } }],
   ['META.STATE', { nodeId: 'node2', state: 'member' }],
@@ -186,16 +192,36 @@ const requests: readonly (readonly [command: string, request: unknown])[] = [
   ['META.SPEED', { isFullSpeed: true }],
 ]
 
+/** The time of every entry, and thus the number of the first hold. */
+const nowMs = 1_000
+/** The same for a doubling whose first hold is released, and for the start of the next doubling. */
+const doublingRequests: Requests = [
+  requests[0]!,
+  ['META.SHARD_COUNT', { count: 8, cause: 'a request' }],
+  ['META.DOUBLING.REPORT', { doublings: 0, percent: 50, waitsFor: 'a backup to finish' }],
+  ['META.DOUBLING.HOLD', { doublings: 0 }],
+  ['META.DOUBLING.RELEASE', { hold: nowMs, waitsFor: 'a response' }],
+  ['META.DOUBLING.HOLD', { doublings: 0 }],
+  ['META.DOUBLING.DECIDE', { hold: nowMs + 1 }],
+  ['META.DOUBLING.FINISH', { doublings: 1 }],
+  ['META.SHARD_COUNT', { count: 'auto', cause: 'a request' }],
+  ['META.DOUBLING.START', { doublings: 1, cause: 'a fifth node' }],
+]
+
 const isId = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
 const areMembers = (value: unknown) =>
   Array.isArray(value) && value.every(each => isId(each?.replica) && typeof each?.node === 'string')
 
 /** Checks the invariants that all readers of the cluster metadata rely on. */
 function metadataDefect(metadata: ClusterMetadata): string | null {
-  const { clusterId, nodes, shards, nextReplica, nextOperation, isPaused } = metadata
-  if (clusterId !== 'c1' || JSON.stringify(metadata.settings) !== JSON.stringify(settings)) return 'cluster'
+  const { clusterId, nodes, shards, nextReplica, nextOperation, isPaused, doublings = 0, doubling } = metadata
+  const shardCount = settings.shardCount << doublings
+  if (clusterId !== 'c1' || !isDeepStrictEqual(metadata.settings, { ...settings, shardCount }))
+    return 'cluster'
+  if (doubling !== undefined && !(isShardCount(doubling.targetCount) && isId(doubling.percent)))
+    return 'doubling'
   if (!isId(nextReplica) || !isId(nextOperation) || typeof isPaused !== 'boolean') return 'counters'
-  if (shards.size !== settings.shardCount + 1) return 'shards'
+  if (shards.size !== shardCount + 1) return 'shards'
   for (const { nodeId, storeId, peerAddress, clientAddress, zone, state, metaReplica } of nodes) {
     const texts = [nodeId, storeId, peerAddress, clientAddress, zone]
     if (!texts.every(each => typeof each === 'string') || !isId(metaReplica)) return `node ${nodeId}`
@@ -209,41 +235,50 @@ function metadataDefect(metadata: ClusterMetadata): string | null {
   return null
 }
 
+function metaShardAfter(requests: Requests) {
+  const machine = new StateMachine(new MemoryRows(), metaCommands)
+  let index = 0
+  const apply = (command: string, args: string) => {
+    const operations = [{ command, args: [fromUtf8(args)] }]
+    const envelope = { timestampMs: nowMs, session: null, operations, level: supportedLevel }
+    return machine.apply(++index, encodeEnvelope(envelope))
+  }
+  const read = () =>
+    new MetadataReader().read(key => {
+      const response = machine.read(metaCommands.get('META.READ')!, [key], { wallNowMs: null })
+      return response.kind === 'reply' && response.reply.kind === 'value' ? response.reply.value : undefined
+    })
+  for (const [command, request] of requests) apply(command, JSON.stringify(request))
+  return { apply, read }
+}
+
 /** Applies mutated requests as meta shard entries. At worst they are rejected, and the metadata stays readable. */
-const metaRequests: Family = {
-  name: 'meta-command',
+const metaFamily = (name: string, requests: Requests, doublingsAtEnd: number): Family => ({
+  name,
   rejects: 'a refusal, the same on every replica',
   share: 0.1,
-  open: async () => ({
-    run: each => {
-      const rows = new MemoryRows()
-      const machine = new StateMachine(rows, metaCommands)
-      const upTo = 1 + each.below(requests.length - 1)
-      let index = 0
-      const apply = (command: string, args: string) => {
-        const operations = [{ command, args: [fromUtf8(args)] }]
-        return machine.apply(++index, encodeEnvelope({ timestampMs: index, session: null, operations }))
-      }
-      for (const [command, request] of requests.slice(0, upTo)) apply(command, JSON.stringify(request))
-      const [command, request] = requests[each.below(requests.length)]!
-      const noise = ['', '{', 'null', '[]', '"x"', '7']
-      const args =
-        each.below(10) === 0
-          ? noise[each.below(noise.length)]!
-          : (JSON.stringify(damagedJson(request, each)) ?? 'null')
-      const applied = apply(command, args)
-      const read = metaCommands.get('META.READ')!
-      const metadata = new MetadataReader().read(key => {
-        const response = machine.read(read, [key], { wallNowMs: null })
-        return response.kind === 'reply' && response.reply.kind === 'value' ? response.reply.value : undefined
-      })
-      const failure = metadata === null ? 'it is gone' : metadataDefect(metadata)
-      if (failure !== null)
-        throw new Error(`${command} ${args.slice(0, 300)} leaves a register with bad ${failure}`)
-      return applied.kind === 'rejected' ? 'rejected' : 'taken'
-    },
-  }),
-}
+  open: async () => {
+    // Valid requests that had no effect would leave the later phases untested.
+    assert.equal(metaShardAfter(requests).read()!.doublings ?? 0, doublingsAtEnd)
+    return {
+      run: each => {
+        const { apply, read } = metaShardAfter(requests.slice(0, 1 + each.below(requests.length - 1)))
+        const [command, request] = requests[each.below(requests.length)]!
+        const noise = ['', '{', 'null', '[]', '"x"', '7']
+        const args =
+          each.below(10) === 0
+            ? noise[each.below(noise.length)]!
+            : (JSON.stringify(damagedJson(request, each)) ?? 'null')
+        const applied = apply(command, args)
+        const metadata = read()
+        const failure = metadata === null ? 'it is gone' : metadataDefect(metadata)
+        if (failure !== null)
+          throw new Error(`${command} ${args.slice(0, 300)} leaves a register with bad ${failure}`)
+        return applied.kind === 'rejected' ? 'rejected' : 'taken'
+      },
+    }
+  },
+})
 
 const bodies: readonly (readonly [method: string, body: unknown])[] = [
   ['cluster', {}],
@@ -260,6 +295,8 @@ const bodies: readonly (readonly [method: string, body: unknown])[] = [
     'WATCH.READ',
     { shard: 0, after: 0, target: { kind: 'prefix', prefix: 'k' }, bytesMax: 1_000, waitMs: 20 },
   ],
+  ['doubling', {}],
+  ['pause-calls', { hold: 1 }],
   ['nobody-knows', {}],
 ]
 
@@ -341,12 +378,40 @@ const imageBatches: Family = {
   },
 }
 
+/** A shard must be able to split after any last entry that it has accepted. */
+const doublingSteps: Family = {
+  name: 'shard-doubling',
+  rejects: 'INVALID_ARGUMENT',
+  share: 0.25,
+  open: async () => {
+    const fenceEvents = [{ stream: 1, partition: 0, key: 'events' }]
+    const children = { shardCount: 1, doublings: 0, voters, learners: voters, fenceEvents }
+    const holds = new Mutator([fromUtf8('1700000000000')], { isText: true })
+    return {
+      run: each =>
+        decodes(['INVALID_ARGUMENT'], () => {
+          const shard = new Shard()
+          const apply = (command: string, argument: Bytes) => {
+            const applied = shard.applyOperations([{ command, args: [argument] }])
+            if (applied.kind === 'rejected') throw applied.error
+          }
+          shard.call('SET', 'k', 'v')
+          if (each.below(2) === 0) apply(each.below(2) === 0 ? 'SHARD.CLOSE' : 'SHARD.OPEN', holds.next(each))
+          apply('SHARD.SPLIT', fromUtf8(JSON.stringify(damagedJson(children, each)) ?? ''))
+          assert.equal(splitAtOnce(shard)[childOf('k')]!.call('GET', 'k'), 'v')
+        }),
+    }
+  },
+}
+
 export const stateFamilies: readonly Family[] = [
   envelopes,
   effects,
   responses,
   configurations,
-  metaRequests,
+  metaFamily('meta-command', requests, 0),
+  metaFamily('meta-doubling', doublingRequests, 1),
+  doublingSteps,
   peerQueries,
   imageBatches,
 ]

@@ -96,8 +96,14 @@ export class Splits {
       const { voters, learners } = shards.get(2 * replica.group)!
       const shardCount = settings.shardCount / 2
       const fenceEvents = fenceEventsOfChildren(metadata, replica.group)
-      const children: ChildMembers = { shardCount, doublings: replica.doublings, voters, learners }
-      this.proposeOnce(replica, shardSplit.name, JSON.stringify({ ...children, fenceEvents }))
+      const children: ChildMembers = {
+        shardCount,
+        doublings: replica.doublings,
+        voters,
+        learners,
+        fenceEvents,
+      }
+      this.proposeOnce(replica, shardSplit.name, JSON.stringify(children))
     } else if (closedBy !== null && replica.doublings === doublings) {
       // The hold has ended, and this copy of the metadata would have another count if it had ended in a decision.
       const isReleased = closedBy < lastHold || (closedBy === lastHold && doubling?.phase !== 'holding')

@@ -8,10 +8,10 @@
  * children are therefore a function of the parent's rows, whatever the order of steps and writes was.
  */
 import { assert } from '../../../base/lib/assert.ts'
-import { type Bytes, equalBytes, toUtf8 } from '../../../base/lib/bytes.ts'
-import { type Fence, redirectFences } from '../geo/fences.ts'
+import { type Bytes, equalBytes } from '../../../base/lib/bytes.ts'
+import { redirectFences } from '../geo/fences.ts'
 import type { RowStore } from '../rows/row-store.ts'
-import { elementPrefixes, endOf, prefixes, systemRows } from '../rows/rows.ts'
+import { elementPrefixes, endOf, prefixes } from '../rows/rows.ts'
 import { type Children, generationsOf, isMark, mayOwn, Owners } from './owners.ts'
 import {
   type Divider,
@@ -22,6 +22,7 @@ import {
   type Sides,
   sidesOf,
 } from './rules.ts'
+import { readChildMembers } from './steps.ts'
 import { isCounter, Totals } from './totals.ts'
 
 /** The ranges in the order of the scan. The first three have the owners. */
@@ -104,7 +105,7 @@ export class Halves {
   finish(): void {
     assert(this.isCurrent, 'the children are finished before they have all rows')
     const { parent, divider } = this
-    const added = fenceEventsIn(parent)
+    const added = readChildMembers(parent)?.fenceEvents ?? []
     for (const [child, rows] of this.children.entries()) {
       const side = 1 << child
       this.totals[child]!.finish(parent, each => divider.ofDatabase(each) === side, !this.owners.hasShared)
@@ -227,12 +228,6 @@ export class Halves {
       this.moved.set(generation, this.owners.sidesOf(generation))
     this.owners.add(generation, child, change)
   }
-}
-
-/** The parent's last entry names a partition in each child for each stream of a fence. */
-function fenceEventsIn(parent: RowStore): readonly Fence['events'][] {
-  const row = parent.get(systemRows.children)
-  return (row && JSON.parse(toUtf8(row)).fenceEvents) ?? []
 }
 
 /** Divides all rows at once. */

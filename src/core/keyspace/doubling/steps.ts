@@ -11,8 +11,9 @@
 
 import { invalid } from '../../../base/errors.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
-import { fits } from '../../../base/lib/shape.ts'
+import { fits, isCount } from '../../../base/lib/shape.ts'
 import { tryJsonObject } from '../../../base/lib/try-json.ts'
+import type { Fence } from '../geo/fences.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { systemRows } from '../rows/rows.ts'
 
@@ -29,6 +30,8 @@ export interface ChildMembers {
   /** The members of the first child. Those of the second have the next IDs. */
   readonly voters: readonly ChildMember[]
   readonly learners: readonly ChildMember[]
+  /** A partition in each child for each stream of a fence. */
+  readonly fenceEvents?: readonly Fence['events'][]
 }
 
 /** Returns null unless the shard has applied its last entry. */
@@ -49,9 +52,15 @@ const isMember = fits<ChildMember>({
   node: value => typeof value === 'string',
 })
 const isMembers = (value: unknown) => Array.isArray(value) && value.every(isMember)
+const isEvents = fits<Fence['events']>({
+  stream: isCount,
+  partition: isCount,
+  key: value => typeof value === 'string',
+})
 const isChildMembers = fits<ChildMembers>({
   shardCount: Number.isSafeInteger,
   doublings: Number.isSafeInteger,
   voters: isMembers,
   learners: isMembers,
+  fenceEvents: value => value === undefined || (Array.isArray(value) && value.every(isEvents)),
 })
