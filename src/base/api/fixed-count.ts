@@ -10,7 +10,10 @@ export const followsDoublings = '(doubling)'
 export const needsFixedCount = (userAgent = ''): boolean =>
   userAgent.includes('roundhouse-client/') && !userAgent.includes(followsDoublings)
 
-/** A shard that has split has no leader. The client then sends its ordered calls one at a time, and any node forwards them. */
+/**
+ * A shard that has split has no leader, because its keys now have several. The client then sends the ordered calls of that shard one at a
+ * time, and any node forwards them.
+ */
 export function withFirstCount(map: MapResponse): MapResponse {
   const { doublings = 0 } = map
   if (doublings === 0) return map

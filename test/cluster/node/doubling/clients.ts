@@ -1,13 +1,19 @@
 /** Clients of every protocol work while two shards double twice, on nodes that each lack some of them. */
 import assert from 'node:assert/strict'
-import { after, before, describe, it } from 'node:test'
+import { after, before, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { credentials } from '@grpc/grpc-js'
 import { Redis } from 'ioredis'
 import kafkajs from 'kafkajs'
+import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { cursorText } from '../../../../src/base/api/watch-cursor.ts'
+import type { MapRequest, MapResponse } from '../../../../src/base/gen/roundhouse/v1/admin.ts'
+import { ShardsClient } from '../../../../src/base/gen/roundhouse/v1/shards.ts'
 import { type Client, connect } from '../../../../src/client/client.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { ownPort } from '../../../../src/tools/bench/own-process.ts'
+import { eventually } from '../../../support/cluster-harness.ts'
 import { portOfAddress } from '../../../support/redis-failover.ts'
 import { until } from '../../../wire/grpc/harness.ts'
 
@@ -16,6 +22,7 @@ const range = (count: number) => Array.from({ length: count }, (_, i) => i)
 const names = range(200).map(i => `scanned:${i}`)
 const everywhere = { box: { south: -90, west: -180, north: 90, east: 180 } }
 
+let connectUnderTest: typeof connect
 let cluster: Cluster
 let client: Client
 const clusterPorts: number[] = []
@@ -23,7 +30,7 @@ const closers: (() => unknown)[] = []
 let isOver = false
 
 async function openClient(node: number, database = 0): Promise<Client> {
-  const opened = await connect({ addresses: [cluster.addresses[node]!], database, timeout: waitMs })
+  const opened = await connectUnderTest({ addresses: [cluster.addresses[node]!], database, timeout: waitMs })
   closers.push(() => opened.close())
   return opened
 }
@@ -265,17 +272,52 @@ const workloads: Record<string, () => Promise<() => Promise<void>>> = {
         for (const key of keys) tx.incr(`own:${key}`)
       })
     })
-    // These calls overlap, also while the client learns of the new count.
-    const appends: Promise<number>[] = []
-    const overlapping = repeat(async () => {
-      for (const key of keys) appends.push(client.incr(`overlapping:${key}`).catch(error => error))
-    })
     return async () => {
-      await Promise.all([ofRedis, ofClient, overlapping])
-      assert.deepEqual(
-        await Promise.all(appends),
-        appends.map((_, i) => 1 + Math.floor(i / keys.length)),
-      )
+      await Promise.all([ofRedis, ofClient])
+    }
+  },
+
+  async 'overlapping calls keep their order, also on keys that a doubling separates'() {
+    const keys = range(4).map(i => `overlapping:${i}`)
+    // The slots of these keys are in one shard of two, and in different shards of four.
+    const pair = [0, 1].map(shard => names.find(name => shardOfSlot(slotOf(Buffer.from(name)), 4) === shard)!)
+    const [left, right] = pair.map(name => `{${name}}:pair`) as [string, string]
+    const checks = [0, 3].map(async database => {
+      const own = await openClient(database % 2, database)
+      const round = async (i: number) => {
+        const counts = keys.map(key => own.incr(key))
+        const calls = [own.mset({ [left]: 2 * i, [right]: 2 * i }), own.incr(left), own.get(right)]
+        assert.deepEqual((await Promise.all([...calls, ...counts])).slice(1), [
+          2 * i + 1,
+          `${2 * i}`,
+          ...keys.map(() => i + 1),
+        ])
+      }
+      // Several rounds are pending whenever the client learns of a new count.
+      const rounds: Promise<unknown>[] = []
+      const writes = repeat(async i => {
+        rounds.push(round(i).catch(error => error))
+        await rounds[i - 32]
+      })
+      return async () => {
+        await writes
+        for (const error of await Promise.all(rounds)) assert.ifError(error)
+      }
+    })
+    const started = await Promise.all(checks)
+    return async () => {
+      for (const check of started) await check()
+    }
+  },
+
+  async 'a program that reads the shard map gets the current count and its leaders'() {
+    return async () => {
+      const shards = new ShardsClient(cluster.addresses[0]!, credentials.createInsecure())
+      closers.push(() => shards.close())
+      const map = () => promisify<MapRequest, MapResponse>(shards.map.bind(shards))({})
+      await eventually('a leader for each shard', waitMs, async () => !(await map()).leaders.includes(''))
+      const { shardCount, leaders } = await map()
+      assert.deepEqual([shardCount, leaders.length], [8, 8])
     }
   },
 
@@ -347,10 +389,12 @@ const workloads: Record<string, () => Promise<() => Promise<void>>> = {
   },
 }
 
-describe('across two doublings', () => {
+/** Declares the tests in the current suite. `load` returns the release of the TypeScript client that they use. */
+export function testClients(load: () => Promise<typeof connect>): void {
   const checks = new Map<string, () => Promise<void>>()
 
   before(async () => {
+    connectUnderTest = await load()
     for (const _ of range(3)) clusterPorts.push(await ownPort())
     // Each node reads its settings when it is added, and needs its own cluster port.
     const settings = {
@@ -365,9 +409,11 @@ describe('across two doublings', () => {
     await cluster.settled(waitMs)
     client = await openClient(0)
     for (const [name, start] of Object.entries(workloads)) checks.set(name, await start())
-    await client.placement.setShardCount(8)
+    const admin = await connect({ addresses: cluster.addresses })
+    closers.push(() => admin.close())
+    await admin.placement.setShardCount(8)
     const hasDoubled = async () => {
-      const { shardCount, doubling } = await client.placement.describe()
+      const { shardCount, doubling } = await admin.placement.describe()
       return shardCount === 8 && doubling === null
     }
     await until('both doublings', hasDoubled, waitMs)
@@ -380,4 +426,4 @@ describe('across two doublings', () => {
   })
 
   for (const name of Object.keys(workloads)) it(name, () => checks.get(name)!())
-})
+}
