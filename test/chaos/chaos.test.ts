@@ -139,6 +139,7 @@ describe('the plan of a chaos run', () => {
     assert.notDeepEqual(episodes(7), episodes(8))
     const kinds = new Set(episodes(7).flatMap(({ faults }) => faults.map(({ kind }) => kind)))
     assert.deepEqual([...kinds].sort(), [...faultKinds].sort())
+    for (const seed of [7, 8]) assert.equal(episodes(seed)[0]!.faults[0]!.kind, 'double')
   })
 })
 

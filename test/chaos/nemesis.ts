@@ -86,6 +86,7 @@ export class Plan {
   private readonly random: Random
   private readonly kinds: readonly FaultKind[]
   private deck: FaultKind[] = []
+  private isFirst = true
 
   constructor(random: Random, kinds: readonly FaultKind[] = faultKinds) {
     this.random = random
@@ -96,12 +97,16 @@ export class Plan {
     const { random } = this
     const draw = random.next()
     const count = draw < 0.4 ? 1 : draw < 0.8 ? 2 : 3
-    const faults = Array.from({ length: count }, () => ({
-      kind: this.kind(),
-      startMs: random.below(startMsMax),
+    const kinds = Array.from({ length: count }, () => this.kind())
+    // Even the shortest run has a doubling, which the first faults interrupt.
+    if (this.isFirst && this.kinds.includes('double')) kinds.unshift('double')
+    const faults = kinds.map((kind, i) => ({
+      kind,
+      startMs: this.isFirst && i === 0 ? 0 : random.below(startMsMax),
       lengthMs: lengthMs.min + random.below(lengthMs.max - lengthMs.min),
       draws: Array.from({ length: drawsPerFault }, () => random.next()),
     }))
+    this.isFirst = false
     return { faults, restMs: restMs.min + random.below(restMs.max - restMs.min) }
   }
 
