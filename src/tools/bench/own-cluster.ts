@@ -21,6 +21,7 @@ const callMsMax = 3_000
 const streamMsMax = 15_000
 /** The timeout is generous because a shared machine can be slow. */
 const readyMsMax = 180_000
+const verboseCharsMax = 1_000_000
 const plain = securityWith(() => null)
 const linkOptions = { security: plain, userAgent: 'roundhouse-bench', retry: { attemptMs: callMsMax } }
 
@@ -33,6 +34,8 @@ export interface OwnClusterOptions {
   readonly flags?: readonly string[]
   /** Extra `serve` flags for one node. */
   readonly flagsOf?: (id: string, port: number) => readonly string[]
+  /** The nodes log at level info instead of warn, and more of their output is retained. */
+  readonly isVerbose?: boolean
   /** The data directory of a stopped single node. The first node starts from a copy of it, which needs GNU cp. */
   readonly copyOf?: string
   readonly signal: AbortSignal
@@ -173,14 +176,14 @@ export class OwnCluster {
   }
 
   private process(id: string, address: string, joinFlags: readonly string[]): OwnProcess {
-    const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
+    const { program, shardCount, flags = [], flagsOf = () => [], isVerbose = false } = this.options
     const [host, port] = address.split(':')
     const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', this.dataDirectory(id)]
     const settings = [
       '--shard-count',
       String(shardCount),
       '--log-level',
-      'warn',
+      isVerbose ? 'info' : 'warn',
       ...flags,
       ...flagsOf(id, Number(port)),
     ]
@@ -191,6 +194,7 @@ export class OwnCluster {
       // Run in the temporary directory, so that the node does not read the .env of the current one.
       directory: this.directory,
       isSupervised: true,
+      ...(isVerbose ? { outputCharsMax: verboseCharsMax } : {}),
     })
   }
 

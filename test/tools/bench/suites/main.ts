@@ -19,6 +19,7 @@ import { cpu, cpuParts } from './cpu.ts'
 import { delay } from './delay.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
+import { doubling } from './doubling.ts'
 import { etcd } from './etcd.ts'
 import { factsNow } from './facts.ts'
 import { follow } from './follow.ts'
@@ -62,6 +63,7 @@ const suites: readonly Suite[] = [
   follow,
   archive,
   large,
+  doubling,
   cold,
 ]
 const groups: Readonly<Record<string, readonly Suite[]>> = {
@@ -69,6 +71,8 @@ const groups: Readonly<Record<string, readonly Suite[]>> = {
   page: suites.filter(({ name }) => sections.some(({ suite }) => suite === name)),
   all: suites,
 }
+
+const doublingCases = '1000000:8,1000000:64,1000000:8:2GiB,10000000:8'
 
 const usage = `usage: npm run bench -- SUITE… [options]
 
@@ -92,6 +96,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --large-rows ${largeRows.join(',')}
                                 its measurements; peer adds Redis or cp, and latency writes at --move-rate 500 per second
                                 and measures for --move-quiet 10s before and after
+  --doubling-cases ${doublingCases}
+                                the cases of the doubling suite, each as KEYS:SHARDS or KEYS:SHARDS:SIZE_OF_RECORDS
   --archive-keys 5000000        keys that the archive suite rolls forward; --archive-shards 64, --archive-idle 30s,
                                 --archive-parts ${archiveParts.join(',')}. It also uses --rounds and --duration
   --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads,elections.
@@ -158,6 +164,7 @@ const { values: flags, positionals } = parseArgs({
     'large-records': { type: 'string', default: '5GiB' },
     'large-rows': { type: 'string', default: largeRows.join(',') },
     'large-memory': { type: 'string', default: '512MiB' },
+    'doubling-cases': { type: 'string', default: doublingCases },
     'archive-keys': { type: 'string', default: '5000000' },
     'archive-shards': { type: 'string', default: '64' },
     'archive-idle': { type: 'string', default: '30s' },
@@ -233,6 +240,14 @@ function optionsOf(): SuiteOptions {
     largeRecordBytes: one('large-records', size, 0),
     largeRows: flags['large-rows'].split(','),
     largeMemory: flags['large-memory'],
+    doublingCases: flags['doubling-cases'].split(',').map(each => {
+      const [keys = '', shardCount = '', records = '0'] = each.split(':')
+      return {
+        keys: read('doubling-cases', keys, integer, 1),
+        shardCount: read('doubling-cases', shardCount, integer, 1),
+        recordBytes: read('doubling-cases', records, size, 0),
+      }
+    }),
     archiveKeys: one('archive-keys'),
     archiveShards: one('archive-shards'),
     archiveIdleMs: one('archive-idle', parseDuration),

@@ -17,13 +17,27 @@ export interface Run {
   readonly failed: number
 }
 
+/** In Unix milliseconds. */
+export interface Wait {
+  readonly fromMs: number
+  readonly toMs: number
+}
+
 /** Sends GET and SET in turn at a fixed rate while `event` runs. A wait counts from the call's scheduled start. */
-export async function observe(call: Call, event: () => Promise<unknown>): Promise<Run> {
+export async function observe(
+  call: Call,
+  event: () => Promise<unknown>,
+  onWait?: (wait: Wait) => void,
+): Promise<Run> {
   const startMs = performance.now()
   const calls: Promise<{ readonly ms: number; readonly failed: number }>[] = []
   const timer = setInterval(() => {
     for (let n = calls.length; startMs + n * callEveryMs < performance.now(); n++) {
-      const end = (failed: number) => ({ ms: performance.now() - startMs - n * callEveryMs, failed })
+      const end = (failed: number) => {
+        const ms = performance.now() - startMs - n * callEveryMs
+        if (n * callEveryMs >= phaseMs.before) onWait?.({ fromMs: Date.now() - ms, toMs: Date.now() })
+        return { ms, failed }
+      }
       calls.push(
         call(n % 2 === 1, `small:${(n * 7_919) % clientKeys}`).then(
           () => end(0),
@@ -46,7 +60,11 @@ export async function observe(call: Call, event: () => Promise<unknown>): Promis
 }
 
 /** Observes through a pool of Redis connections to one node, which repeat no call. */
-export async function observeAt(address: string, event: () => Promise<unknown>): Promise<Run> {
+export async function observeAt(
+  address: string,
+  event: () => Promise<unknown>,
+  onWait?: (wait: Wait) => void,
+): Promise<Run> {
   const all = Array.from(
     { length: connections },
     () => new Redis(`redis://${address}`, { retryStrategy: () => null }),
@@ -54,10 +72,14 @@ export async function observeAt(address: string, event: () => Promise<unknown>):
   let turn = 0
   try {
     await Promise.all(all.map(redis => redis.ping()))
-    return await observe((isWrite, key) => {
-      const redis = all[turn++ % all.length]!
-      return isWrite ? redis.set(key, 'value') : redis.get(key)
-    }, event)
+    return await observe(
+      (isWrite, key) => {
+        const redis = all[turn++ % all.length]!
+        return isWrite ? redis.set(key, 'value') : redis.get(key)
+      },
+      event,
+      onWait,
+    )
   } finally {
     for (const redis of all) redis.disconnect()
   }

@@ -1,7 +1,7 @@
 /** The input and output of a suite of `npm run bench`: options, tables, plots and raw results. */
 
 import { runBench } from '../../../../src/tools/bench/bench.ts'
-import { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
+import { OwnCluster, type OwnClusterOptions } from '../../../../src/tools/bench/own-cluster.ts'
 import type { BenchPlan, BenchProgress, CaseResult } from '../../../../src/tools/bench/ports.ts'
 import type { Chart } from './plot.ts'
 
@@ -50,6 +50,7 @@ export interface SuiteOptions {
   readonly largeRows: readonly string[]
   /** The nodes' `--memory`, or "none". */
   readonly largeMemory: string
+  readonly doublingCases: readonly DoublingCase[]
   /** The number of keys that the archive suite rolls forward. */
   readonly archiveKeys: number
   readonly archiveShards: number
@@ -78,6 +79,13 @@ export interface SuiteOptions {
   readonly followMs: number
   /** Number of keys in its first copy of each type. */
   readonly followTypeKeys: number
+}
+
+export interface DoublingCase {
+  readonly keys: number
+  /** The count before the doubling. */
+  readonly shardCount: number
+  readonly recordBytes: number
 }
 
 export interface Context {
@@ -115,11 +123,15 @@ export interface Table {
 /** Starts a cluster, runs `work`, and removes the cluster. */
 export async function withCluster<T>(
   { program, signal, print }: Context,
-  { nodes = 3, shardCount = 64 }: { readonly nodes?: number; readonly shardCount?: number },
+  {
+    nodes = 3,
+    shardCount = 64,
+    isVerbose = false,
+  }: Partial<Pick<OwnClusterOptions, 'nodes' | 'shardCount' | 'isVerbose'>>,
   work: (cluster: OwnCluster) => Promise<T>,
 ): Promise<T> {
   print(`${nodes} node${nodes === 1 ? '' : 's'} with ${shardCount} shard${shardCount === 1 ? '' : 's'} start`)
-  const cluster = await OwnCluster.start({ program, nodes, shardCount, signal })
+  const cluster = await OwnCluster.start({ program, nodes, shardCount, isVerbose, signal })
   try {
     return await work(cluster)
   } finally {
