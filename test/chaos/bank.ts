@@ -7,7 +7,7 @@ import { isErrorCode, kindOf } from '../../src/base/errors.ts'
 import type { Random } from '../../src/base/lib/prng.ts'
 import { CallError, type Client, connect } from '../../src/client/entry.ts'
 import { requestOf } from '../support/cluster-client.ts'
-import type { Member, Members } from './members.ts'
+import type { Member, Members, Target } from './members.ts'
 
 const accounts = Array.from({ length: 100 }, (_, i) => `account:${i}`)
 const openingBalance = 100
@@ -32,7 +32,6 @@ interface Teller {
 export class Bank {
   readonly violations: string[] = []
   readonly counts = { transfers: 0, unknown: 0, audits: 0, longestLockMs: 0 }
-  private readonly members: Members
   private readonly random: Random
   private readonly client: Client
   /** While every shard has a quorum, no lock may outlive its coordinator by more than this. */
@@ -45,18 +44,16 @@ export class Bank {
   private isStopping = false
   private running: Promise<unknown> = Promise.resolve()
 
-  private constructor(members: Members, random: Random, client: Client, lockMsMax: number) {
+  private constructor(random: Random, client: Client, lockMsMax: number) {
     this.lockMsMax = lockMsMax
-    this.members = members
     this.random = random
     this.client = client
   }
 
   /** Opens the accounts and starts the transfers and audits. */
-  static async start(members: Members, random: Random, lockMsMax = 5_000): Promise<Bank> {
-    const addresses = members.members.map(({ process }) => process.address)
-    const client = await connect({ addresses, timeout: callMsMax, ...members.secured?.login })
-    const bank = new Bank(members, random, client, lockMsMax)
+  static async start({ addresses, secured }: Target, random: Random, lockMsMax = 5_000): Promise<Bank> {
+    const client = await connect({ addresses, timeout: callMsMax, ...secured?.login })
+    const bank = new Bank(random, client, lockMsMax)
     await bank.client.mset(Object.fromEntries(accounts.map(account => [account, openingBalance])))
     bank.running = Promise.all([
       ...bank.tellers.map(teller => bank.repeat(transferPauseMs, () => bank.transfer(teller))),
@@ -95,8 +92,8 @@ export class Bank {
    * Kills a node in the middle of transfers that it coordinates, and keeps it down until their locks are gone. The
    * transfers have no session and are not retried, so only the participants can end them.
    */
-  async killCoordinator(victim: Member): Promise<void> {
-    const stream = this.members.client.stream(victim.process.address)
+  async killCoordinator(members: Members, victim: Member): Promise<void> {
+    const stream = members.client.stream(victim.process.address)
     const transfer = () => {
       const [from, to] = this.twoAccounts()
       const args = ['DECRBY', '2', from, '1', 'INCRBY', '2', to, '1']
@@ -114,11 +111,11 @@ export class Bank {
     try {
       for (let i = 0; i < orphanedTransfers; i++) transfer()
       await isBusy
-      await this.members.down(victim, 'kill')
+      await members.down(victim, 'kill')
       await this.awaitUnlocked(`${victim.id} was killed`)
     } finally {
       stream.cancel()
-      this.members.up(victim)
+      members.up(victim)
     }
   }
 

@@ -113,7 +113,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   })
   const plan = new Plan(random.fork(), options.kinds)
   const shardCountMax = options.shardCount << (options.kinds.includes('double') ? doublingsMax : 0)
-  const kafka = new KafkaLoad(() => members.members.map(({ process }) => process.address), members.secured)
+  const kafka = new KafkaLoad(() => members.addresses, members.secured)
   const violations: string[] = []
   const attempt = async (description: string, work: () => Promise<void>) => {
     try {
@@ -146,7 +146,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     workload = new Workload({
       store: {
         pick: members.pick,
-        addresses: () => members.members.map(each => each.process.address),
+        addresses: () => members.addresses,
         run: (address, request, timeoutMs) => members.client.send(address, request, timeoutMs),
       },
       recorder,
@@ -203,9 +203,9 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     // With fewer nodes, a shard has one voter, and so no quorum while it is down.
     if (settledMs !== null && members.members.length >= replicationFactor)
       await attempt('a killed node', async () => {
-        await bank!.killCoordinator(members.members[random.below(members.members.length)]!)
+        await bank!.killCoordinator(members, members.members[random.below(members.members.length)]!)
         await members.settled(settleMsMax)
-        await pipelines!.killNode(members.members[random.below(members.members.length)]!)
+        await pipelines!.killNode(members, members.members[random.below(members.members.length)]!)
         await members.settled(settleMsMax)
       })
     await attempt('the accounts', () => bank!.finish())

@@ -57,6 +57,9 @@ export interface MembersOptions {
   readonly report: (description: string, facts?: object) => void
 }
 
+/** What a client knows of a cluster. */
+export type Target = Pick<Members, 'addresses' | 'pick' | 'secured'>
+
 export class Members {
   readonly directory: string = temporaryDirectory()
   readonly client: Client
@@ -90,6 +93,10 @@ export class Members {
   /** The current and future members of the cluster. */
   get members(): Member[] {
     return this.all.filter(each => each.desiredState !== 'left')
+  }
+
+  get addresses(): string[] {
+    return this.members.map(each => each.process.address)
   }
 
   /** Returns the address of a running node, if any. Clients cannot see which nodes are frozen or partitioned. */

@@ -12,7 +12,7 @@ import {
   runRound,
   wordsOf,
 } from '../linearizability/pipelined-round.ts'
-import type { Member, Members } from './members.ts'
+import type { Member, Members, Target } from './members.ts'
 
 /** A round that waits for a frozen node does not stop the others. */
 const lanes = 3
@@ -26,27 +26,27 @@ const violationsMax = 5
 export class PipelineLoad {
   readonly violations: string[] = []
   readonly counts = { rounds: 0, undecided: 0, done: 0, rejected: 0, unknown: 0, interrupted: 0 }
-  private readonly members: Members
+  private readonly target: Target
   private readonly random: Random
   private readonly client: Client
   private started = 0
   private isStopping = false
   private running: Promise<unknown> = Promise.resolve()
 
-  private constructor(members: Members, random: Random, client: Client) {
-    this.members = members
+  private constructor(target: Target, random: Random, client: Client) {
+    this.target = target
     this.random = random
     this.client = client
   }
 
-  static async start(members: Members, random: Random): Promise<PipelineLoad> {
-    const addresses = members.members.map(({ process }) => process.address)
-    const client = await connect({ addresses, timeout: callMsMax, ...members.secured?.login })
-    const load = new PipelineLoad(members, random, client)
+  static async start(target: Target, random: Random): Promise<PipelineLoad> {
+    const { addresses, secured, pick } = target
+    const client = await connect({ addresses, timeout: callMsMax, ...secured?.login })
+    const load = new PipelineLoad(target, random, client)
     const lane = async () => {
       while (!load.isStopping) {
         // During a fault, a call can fail at once and its error be lost with the connection, so a prefix is not certain.
-        await load.round([members.pick(), members.pick()], 'unknown')
+        await load.round([pick(), pick()], 'unknown')
         await sleep(roundPauseMs)
       }
     }
@@ -66,7 +66,7 @@ export class PipelineLoad {
   }
 
   /** Kills a node of a healthy cluster in the middle of its connections' pipelines. Each must leave a prefix. */
-  async killNode(victim: Member): Promise<void> {
+  async killNode(members: Members, victim: Member): Promise<void> {
     const { address } = victim.process
     let isKilled = false
     let onBusy = () => {}
@@ -84,10 +84,10 @@ export class PipelineLoad {
     try {
       await Promise.race([isBusy, running])
       isKilled = true
-      await this.members.down(victim, 'kill')
+      await members.down(victim, 'kill')
       await running
     } finally {
-      this.members.up(victim)
+      members.up(victim)
     }
   }
 
@@ -113,7 +113,7 @@ export class PipelineLoad {
 
   /** Returns null if the node does not respond. */
   private async open(address: string): Promise<Redis | null> {
-    const { secured } = this.members
+    const { secured } = this.target
     const redis = new Redis(`redis://${address}`, {
       lazyConnect: true,
       enableReadyCheck: false,

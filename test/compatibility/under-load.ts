@@ -3,6 +3,8 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { Prng } from '../../src/base/lib/prng.ts'
+import { Bank } from '../chaos/bank.ts'
+import { PipelineLoad } from '../chaos/pipelines.ts'
 import { RecordLoad } from '../chaos/records.ts'
 import { type Cluster, eventually } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
@@ -50,4 +52,35 @@ export async function underLoad(
   assert.deepEqual([...keys.violations, ...records.violations], [])
   assert.ok(records.counts.produced > 0)
   await roundhouse(cluster, 'verify')
+}
+
+/** Adds pipelines and transactions across shards to `underLoad`. Not every older release has them. */
+export const underFullLoad: typeof underLoad = (cluster, steps) =>
+  underLoad(cluster, async writesMore => {
+    const { nodes, anyNode, secured } = cluster
+    const target = { addresses: nodes.map(node => node.address), pick: anyNode, secured }
+    const bank = await Bank.start(target, new Prng(2))
+    const pipelines = await PipelineLoad.start(target, new Prng(3))
+    const allDoMore = async () => {
+      const [{ transfers }, { done }] = [{ ...bank.counts }, { ...pipelines.counts }]
+      await writesMore()
+      await eventually('a transfer succeeds', 60_000, () => bank.counts.transfers > transfers)
+      await eventually('a pipeline succeeds', 60_000, () => pipelines.counts.done > done)
+    }
+    try {
+      await allDoMore()
+      await steps(allDoMore)
+      await allDoMore()
+      await Promise.all([bank.finish(), pipelines.stop()])
+    } finally {
+      await Promise.all([bank.close(), pipelines.close()])
+    }
+    assert.deepEqual([...bank.violations, ...pipelines.violations], [])
+  })
+
+/** Doubles the shards, and waits until the new ones are in place. */
+export async function double(cluster: Cluster): Promise<void> {
+  const count = 2 * (await cluster.status(cluster.awake[0]!)).shards.length
+  await roundhouse(cluster, 'shard-count', String(count))
+  assert.equal((await cluster.settled()).shards.length, count)
 }

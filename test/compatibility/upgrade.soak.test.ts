@@ -10,39 +10,43 @@ import { Cluster } from '../support/cluster-harness.ts'
 import { removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
-import { levelOf, previousCommit, reachesLevel, underLoad } from './under-load.ts'
+import { double, levelOf, previousCommit, reachesLevel, underFullLoad } from './under-load.ts'
 
 const backups = temporaryDirectory()
 const flags = ['--backup-dir', backups, '--backup-continuous']
 after(() => removeDirectory(backups))
 
-it('a cluster of the previous release is upgraded under load', { skip: !hasCommit(previousCommit) }, () =>
-  Cluster.with({ nodes: 3, shardCount: 8, flags, program: buildCommit(previousCommit) }, async cluster => {
-    const {
-      ranges: [before],
-    } = await archived(backups)
-    await underLoad(cluster, async writesMore => {
-      for (const [index, node] of cluster.nodes.entries()) {
-        assert.equal(await levelOf(cluster), levelMin)
-        // One node is killed, so that the new release replays the journal of the old one.
-        await (index === 1 ? node.kill() : node.stop())
-        await writesMore()
-        node.program = programPath()
-        node.start()
-        await cluster.settled()
-        await writesMore()
-      }
-      await reachesLevel(cluster, supportedLevel)
-    })
-    const { ranges, damaged } = await archived(backups)
-    assert.deepEqual([ranges.map(({ from }) => from), damaged], [[before!.from], []])
-    const [restored, live] = [
-      await contentOf(null, '--from', backups, '--at', 'latest'),
-      await contentOf(null, '--node', cluster.anyNode()),
-    ]
-    assert.ok(live.length > 500)
-    assert.deepEqual(restored, live)
-  }),
+it(
+  'a cluster of the previous release is upgraded and doubled under load',
+  { skip: !hasCommit(previousCommit) },
+  () =>
+    Cluster.with({ nodes: 3, shardCount: 8, flags, program: buildCommit(previousCommit) }, async cluster => {
+      const {
+        ranges: [before],
+      } = await archived(backups)
+      await underFullLoad(cluster, async writesMore => {
+        for (const [index, node] of cluster.nodes.entries()) {
+          assert.equal(await levelOf(cluster), levelMin)
+          // One node is killed, so that the new release replays the journal of the old one.
+          await (index === 1 ? node.kill() : node.stop())
+          await writesMore()
+          node.program = programPath()
+          node.start()
+          await cluster.settled()
+          await writesMore()
+        }
+        await reachesLevel(cluster, supportedLevel)
+        await double(cluster)
+      })
+      const { ranges, damaged } = await archived(backups)
+      assert.deepEqual([ranges.map(({ from }) => from), damaged], [[before!.from], []])
+      const [restored, live] = [
+        await contentOf(null, '--from', backups, '--at', 'latest'),
+        await contentOf(null, '--node', cluster.anyNode()),
+      ]
+      assert.ok(live.length > 500)
+      assert.deepEqual(restored, live)
+    }),
 )
 
 it('this CLI restores over the streams of the previous release', { skip: !hasCommit(previousCommit) }, t =>

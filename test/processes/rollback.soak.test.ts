@@ -1,11 +1,11 @@
-/** An upgrade from the previous release, which is built from the Git history, and the way back. */
+/** An upgrade from the previous release, which is built from the Git history, and the way back. The final upgrade is followed by a doubling. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { it } from 'node:test'
 import { promisify } from 'node:util'
 import { levelMin, supportedLevel } from '../../src/base/feature-levels.ts'
-import { levelOf, previousCommit, reachesLevel, underLoad } from '../compatibility/under-load.ts'
+import { double, levelOf, previousCommit, reachesLevel, underFullLoad } from '../compatibility/under-load.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
@@ -72,7 +72,7 @@ it('a cluster held by feature_level_max returns to the previous release under lo
     await send(cluster.node(1), 'PUT', '/streams/s')
     await work(cluster.node(1))
 
-    await underLoad(cluster, async writesMore => {
+    await underFullLoad(cluster, async writesMore => {
       await restartAll(programPath(), held)
       await writesMore()
       const { featureLevel, nodes } = await cluster.status(cluster.node(1))
@@ -86,6 +86,8 @@ it('a cluster held by feature_level_max returns to the previous release under lo
       await restartAll(programPath(), {})
       await reachesLevel(cluster, supportedLevel)
       await work(cluster.node(2))
+      await double(cluster)
+      await work(cluster.node(3))
     })
   })
 })
@@ -93,12 +95,13 @@ it('a cluster held by feature_level_max returns to the previous release under lo
 it('a cluster with TLS, users and rules is upgraded under load, and returns', { skip }, async () => {
   const old = buildCommit(previousCommit)
   await Cluster.with({ nodes: 3, shardCount: 4, program: old, secured: new Secured() }, cluster =>
-    underLoad(cluster, async writesMore => {
+    underFullLoad(cluster, async writesMore => {
       await restartEach(cluster, programPath(), held, writesMore)
       assert.equal(await levelOf(cluster), levelMin)
       await restartEach(cluster, old, {}, writesMore)
       await restartEach(cluster, programPath(), {}, writesMore)
       await reachesLevel(cluster, supportedLevel)
+      await double(cluster)
     }),
   )
 })

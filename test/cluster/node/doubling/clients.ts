@@ -412,11 +412,11 @@ export function testClients(load: () => Promise<typeof connect>): void {
     const admin = await connect({ addresses: cluster.addresses })
     closers.push(() => admin.close())
     await admin.placement.setShardCount(8)
-    const hasDoubled = async () => {
+    await eventually('both doublings', 3 * waitMs, async () => {
       const { shardCount, doubling } = await admin.placement.describe()
-      return shardCount === 8 && doubling === null
-    }
-    await until('both doublings', hasDoubled, waitMs)
+      assert.ok(shardCount === 8 && doubling === null, JSON.stringify({ shardCount, doubling }))
+      return true
+    })
     isOver = true
   })
   after(async () => {
