@@ -278,7 +278,7 @@ export class ClusterNodeHandlers {
     try {
       if (message.transfer !== undefined) throw misplacedTransfer()
       chain = chainOf(message, order.chains)
-      if (chain?.isBroken === true) throw new RoundhouseError('NOT_READY', { why: 'its chain is broken' })
+      chain?.check()
       const requested = readRequest(message, isKeyed)
       requireForwarder(caller, requested)
       if (!stream.isGokv) requireRedisForm(requested.command, requested.args)

@@ -3,12 +3,18 @@ import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
 /**
  * The calls that a client has in flight for one shard, if it repeats failed calls itself (`CommandRequest.chain`). Once one of them
  * fails in a way that the client may retry, the chain is *broken*, and none of the others starts. They would overtake that retry.
+ * A doubling divides that shard before the client learns of it, so transactions and scripts across shards can be in a chain too.
  */
 export class CallChain {
   private cause: unknown = null
 
   get isBroken(): boolean {
     return this.cause !== null
+  }
+
+  /** Throws if the call must not start. */
+  check(): void {
+    if (this.isBroken) throw new RoundhouseError('NOT_READY', { why: 'its chain is broken' })
   }
 
   noteFailure(error: unknown): void {

@@ -189,7 +189,11 @@ export class Scripts {
       const shards = new Set(keys.map(key => this.shardOf(key, call)))
       tickets = [...shards].map(shard => order.enter(shard, null))
       for (const { previous } of tickets) if (previous !== null) await previous
+      call.chain?.check()
       return await this.run(scriptCall, position, changedCall(unordered(call), { forward: call.forward }))
+    } catch (error) {
+      call.chain?.noteFailure(error)
+      throw error
     } finally {
       for (const ticket of tickets) ticket.leave()
       position.kept.leave()

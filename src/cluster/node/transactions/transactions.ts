@@ -134,6 +134,7 @@ export class Transactions {
     }
     try {
       for (const { previous } of tickets) if (previous !== null) await previous
+      call.chain?.check()
       // As in one shard, the time behind earlier calls that make progress does not count.
       if (tickets.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
         deadline = this.deadlineOf(call, split.statements)
@@ -149,6 +150,9 @@ export class Transactions {
       if (call.args.length > transactionLimits.unpausedArgumentsMax) await this.steps.pause()
       const hasSession = !isRead && call.session !== null && call.batch === undefined
       return moved(await this.steps.pass(resultOf(parsed.command, split, unwrap(outcome), hasSession)))
+    } catch (error) {
+      call.chain?.noteFailure(error)
+      throw error
     } finally {
       for (const ticket of tickets) ticket.leave()
     }
