@@ -84,7 +84,7 @@ export async function force(
   const { journal } = host as unknown as { journal: JournalWriter }
   const at = Math.floor(cluster.world.wallMs)
   const forced: number[] = []
-  for (const { id, configuration, state, raft } of host.all()) {
+  for (const { id, configuration, state, raft } of host.replicas.all()) {
     const applied = state.checkpointed ?? { index: 1, term: 1 }
     const replica = { replica: id, configuration, applied, lastIndex: raft.lastIndex }
     const verdict = forceConfiguration(replica, new Set(lost.map(each => each.nodeId)), false, at)

@@ -7,7 +7,8 @@ import type { JournalWriter } from '../../../src/cluster/shard/loop/journal-writ
 import type { Reply } from '../../../src/core/commands/command.ts'
 import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
 import { encodeWhole } from '../../../src/core/keyspace/types/whole-value.ts'
-import { call, deadMs, finish, settleMs, wait } from '../by-hand.ts'
+import { metaGroup } from '../../../src/core/metadata/metadata.ts'
+import { call, deadMs, finish, rebuild, settleMs, wait } from '../by-hand.ts'
 import { textOf } from '../client.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, withSession } from '../scripted-calls.ts'
@@ -73,6 +74,22 @@ describe('a doubling', () => {
     await wait(cluster, 5_000)
     await assertIntact(cluster, last)
   })
+
+  for (const moment of ['holding', 'splitting', 'split'])
+    it(`ends after a recovery from a majority that was lost in the phase ${moment}`, async () => {
+      const cluster = await boot(3, 1, false)
+      const survivor = cluster.machines.find(each => !each.node!.host.group(metaGroup)!.isLeader)!
+      const lost = cluster.machines.filter(each => each !== survivor)
+      const { host, controller } = survivor.node!
+      const hasSplit = () => [...host.replicas.all()].some(each => each.children !== null)
+      await requestShards(cluster, 4)
+      const isDue = () => (hasSplit() ? 'split' : controller.metadata!.doubling?.phase) === moment
+      assert.ok(await wait(cluster, 5_000, isDue))
+      for (const each of lost) each.crash()
+      await rebuild(cluster, survivor, lost)
+      assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 4)))
+      await assertIntact(cluster, survivor)
+    })
 
   it('gives a retry the replies of the call that was applied before it', async () => {
     const cluster = await boot()

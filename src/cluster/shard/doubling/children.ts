@@ -120,9 +120,11 @@ export class Children {
       parent.state.observe(null)
     }
     const applied = { index: parent.appliedIndex, term: parent.appliedTerm }
+    // Forced children keep the parent's distance from the terms of the lost voters.
+    const { term } = configurations[0]!.forced === undefined ? applied : parent.raft
     const started = await Promise.all(
       ids.map(async (id, half) => {
-        const child = await replicas.start(id, configurations[half]!, applied)
+        const child = await replicas.start(id, configurations[half]!, applied, term)
         if (child.appliedIndex === applied.index) inheritChanges(child, parent, shardCount)
         return child
       }),
@@ -241,7 +243,13 @@ export function firstIdAt({ voters, learners }: ChildMembers, node: string): num
   return [...voters, ...learners].find(member => member.node === node)?.replica
 }
 
-function configurationOf(parent: Replica, { voters, learners }: ChildMembers, half: number): Configuration {
+function configurationOf(parent: Replica, named: ChildMembers, half: number): Configuration {
+  const { forced, members } = parent.configuration
+  // A parent that an operator has forced since the decision has lost the other voters of its children too (replica/forced.ts).
+  const own = named.voters.concat(named.learners).filter(({ node }) => node === members[0]!.node)
+  const isForced = forced !== undefined && members.length === 1 && named.voters.some(each => each !== own[0])
+  const { voters, learners } = isForced ? { voters: own, learners: [] } : named
+  const applied = { index: parent.appliedIndex, term: parent.appliedTerm }
   const idsOf = (members: ChildMembers['voters']) =>
     members.map(({ replica }) => replica + half).sort((a, b) => a - b)
   return {
@@ -251,6 +259,7 @@ function configurationOf(parent: Replica, { voters, learners }: ChildMembers, ha
     operation: 0,
     members: [...voters, ...learners].map(({ node, replica }) => ({ replica: replica + half, node })),
     confState: { ...noConfState, voters: idsOf(voters), learners: idsOf(learners) },
+    ...(isForced && { forced: { at: forced.at, applied } }),
   }
 }
 

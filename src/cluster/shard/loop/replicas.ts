@@ -160,8 +160,13 @@ export class Replicas {
   }
 
   /** Records a new replica whose log starts after `applied`, and opens it. A checkpoint must have any rows that it starts with. */
-  async start(id: number, configuration: Configuration, applied: StartingPoint['applied']): Promise<Replica> {
-    const hardState = { term: applied.term, vote: 0, commit: applied.index }
+  async start(
+    id: number,
+    configuration: Configuration,
+    applied: StartingPoint['applied'],
+    term = applied.term,
+  ): Promise<Replica> {
+    const hardState = { term, vote: 0, commit: applied.index }
     const reset = applied.index > 0 ? { reset: applied } : {}
     const bytes = encodeConfiguration(configuration)
     await this.options.journal.persist({
