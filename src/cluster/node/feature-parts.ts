@@ -252,13 +252,20 @@ function createAdminParts(
     hasCopies: () => copies.isInUse,
     onFatal: error => hooks.fail(error),
   })
-  const callPause = new CallPause({ ...context, clients: clientHold, gate: router.gate, splits })
+  const callPause = new CallPause({
+    ...context,
+    clients: clientHold,
+    gate: router.gate,
+    longCalls: router.longCalls,
+    splits,
+  })
   const doubling = new Driver({
     ...context,
     execute: (command, request) => cluster.controller.execute(command, request),
     shards: router.shards,
     splits,
     pause: callPause,
+    longCalls: router.longCalls,
     archives: cluster.archives,
   })
   return {

@@ -106,6 +106,8 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   }
   const rerouter: Rerouter = {
     gate: router.gate,
+    clock: parts.options.clock,
+    longCalls: router.longCalls,
     start,
     isRead: ({ command }) => thisRelease.commands.get(command.toUpperCase())?.access === 'read',
   }

@@ -24,6 +24,7 @@ import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import { unknownAddress } from './require.ts'
+import type { LongCallsState } from './routing/long-calls.ts'
 import type { SlowCall } from './slow-log/ports.ts'
 import type { Sample, TopQuery } from './top/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
@@ -260,6 +261,7 @@ const peerMethods = {
 
   // Doubling
   doubling: method<Empty, DoublingReport>({}),
+  'await-long-calls': method<Empty, { readonly state: LongCallsState }>({}),
   /** Returns once the callee has no call in flight, and starts none until this hold has ended. */
   'pause-calls': method<{ hold: number }>({ hold: isCount }),
   // Transactions

@@ -69,6 +69,7 @@ export class PeerRequests {
       }),
 
       doubling: () => parts.splits.report(),
+      'await-long-calls': async () => ({ state: await parts.router.longCalls.wait() }),
       'pause-calls': ({ hold }) => parts.callPause.start(hold),
       'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 

@@ -27,6 +27,7 @@ import { failureOf, mayResend, partlyFailed, stoppedEarly } from './routing/call
 import { HeldCalls } from './routing/held-calls.ts'
 import { joinInherited } from './routing/inherited-parts.ts'
 import { type LocatedCall, locate, type Part, type Routing, severalShards } from './routing/located-call.ts'
+import { LongCalls } from './routing/long-calls.ts'
 import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
 import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
 import { ShardCalls } from './routing/shard-calls.ts'
@@ -73,6 +74,7 @@ const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefin
 export class Router implements CallTarget {
   private readonly options: RouterOptions & Routing
   readonly gate: CallGate
+  readonly longCalls: LongCalls
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
   /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
   restoreCalls = 0
@@ -94,6 +96,7 @@ export class Router implements CallTarget {
 
   constructor(given: RouterOptions) {
     this.gate = new CallGate(given.doublings)
+    this.longCalls = new LongCalls(given.clock, this.gate)
     const options = { ...given, routedUnder: () => this.gate.routedUnder() }
     this.options = options
     this.routes = new Routes(options, this.slotCalls)
@@ -215,19 +218,20 @@ export class Router implements CallTarget {
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
-    if (call.hops === 0) this.gate.enter()
+    const marks = call.hops === 0 ? this.gate.enter() : 0
     if (!isBatchOfConnection(call)) this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
     const located = locate(part, call, this.options)
     located.receiver = receiver
     located.bytes = bytes
+    located.marks = marks
     if (call.hops > 0) located.cohort = this.held.add(located.startedMs)
     return located
   }
 
-  private release({ command, call, bytes, startedMs, cohort }: LocatedCall, nowMs: number): void {
-    if (call.hops === 0) this.gate.leave()
+  private release({ command, call, bytes, marks, startedMs, cohort }: LocatedCall, nowMs: number): void {
+    if (call.hops === 0) this.gate.leave(marks)
     this.inFlight--
     this.inFlightBytes -= bytes
     if (cohort !== null) cohort.count--

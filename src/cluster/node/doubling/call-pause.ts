@@ -8,17 +8,19 @@ import { holdMsMax } from '../../../core/metadata/doubling.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { LongCalls } from '../routing/long-calls.ts'
 import type { Splits } from './splits.ts'
 
 export interface CallPauseOptions
   extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
   readonly clients: Pick<ClientHold, 'pause'>
   readonly gate: CallGate
+  readonly longCalls: Pick<LongCalls, 'release'>
   readonly splits: Pick<Splits, 'isSwitching'>
 }
 
 /** A longer call makes the doubling try again later. */
-export const drainMsMax = 0.6 * holdMsMax
+const drainMsMax = 0.6 * holdMsMax
 /** If the meta shard neither decides nor releases, or a child gets no leader, the node serves what it can after this long. */
 const pauseMsMax = 3 * holdMsMax
 const pollMs = 2
@@ -35,11 +37,12 @@ export class CallPause {
 
   /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */
   async start(hold: number): Promise<void> {
-    const { clients, gate, clock } = this.options
+    const { clients, gate, longCalls, clock } = this.options
     if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
     this.hold = hold
     this.endPause ??= clients.pause()
     gate.hold()
+    longCalls.release()
     void this.endAfter(hold)
     const untilMs = clock.now() + drainMsMax
     // A request of several steps has no call in flight between them, so one quiet moment proves little.

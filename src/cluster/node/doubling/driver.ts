@@ -19,6 +19,7 @@ import type { Archives } from '../archive/archives.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { type LongCalls, longCallLimits } from '../routing/long-calls.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import type { CallPause } from './call-pause.ts'
 import type { DoublingReport } from './ports.ts'
@@ -29,6 +30,7 @@ export interface DriverOptions extends NodeContext {
   readonly shards: Pick<ShardCalls, 'call'>
   readonly splits: Pick<Splits, 'report'>
   readonly pause: Pick<CallPause, 'start'>
+  readonly longCalls: Pick<LongCalls, 'wait'>
   readonly archives: Pick<Archives, 'delaysFinish'>
 }
 
@@ -36,11 +38,13 @@ const roundMs = 100
 const reportMsMax = 1_000
 /** Progress is recorded at most this often, because each record makes every node read the metadata again. */
 const recordMs = 1_000
-/** Each hold pauses the clients, so one that has failed is repeated after a growing delay. */
+/** Each attempt to hold the shards delays clients, so one that has failed is repeated after a growing delay. */
 const retryMs = { min: 1_000, max: 60_000 }
 /** How long the parents are retained for running nodes that have not split yet. Those then need snapshots. */
 const stragglersMsMax = 10_000
 const closePollMs = 5
+/** A long call can start while the nodes wait for another one, so the next round waits again. */
+const longCallWaitsMax = 3
 
 /** The reports by node. A node that has not responded under the current count has none. */
 type Reports = ReadonlyMap<string, DoublingReport>
@@ -50,8 +54,9 @@ export class Driver {
   private isRunning = false
   private nextRoundMs = Number.NEGATIVE_INFINITY
   private recordedMs = Number.NEGATIVE_INFINITY
-  /** The last hold that has failed. */
+  /** The last attempt to hold the shards that has failed. */
   private failure: { readonly why: string; readonly delayMs: number; readonly untilMs: number } | null = null
+  private longCallWaits = 0
   private quorumsSinceMs: number | null = null
 
   constructor(options: DriverOptions) {
@@ -113,7 +118,7 @@ export class Driver {
     const isRetryDue = clock.now() >= (this.failure?.untilMs ?? 0)
     const obstacle = this.obstacle(metadata, reports) ?? (isRetryDue ? undefined : this.failure?.why)
     if (obstacle === undefined && members.every(({ replica }) => ready.has(replica)))
-      return await this.hold(metadata)
+      return await this.attempt(metadata)
     const lacksIds = members.some(({ replica }) => metadata.children?.[replica] === undefined)
     await this.record(metadata, Math.floor((100 * done) / Math.max(1, members.length)), obstacle, lacksIds)
   }
@@ -147,6 +152,23 @@ export class Driver {
     await execute('META.DOUBLING.REPORT', { doublings, percent, waitsFor })
   }
 
+  /** A pause beside a long call would fail, after all clients have waited for it. */
+  private async attempt(metadata: ClusterMetadata): Promise<void> {
+    const { nodeId, longCalls } = this.options
+    const nodes = this.running(metadata)
+    const timeoutMs = longCallLimits.waitMsMax + reportMsMax
+    const waitAt = async (node: string) =>
+      node === nodeId
+        ? await longCalls.wait()
+        : (await callNode(this.options, node, 'await-long-calls', {}, timeoutMs)).state
+    const states = await Promise.all(nodes.map(waitAt))
+    const busy = nodes.find((_, i) => states[i] !== 'none')
+    if (busy !== undefined && !states.includes('running') && ++this.longCallWaits < longCallWaitsMax) return
+    this.longCallWaits = 0
+    if (busy === undefined) await this.hold(metadata)
+    else this.postpone(longCallsAt(busy))
+  }
+
   private async hold(metadata: ClusterMetadata): Promise<void> {
     const { clock, execute } = this.options
     const untilMs = clock.now() + holdMsMax
@@ -163,10 +185,13 @@ export class Driver {
   }
 
   private async release(hold: number, why: string): Promise<void> {
-    const { clock, execute } = this.options
+    this.postpone(why)
+    await this.options.execute('META.DOUBLING.RELEASE', { hold, waitsFor: why })
+  }
+
+  private postpone(why: string): void {
     const delayMs = Math.min(retryMs.max, 2 * (this.failure?.delayMs ?? retryMs.min / 2))
-    this.failure = { why, delayMs, untilMs: clock.now() + delayMs }
-    await execute('META.DOUBLING.RELEASE', { hold, waitsFor: why })
+    this.failure = { why, delayMs, untilMs: this.options.clock.now() + delayMs }
   }
 
   /** Returns what the doubling waits for, unless every running node has paused. */
@@ -183,7 +208,7 @@ export class Driver {
     const at = results.findIndex(each => each.status === 'rejected')
     if (at === -1) return undefined
     const isBusy = hasCode((results[at] as PromiseRejectedResult).reason, 'NOT_READY')
-    return isBusy ? `long calls at ${nodes[at]} to finish` : `a response from ${nodes[at]}`
+    return isBusy ? longCallsAt(nodes[at]!) : `a response from ${nodes[at]}`
   }
 
   /** Returns what the doubling waits for, unless every shard is closed by this hold and has no piece. */
@@ -220,6 +245,8 @@ export class Driver {
     await execute('META.DOUBLING.FINISH', { doublings: metadata.doublings })
   }
 }
+
+const longCallsAt = (node: string) => `long calls at ${node} to finish`
 
 const dataShards = ({ shards }: ClusterMetadata) => [...shards].filter(([group]) => group !== metaGroup)
 

@@ -22,6 +22,9 @@ interface Parked {
 export class CallGate {
   /** The calls in flight that have entered the cluster at this node. */
   calls = 0
+  /** Those that have entered before the last `mark`. */
+  markedCalls = 0
+  private marks = 0
   private readonly doublings: () => number
   private routed = 0
   /** Whether new calls wait at the node's entrance, and whether those that its features send to the router do too. */
@@ -53,14 +56,21 @@ export class CallGate {
     return this.isClosed || this.returned !== null
   }
 
-  /** Counts a call until `leave`. Throws DOUBLING while those of the former count are still ending. */
-  enter(): void {
+  /** Counts a call until the result is passed to `leave`. Throws DOUBLING while those of the former count are still ending. */
+  enter(): number {
     if (this.isBehind) throw new RoundhouseError('DOUBLING', {})
     this.calls++
+    return this.marks
   }
 
-  leave(): void {
+  leave(marks: number): void {
     this.calls--
+    if (marks < this.marks) this.markedCalls--
+  }
+
+  mark(): void {
+    this.marks++
+    this.markedCalls = this.calls
   }
 
   hold(): void {
@@ -99,11 +109,11 @@ export class CallGate {
       return await new Promise((resolve, reject) =>
         this.whenOpen(() => this.keepCount(run).then(resolve, reject)),
       )
-    this.enter()
+    const marks = this.enter()
     try {
       return await run()
     } finally {
-      this.leave()
+      this.leave(marks)
     }
   }
 

@@ -60,6 +60,8 @@ export interface LocatedCall extends Part {
   receiver: CallReceiver | null
   /** The bytes that the call counts toward `callBytesMax`. */
   bytes: number
+  /** What `CallGate.enter` has returned. */
+  marks: number
   /** Null unless another node has forwarded the call. */
   cohort: Cohort | null
   result: CallResult | Error | null
@@ -102,6 +104,7 @@ export function locate(
     startedMs,
     receiver: null,
     bytes: 0,
+    marks: 0,
     cohort: null,
     result: null,
   }

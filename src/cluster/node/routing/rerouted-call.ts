@@ -2,12 +2,16 @@
  * A call that entered a node under a former shard count can no longer reach a shard (call-gate.ts). It starts again under the new count
  * wherever its client could safely send it again, so that the client sees no error.
  */
+import type { Clock } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { type Call, type CallReceiver, type CallResult, changedCall, newBatchReport } from '../ports.ts'
 import { afterUnknown, type Failure, failureOf, mayResend } from './call-outcome.ts'
+import type { LongCalls } from './long-calls.ts'
 
 export interface Rerouter {
   readonly gate: { readonly returned: ReroutedCall[] | null }
+  readonly clock: Clock
+  readonly longCalls: Pick<LongCalls, 'delayMsOf' | 'delay'>
   start(call: Call, receiver: CallReceiver): void
   isRead(call: Call): boolean
 }
@@ -19,6 +23,7 @@ export class ReroutedCall implements CallReceiver {
   private readonly receiver: CallReceiver
   private readonly rerouter: Rerouter
   private readonly messages: number | undefined
+  private readonly startedMs: number
   /** The first attempt that may have been applied. */
   private unknown: Failure | null = null
   private ended: Deferred<void> | null = null
@@ -29,11 +34,12 @@ export class ReroutedCall implements CallReceiver {
     this.call = call
     this.receiver = receiver
     this.messages = call.order?.messages
+    this.startedMs = rerouter.clock.now()
   }
 
   receive(outcome: CallResult | Error): void {
     if (outcome instanceof Error) this.fail(failureOf(outcome))
-    else this.end(outcome)
+    else this.succeed(outcome)
   }
 
   /** Resolves when the call has ended, which may take another restart. */
@@ -47,6 +53,13 @@ export class ReroutedCall implements CallReceiver {
       this.receive(error as Error)
     }
     return this.ended.promise
+  }
+
+  private succeed(result: CallResult): void {
+    const { longCalls } = this.rerouter
+    const delayMs = longCalls.delayMsOf(this.call, this.startedMs)
+    if (delayMs > 0) longCalls.delay(delayMs, () => this.end(result))
+    else this.end(result)
   }
 
   private fail(last: Failure): void {

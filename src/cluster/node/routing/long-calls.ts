@@ -1,0 +1,78 @@
+/**
+ * Lets a doubling wait for long calls before it pauses the other clients (docs/internals/doubling.md).
+ *
+ * A client that repeats a long call would always have one in flight. While a doubling waits, the reply to such a call is therefore
+ * delayed until the pause starts, which then holds the client's next call. A late reply is always safe: the network can delay it too.
+ */
+import { isBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../../base/api/redis-streams/read-arguments.ts'
+import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import type { Call } from '../ports.ts'
+
+export const longCallLimits = {
+  /** A shorter call ends early enough in a pause (doubling/call-pause.ts). */
+  msMin: 300,
+  replyDelayMsMax: 900,
+  waitMsMax: 10_000,
+} as const
+const pollMs = 5
+
+/** `running`: a call has outlasted the wait. `ended`: there was a long call, and another one may have started meanwhile. */
+export type LongCallsState = 'none' | 'ended' | 'running'
+
+export class LongCalls {
+  private readonly clock: Clock
+  private readonly gate: { readonly markedCalls: number; mark(): void }
+  private delayUntilMs = Number.NEGATIVE_INFINITY
+  private lastEndMs = Number.NEGATIVE_INFINITY
+  /** Each sends one reply. They are in the order in which the calls have ended. */
+  private readonly delayed = new Set<() => void>()
+
+  constructor(clock: Clock, gate: LongCalls['gate']) {
+    this.clock = clock
+    this.gate = gate
+  }
+
+  /** Waits for the calls that are in flight now. New ones start as usual. */
+  async wait(): Promise<LongCallsState> {
+    const { clock, gate } = this
+    const { msMin, replyDelayMsMax, waitMsMax } = longCallLimits
+    const startedMs = clock.now()
+    gate.mark()
+    for (; ; await sleep(clock, pollMs)) {
+      const waitedMs = clock.now() - startedMs
+      this.delayUntilMs = clock.now() + replyDelayMsMax
+      if (gate.markedCalls === 0) return this.lastEndMs >= startedMs || waitedMs >= msMin ? 'ended' : 'none'
+      if (waitedMs >= waitMsMax) return 'running'
+    }
+  }
+
+  /** How long the reply to a call that has just ended must wait. */
+  delayMsOf({ command, args, callerTimeoutMs = Number.POSITIVE_INFINITY }: Call, startedMs: number): number {
+    if (this.delayUntilMs === Number.NEGATIVE_INFINITY) return 0
+    const nowMs = this.clock.now()
+    if (nowMs > this.delayUntilMs) this.delayUntilMs = Number.NEGATIVE_INFINITY
+    if (nowMs > this.delayUntilMs || nowMs - startedMs < longCallLimits.msMin) return 0
+    // A pause does not wait for these.
+    const name = command.toUpperCase()
+    if (isBlockingPop(name) || isBlockingRead(name, args)) return 0
+    this.lastEndMs = nowMs
+    return Math.min(longCallLimits.replyDelayMsMax, (startedMs + callerTimeoutMs - nowMs) / 2)
+  }
+
+  delay(ms: number, reply: () => void): void {
+    const send = () => {
+      cancel()
+      this.delayed.delete(send)
+      reply()
+    }
+    const cancel = this.clock.after(ms, send)
+    this.delayed.add(send)
+  }
+
+  /** Sends the delayed replies, and delays no others. */
+  release(): void {
+    this.delayUntilMs = Number.NEGATIVE_INFINITY
+    for (const send of this.delayed) send()
+  }
+}
