@@ -361,7 +361,7 @@ class LayeredState implements ReplicaState {
     this.write(key, row.settled())
   }
 
-  counts(prefix: string, size: number): Pausable<BlockCounts> {
+  counts(prefix: string, size: number): BlockCounts {
     return this.cachedCounts.of(prefix, size)
   }
 

@@ -1,5 +1,4 @@
 import { Durations } from '../../../base/lib/durations.ts'
-import { scriptSteps, scriptStepsMax } from '../../../core/commands/scripts/engine.ts'
 import type { HostOptions, Loop } from '../loop/host-options.ts'
 import type { BackgroundBudget } from '../upkeep/background.ts'
 import type { Replica } from './replica.ts'
@@ -251,9 +250,8 @@ export class Applier {
     // Clients wait behind the entries of leaders. Leaders and followers go first in alternate turns, so that a backlog
     // of followers delays a leader by one turn at most, and followers do not starve.
     const rank = (replica: Replica) => Number(replica.isLeader !== this.areLeadersFirst)
-    const stepsBefore = scriptSteps()
     for (const replica of [...this.deferred].sort((a, b) => rank(a) - rank(b))) {
-      if (this.budget.isSpent || scriptSteps() - stepsBefore >= scriptStepsMax) break
+      if (this.budget.isSpent) break
       this.deferred.delete(replica)
       if (!mayApply(replica)) continue
       this.advance(replica, untilMs, this.budget)

@@ -43,7 +43,6 @@ import { commit, prepare } from '../transactions/commands.ts'
 import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
 import type { AnyPieceRequest } from '../transactions/messages.ts'
 import { Participant } from '../transactions/participant.ts'
-import { countAhead } from './count-ahead.ts'
 import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './envelope.ts'
 import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry.ts'
 import { Withdrawal } from './inner-calls.ts'
@@ -89,8 +88,7 @@ type Progress =
   | { readonly kind: 'none' }
   /** The rows have the first writes of a batch (split-batch.ts). */
   | { readonly kind: 'split'; readonly split: Split }
-  /** Work that precedes the writes and changes no row (count-ahead.ts, sliced-writes.ts). A draft returns the command to run. */
-  | { readonly kind: 'counting'; readonly work: Pausable<void>; readonly envelopes: Envelopes }
+  /** Work that precedes the writes and changes no row (sliced-writes.ts). It returns the command to run. */
   | { readonly kind: 'drafting'; readonly work: Pausable<Command>; readonly envelopes: Envelopes }
   /** Effects or a large step of a transaction are partly in the rows. */
   | { readonly kind: 'writing'; readonly work: Pausable<readonly Applied[]> }
@@ -271,12 +269,11 @@ export class StateMachine {
         this.endSplit()
         return this.startEntry(index, bytes, term)
       }
-      case 'counting':
       case 'drafting': {
         const { done, value } = progress.work.next()
         if (done !== true) return []
         this.progress = none
-        return this.applyWrites(index, term, progress.envelopes, 0, value ?? undefined)
+        return this.applyWrites(index, term, progress.envelopes, 0, value)
       }
       case 'writing': {
         const { done, value } = progress.work.next()
@@ -310,8 +307,6 @@ export class StateMachine {
   }
 
   private incrementsOf(index: number, term: number, envelopes: Envelopes): Progress {
-    const counting = countAhead(this.base, this.table, envelopes)
-    if (counting !== null) return { kind: 'counting', work: counting, envelopes }
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     const only = envelopes.length === 1 ? envelopes[0] : null
     if (only == null) return none

@@ -60,17 +60,11 @@ export interface EngineMemory {
 }
 
 let memory: EngineMemory = { programCacheBytes: 16 * 1024 * 1024, onGarbage: () => {} }
-let compiledSteps = 0
 let ranSteps = 0
 let sandboxes: Partial<Record<Variant, Sandbox>> = {}
 let programs: LRUCache<string, Program> | null = null
 
-/** The steps that scripts have run in this process. The replica loop uses it to pace them; no result depends on it. */
-export function scriptSteps(): number {
-  return compiledSteps + ranSteps
-}
-
-/** The same without compilation, which depends on a cache that simulated nodes share. */
+/** The steps that scripts have run in this process, without compilation, which depends on a cache that simulated nodes share. */
 export function scriptRunSteps(): number {
   return ranSteps
 }
@@ -155,8 +149,6 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
   } catch (error) {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
-  } finally {
-    compiledSteps += spent()
   }
 }
 

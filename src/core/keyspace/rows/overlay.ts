@@ -1,7 +1,7 @@
 import { Arena } from '../../../base/lib/arena.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, onHeapBytesMax } from '../../../base/lib/bytes.ts'
-import { type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
+import type { Pausable } from '../../../base/lib/pausable.ts'
 import { detached } from '../../../base/lib/transient.ts'
 import { Cursor, ListedRows, merged, noRows, type Row } from './cursor.ts'
 import { databaseOfRow, namespaceOfRow, rankedPrefixOf } from './database-rows.ts'
@@ -299,12 +299,12 @@ export class Overlay implements RowStore {
     }
   }
 
-  *counts(prefix: string, size: number): Pausable<BlockCounts> {
+  counts(prefix: string, size: number): BlockCounts {
     const { base } = this
     const known = this.ranked?.get(prefix)
     if (known !== undefined) return known
-    const below = yield* base.counts?.(prefix, size) ??
-      BlockCounts.of((from, to) => base.range(from, to), prefix, size)
+    const below =
+      base.counts?.(prefix, size) ?? BlockCounts.of((from, to) => base.range(from, to), prefix, size)
     const touched = this.order.between(this.keys, this.count, prefix, endOf(prefix))
     if (touched === null) return below
     const own = below.copy()
@@ -321,7 +321,7 @@ export class Overlay implements RowStore {
 
   /** The meter is told of this row alone, because the others that are read depend on a cache. */
   rowAt(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null {
-    const found = runToEnd(this.counts(prefix, size)).rowAt((from, to) => this.rowsIn(from, to, false), rank)
+    const found = this.counts(prefix, size).rowAt((from, to) => this.rowsIn(from, to, false), rank)
     this.meter?.read(found?.[1].length ?? 0)
     return found
   }

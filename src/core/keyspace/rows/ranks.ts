@@ -5,7 +5,6 @@
  */
 import { firstWhere } from '../../../base/lib/bisect.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Cursor } from './cursor.ts'
 import { endOf } from './rows.ts'
 
@@ -14,8 +13,6 @@ export const rankLimits = {
   /** Blocks grow so that a range has about this many. */
   blocksMax: 8_192,
   blockBytesMax: 1024 * 1024,
-  /** One increment of a count. */
-  incrementRowsMax: 8_192,
   /** Even a store without other caches has this much for counts, or an archive would take one count per entry. */
   cacheBytesMin: 8 * 1024 * 1024,
 } as const
@@ -41,14 +38,14 @@ export class BlockCounts {
     this.blockRows = blockRows
   }
 
-  /** `size` is the expected number of rows. They must not change during the pauses. */
-  static *of(range: Range, prefix: string, size: number): Pausable<BlockCounts> {
-    const { blockRowsMin, blocksMax, blockBytesMax, incrementRowsMax } = rankLimits
+  /** `size` is the expected number of rows. */
+  static of(range: Range, prefix: string, size: number): BlockCounts {
+    const { blockRowsMin, blocksMax, blockBytesMax } = rankLimits
     const blockRows = Math.max(blockRowsMin, Math.ceil(size / blocksMax))
     const starts = [prefix]
     const counts: number[] = []
-    let rows = range(prefix, endOf(prefix))
-    let [count, bytes, total] = [0, 0, 0]
+    const rows = range(prefix, endOf(prefix))
+    let [count, bytes] = [0, 0]
     for (let row = rows.next(); row !== null; row = rows.next()) {
       if (count >= blockRows || bytes >= blockBytesMax) {
         starts.push(row.key)
@@ -57,11 +54,6 @@ export class BlockCounts {
       }
       count++
       bytes += row.valueLength
-      if (++total % incrementRowsMax !== 0 && bytes < blockBytesMax) continue
-      // No cursor may outlive a turn.
-      const next = `${row.key}\0`
-      yield
-      rows = range(next, endOf(prefix))
     }
     return new BlockCounts(starts, [...counts, count], blockRows)
   }

@@ -1,6 +1,5 @@
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Slices } from '../../../base/lib/slices.ts'
 import type { Cursor } from './cursor.ts'
 import { bytesOf, LongRow, type RowValue } from './long-row.ts'
@@ -46,7 +45,7 @@ export interface RowStore {
   /** The lots of the rows with from ≤ key < to, or null if they cannot be sampled. */
   lots?(from: string, to: string): Lots | null
   /** These two serve only draws of feature level 9 (ranks.ts), among the `size` keys or elements with the prefix. */
-  counts?(prefix: string, size: number): Pausable<BlockCounts>
+  counts?(prefix: string, size: number): BlockCounts
   rowAt?(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null
 }
 

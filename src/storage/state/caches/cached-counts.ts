@@ -1,4 +1,3 @@
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import { rankedPrefixOf } from '../../../core/keyspace/rows/database-rows.ts'
 import { BlockCounts } from '../../../core/keyspace/rows/ranks.ts'
 import type { RowStore } from '../../../core/keyspace/rows/row-store.ts'
@@ -20,10 +19,10 @@ export class CachedCounts {
     this.budget = budget
   }
 
-  *of(prefix: string, size: number): Pausable<BlockCounts> {
+  of(prefix: string, size: number): BlockCounts {
     let cached = this.ranges.get(prefix)
     if (cached === undefined) {
-      const counts = yield* BlockCounts.of((from, to) => this.rows.range(from, to), prefix, size)
+      const counts = BlockCounts.of((from, to) => this.rows.range(from, to), prefix, size)
       cached = { counts, bytes: counts.bytes, evict: () => this.ranges.delete(prefix) }
       this.ranges.set(prefix, cached)
     }

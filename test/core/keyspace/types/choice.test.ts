@@ -85,24 +85,16 @@ it('a draw skips expired fields, however many there are', () => {
   assert.deepEqual(shard.call('HRANDFIELD', 'k', '3'), [['live', null]])
 })
 
-it('an entry of level 9 counts its sets in increments, and pops the same with any cache', () => {
+it('an entry of level 9 pops the same with any cache', () => {
   const shard = Object.assign(new Shard(), { level: featureLevels.proportionalCosts })
   for (const key of 'ab') shard.call('SADD', key, ...Array.from({ length: 9_000 }, (_, i) => `m${i}`))
   const operations = [...'aba'].map(key => shard.operation('SPOP', key))
   const entry = encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level: shard.level })
   const expected = new StateMachine(shard.rows.copy(), commands).apply(3, entry)
-  for (const [cacheBytes, pauses] of [
-    [0, 3],
-    [2 ** 20, 2],
-  ] as const) {
+  for (const cacheBytes of [0, 2 ** 20]) {
     const rows = shard.rows.copy()
     const cache = new CachedCounts(rows, new CacheBudget(cacheBytes))
     const machine = new StateMachine(Object.assign(rows, { counts: cache.of.bind(cache) }), commands)
-    for (let i = 0; i < pauses; i++)
-      assert.deepEqual(
-        [machine.applyEntry(3, entry, 0), machine.isPartial, rows.size],
-        [[], true, shard.rows.size],
-      )
     assert.deepEqual(machine.applyEntry(3, entry, 0), [expected])
   }
 })
