@@ -117,10 +117,8 @@ export class FairShares implements Window {
   }
 
   private startPeriod(nowMs: number): void {
-    // Periods start only while a connection is busy, so the last one may have begun long ago.
-    const isRecent = nowMs - this.periodStartMs < 2 * shareLimits.periodMs
     for (const [name, client] of this.clients) {
-      if (!(isRecent && client.isActive) && !client.hasWaiters) this.clients.delete(name)
+      if (!client.isActive && !client.hasWaiters) this.clients.delete(name)
       client.isActive = false
     }
     this.hasQuietPeers = this.load.hasQuietPeers()

@@ -204,6 +204,37 @@ describe('fair shares', () => {
     assert.ok(occasional!.share > 0.0075, `it got ${occasional!.share} of the time`)
   })
 
+  it('keep taking turns while a call that exceeds the window runs for long', async () => {
+    const clock = new ManualClock()
+    const shares = new FairShares(clock)
+    const [first, second] = [open(shares, 'uploader'), open(shares, 'uploader')]
+    const costMs = 2 * shareLimits.windowMsMax
+    assert.equal(first.isFull(costMs), false)
+    first.started(costMs)
+    assert.ok(second.isFull(costMs))
+    await clock.pass(4 * costMs)
+    assert.ok(second.isFull(costMs))
+    await clock.pass(3 * shareLimits.heavyStallMsMax)
+    assert.equal(second.isFull(costMs), false)
+  })
+
+  it('start the first heavy call of a connection at once beside the pipelines of its client', () => {
+    const shares = new FairShares(new ManualClock())
+    for (let i = 0; i < 3; i++) fill(open(shares, 'proxy'))
+    assert.equal(open(shares, 'proxy').isFull(2), false)
+  })
+
+  it('count connections that each make one heavy call as quiet', () => {
+    const shares = new FairShares(new ManualClock())
+    for (let i = 0; i < shareLimits.gossipedRate; i++) {
+      const flow = open(shares, 'shop')
+      assert.equal(flow.isFull(2), false)
+      flow.started(2)
+      flow.ended(2)
+    }
+    assert.ok(shares.hasQuietClients)
+  })
+
   for (const isPause of [true, false])
     it(`count heavy calls as ${isPause ? 'quiet if their client pauses' : 'busy if the node takes long to reach each'}`, async () => {
       const clock = new ManualClock()

@@ -102,3 +102,23 @@ it('small calls do not queue up beside a scan whose pages each take a whole turn
   assert.ok(await host.run(10_000, () => waitsMs.length === 90))
   assert.ok(Math.max(...waitsMs) < callMs, `${waitsMs}`)
 })
+
+it('a shard in the backlog is served although new small calls use up every turn', async () => {
+  const { host } = await slowHost(4, 12)
+  const read = (shard: number, settle: () => void) => {
+    const replica = host.host.replica(shard)!
+    const deadline = Number.POSITIVE_INFINITY
+    replica.enqueueRead({ command: host.table.get('GET')!, args: op('', 'k').args, deadline, settle })
+    host.host.touch(replica)
+  }
+  await host.run(100)
+  let calls = 0
+  const next = () => {
+    if (++calls < 50) read(1 + (calls % 2), next)
+  }
+  next()
+  const servedAfter: number[] = []
+  for (let i = 0; i < 8; i++) read(3, () => servedAfter.push(calls))
+  assert.ok(await host.run(10_000, () => servedAfter.length === 8))
+  assert.ok(servedAfter.at(-1)! < 25, `${servedAfter}`)
+})
