@@ -33,28 +33,10 @@ export function rejectAbove(
   const needed = levelOf(operations, table)
   const level = levelIn(metadata)
   if (needed <= level) return
-  const newest = operations.find(each => levelOf([each], table) === needed)!
-  rejectLevel(metadata, newest.command, needed)
-}
-
-/** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `description` is the subject of the message. */
-export function requireLevel(
-  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
-  description: string,
-  needed: number,
-): void {
-  if (levelIn(metadata) < needed) rejectLevel(metadata, description, needed)
-}
-
-function rejectLevel(
-  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
-  command: string,
-  needed: number,
-): never {
   // LEVEL_TOO_LOW would be a guess, and callers take it as final or fall back to an older command.
   if (metadata === null) throw new RoundhouseError('NOT_READY', { why: 'it has not joined a cluster yet' })
-  const { level, nodes } = metadata
-  const behind = nodes.filter(node => node.state !== 'left' && levelOfNode(node) < needed)
+  const { command } = operations.find(each => levelOf([each], table) === needed)!
+  const behind = metadata.nodes.filter(node => node.state !== 'left' && levelOfNode(node) < needed)
   throw new RoundhouseError('LEVEL_TOO_LOW', {
     command,
     needed,

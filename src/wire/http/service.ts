@@ -3,6 +3,7 @@
 import { viewHeader } from '../../base/api/slow-calls.ts'
 import { isError } from '../../base/errors.ts'
 import { extended } from '../../base/lib/extended.ts'
+import { groupBy } from '../../base/lib/lists.ts'
 import { isExpected } from '../../base/net/grpc/status.ts'
 import { credentialsOfRequest } from '../auth/credentials.ts'
 import type { Need } from '../auth/principal.ts'
@@ -64,15 +65,12 @@ export type Responder = Pick<HttpService, 'respond'>
 
 export class HttpService {
   /** Keyed by the first path segment. */
-  private readonly routes = new Map<string, Route[]>()
+  private readonly routes: ReadonlyMap<string, readonly Route[]>
   private readonly names: HostNames
   private readonly options: ProtocolOptions
 
   constructor(routes: readonly Route[], names: HostNames, options: ProtocolOptions) {
-    for (const route of routes) {
-      const first = firstOf(route.path)
-      this.routes.set(first, [...(this.routes.get(first) ?? []), route])
-    }
+    this.routes = groupBy(routes, ({ path }) => firstOf(path))
     this.names = names
     this.options = options
   }

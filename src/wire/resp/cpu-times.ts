@@ -1,5 +1,5 @@
 /** The CPU section of INFO. */
-import { readFileSync } from 'node:fs'
+import { tryReadText } from '../../base/lib/read-text.ts'
 
 /** Linux reports times to programs in this unit, whatever its timer frequency. */
 const tickUs = 10_000
@@ -13,12 +13,8 @@ export function cpuTimes(): Record<string, string> {
 
 /** Returns nothing on other systems, or if no file descriptor is free. */
 function linuxTimes(): Record<string, string> {
-  let line: string
-  try {
-    line = readFileSync('/proc/thread-self/stat', 'latin1')
-  } catch {
-    return {}
-  }
+  const line = tryReadText('/proc/thread-self/stat')
+  if (line === null) return {}
   // Fields are numbered as in proc(5). The second one is the program's name, which can contain spaces.
   const fromThird = line.slice(line.lastIndexOf(')') + 2).split(' ')
   const field = (number: number) => secondsOf(Number(fromThird[number - 3]) * tickUs)

@@ -3,8 +3,8 @@
  * outside. A protocol that tells a client about other nodes must give it addresses of one kind, the kind that it can reach.
  * It passes `Connection.addressKind` to `advertisedAddress`.
  */
-import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
+import { tryReadText } from '../../base/lib/read-text.ts'
 import { splitAddress } from '../../base/net/address.ts'
 import { addressesOf } from '../../base/net/names.ts'
 import { addressIn, isIn, isLoopback, ownSubnets, type SocketEnds } from '../../base/net/networks.ts'
@@ -87,19 +87,11 @@ export class AddressChooser {
 const systemNetwork: HostNetwork = {
   resolve: addressesOf,
   interfaces: ownSubnets,
+  // Only Linux has the routing tables as files.
   gateways: () => [
-    ...orNone(() => gatewaysIn(readFileSync('/proc/net/route', 'latin1'), 2)),
-    ...orNone(() => gatewaysIn(readFileSync('/proc/net/ipv6_route', 'latin1'), 4)),
+    ...gatewaysIn(tryReadText('/proc/net/route') ?? '', 2),
+    ...gatewaysIn(tryReadText('/proc/net/ipv6_route') ?? '', 4),
   ],
-}
-
-/** Only Linux has the routing tables as files. */
-function orNone(read: () => readonly string[]): readonly string[] {
-  try {
-    return read()
-  } catch {
-    return []
-  }
 }
 
 /** Reads one column of a Linux routing table. IPv4 addresses are little-endian hexadecimal, and 0 means no gateway. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { levelMin } from '../../../src/base/feature-levels.ts'
-import { commonLevel, rejectAbove, requireLevel } from '../../../src/core/metadata/feature-level.ts'
+import { commonLevel, rejectAbove } from '../../../src/core/metadata/feature-level.ts'
 import { joinRequest, MetaShard } from '../../cluster/node/meta-shard.ts'
 import { nextCommand, nextRelease } from '../../sim/releases.ts'
 
@@ -74,12 +74,10 @@ describe('the feature level', () => {
   })
 
   it('is unknown to a node that has not joined, which is not ready instead of too old', () => {
-    const checks = (metadata: Parameters<typeof requireLevel>[0]) => [
-      () => requireLevel(metadata, 'a new feature', levelMin + 1),
-      () => rejectAbove(metadata, [{ command: nextCommand }], nextRelease.commands),
-    ]
-    for (const check of checks(null)) assert.throws(check, rejection('NOT_READY'))
-    for (const check of checks(clusterOf(1).metadata)) assert.throws(check, rejection('LEVEL_TOO_LOW'))
+    const check = (metadata: Parameters<typeof rejectAbove>[0]) => () =>
+      rejectAbove(metadata, [{ command: nextCommand }], nextRelease.commands)
+    assert.throws(check(null), rejection('NOT_READY'))
+    assert.throws(check(clusterOf(1).metadata), rejection('LEVEL_TOO_LOW'))
   })
 
   it('defaults to that of the first release', () => {

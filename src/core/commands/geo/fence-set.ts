@@ -1,6 +1,7 @@
 import { invalid } from '../../../base/errors.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { isCount } from '../../../base/lib/shape.ts'
+import { tryJson } from '../../../base/lib/try-json.ts'
 import { type Fence, type FenceChanges, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
@@ -38,10 +39,7 @@ function fencesOf([version, json, checksum, ...ids]: readonly Bytes[]): {
   fences: readonly Fence[]
   changes: FenceChanges | null
 } {
-  let fences: unknown
-  try {
-    fences = JSON.parse(toUtf8(json!))
-  } catch {}
+  const fences = tryJson(toUtf8(json!))
   if (!Array.isArray(fences) || !fences.every(isFence))
     throw invalid('fences', 'the fences of the catalog as JSON')
   const removedIds = ids.map(each => amountOf(each, 'fence id'))
