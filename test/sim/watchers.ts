@@ -30,6 +30,7 @@ export class Watchers {
   private readonly positions = new Map<number, number>()
   private readonly gaps = new Map<number, { readonly after: number; readonly to: number }[]>()
   private isRunning = true
+  private hasDoubled = false
 
   constructor(cluster: SimCluster, violated: (text: string) => void) {
     this.cluster = cluster
@@ -91,7 +92,9 @@ export class Watchers {
     let last = { index: before, number: Number.POSITIVE_INFINITY }
     for (const change of changes) {
       const { index, number } = change
-      const isNext = index > last.index ? number === 0 : number === last.number + 1
+      const expected = index > last.index ? 0 : last.number + 1
+      // A child inherits only its own changes of an entry. `check` finds those that a watch has skipped.
+      const isNext = number === expected || (this.hasDoubled && number > expected)
       if (!isNext || index < last.index)
         this.violated(
           `${nodeId}: a watch of shard ${shard} saw ${index}.${number} after ${last.index}.${last.number}`,
@@ -117,6 +120,7 @@ export class Watchers {
   private followDoubling({ cursor }: OpenWatch): void {
     const factor = cursor.size / this.positions.size
     if (factor <= 1) return
+    this.hasDoubled = true
     const before = new Map(this.positions)
     this.seen.clear()
     this.gaps.clear()

@@ -19,6 +19,10 @@ const longCallsMs = 30_000
 export const waitsForLongCalls = ({ machines }: SimCluster) =>
   machines.some(({ node }) => node?.controller.metadata?.doubling?.waitsFor?.startsWith('long calls'))
 
+/** It does so for 30 s after the archive's last progress, which may itself follow a long wait for the storage. */
+export const waitsForArchive = ({ machines }: SimCluster) =>
+  machines.some(({ node }) => node?.controller.metadata?.doubling?.waitsFor?.startsWith('an archive'))
+
 export class DoublingOperator {
   private readonly cluster: SimCluster
   private readonly injector: FaultInjector
