@@ -7,10 +7,10 @@
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
-import { amount } from '../../base/lib/plural.ts'
 import type { Command } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Member } from '../raft/member.ts'
+import { ended, withFixedCount } from './doubling-end.ts'
 import { appendEvent } from './event-log/append.ts'
 import { durationText } from './event-log/changes.ts'
 import { fenceObstacle, spreadFenceStreams } from './fence-streams.ts'
@@ -80,11 +80,7 @@ const setCount = define<ShardCountRequest>(
       storeCluster(keyspace, count > settings.shardCount ? started(keyspace, cluster, count, cause) : cluster)
     else if (count > settings.shardCount || doubling.phase === 'splitting')
       storeCluster(keyspace, { ...cluster, doubling: { ...doubling, targetCount: count } })
-    else {
-      const message = `the doubling of ${amount(count, 'shard')} was canceled`
-      appendEvent(keyspace, { kind: 'doubling_canceled', message, cause })
-      storeCluster(keyspace, ended(keyspace, cluster))
-    }
+    else storeCluster(keyspace, withFixedCount(keyspace, cluster, cause))
     return json({ epoch: cluster.epoch + 1 })
   },
 )
@@ -113,12 +109,6 @@ function started(keyspace: Keyspace, cluster: ClusterRow, targetCount: number, c
     percent: 0,
   }
   return withChildIds(keyspace, { ...cluster, doubling })
-}
-
-/** A later doubling assigns other IDs, so it never meets what a canceled one has left on a node. */
-function ended(keyspace: Keyspace, { doubling: _, ...cluster }: ClusterRow): ClusterRow {
-  keyspace.deleteKey(childrenKey)
-  return cluster
 }
 
 function loadShards(keyspace: Keyspace, { settings }: ClusterRow): ShardRecord[] {

@@ -3,6 +3,7 @@ import type { Command } from '../commands/command.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { withFixedCount } from './doubling-end.ts'
 import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
@@ -93,7 +94,9 @@ const create = defineGuarded<CreateFenceRequest>(
     if (JSON.stringify(row).length > bytesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
     store(keyspace, fencesKey, row)
-    storeCluster(keyspace, cluster)
+    // A doubling sends an object's later events to another partition, where a consumer could read them first. Only an operator may accept that.
+    const cause = `the creation of fence ${name}`
+    storeCluster(keyspace, cluster.isShardCountAuto ? withFixedCount(keyspace, cluster, cause) : cluster)
     return json(fence)
   },
 )

@@ -28,5 +28,7 @@ function doublingOf(metadata: ClusterMetadata): DoublingStatus | null {
 export function shardCountAdvice(metadata: ClusterMetadata | null): DueDoubling | undefined {
   if (metadata === null || metadata.isShardCountAuto || metadata.doubling !== undefined) return undefined
   const isSmall = memberIdsOf(metadata.nodes).length <= metadata.settings.replicationFactor
-  return dueDoubling(metadata, isSmall ? 0 : undefined) ?? undefined
+  const due = dueDoubling(metadata, isSmall ? 0 : undefined) ?? undefined
+  if (due === undefined || !metadata.fences?.fences.length) return due
+  return { ...due, cause: `${due.cause}; the consumers of fence events must catch up before a doubling` }
 }

@@ -105,6 +105,36 @@ describe('a doubling', () => {
     assert.equal(shardCountAdvice(sized(clusterOf(3, 1, false), () => 3).meta.metadata)?.shardCount, 2)
   })
 
+  it('is left to the operator once a fence exists, because it could reorder its events', () => {
+    for (const isStarted of [false, true]) {
+      const cluster = clusterOf(5)
+      const { meta } = cluster
+      if (isStarted) start(cluster)
+      meta.run('META.STREAM.CREATE', {
+        name: 'events',
+        nonce: 1,
+        ifMissing: false,
+        partitions: 1,
+        retentionMs: null,
+        retentionBytes: null,
+      })
+      const fence = { namespace: 'cars', name: 'depot', shape: {}, detect: [], isInitial: false }
+      meta.run('META.FENCE.CREATE', {
+        ...fence,
+        stream: 'events',
+        streamId: meta.metadata.streams.get('events')!.id,
+      })
+      assert.equal(meta.metadata.doubling, undefined)
+      assert.equal(automaticDoubling(meta.metadata), null)
+      assert.match(
+        shardCountAdvice(meta.metadata)!.cause,
+        /fewer than 2 per node; the consumers of fence events/,
+      )
+      meta.run('META.SHARD_COUNT', { count: 'auto', cause: 'test' })
+      assert.equal(automaticDoubling(meta.metadata)?.shardCount, 16)
+    }
+  })
+
   it('keeps the rebalancing from being idle as soon as it is due, and says what it waits for', () => {
     const cluster = clusterOf(5)
     const shown = (state: RebalanceStatus['state'] = 'idle') => {
