@@ -343,8 +343,10 @@ class LayeredState implements ReplicaState {
 
   async inheritRecords(parent: ReplicaState): Promise<void> {
     assert(parent instanceof LayeredState && parent.base === this.base, 'the parent is in another store')
+    // A child without partitions shares no file, and the parent's memtables may have the deletion of its last one.
     assert(
-      parent.layers.memtables.every(each => each.range(...partitionRows).next() === null),
+      this.range(...partitionRows).next() === null ||
+        parent.layers.memtables.every(each => each.range(...partitionRows).next() === null),
       `replica ${parent.replica}: its records are inherited before its last entry is in a checkpoint`,
     )
     if (this.base.recordContext === null) return

@@ -4,7 +4,7 @@ import { Keyspace } from '../../../src/core/keyspace/keyspace.ts'
 import { scaleOf } from '../../../src/core/keyspace/scale.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { partitionIn } from '../../../src/core/metadata/partition-slots.ts'
-import { call, wait } from '../by-hand.ts'
+import { call, finish, wait } from '../by-hand.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { doubleShards, requestShards } from './double-shards.ts'
 
@@ -45,6 +45,36 @@ describe('the children of a doubling', () => {
       }
     assert.equal(events, 2 * objects)
     await assert.rejects(requestShards(cluster, 2_048), /a partition of stream events in every shard/)
+  })
+
+  it('start although the last partition of their parent has just been deleted', async () => {
+    const { cluster, node, shards } = await boot()
+    await finish(
+      cluster,
+      node.streams.create({
+        name: 'orders',
+        partitions: 2,
+        retentionMs: null,
+        retentionBytes: null,
+        ifMissing: false,
+      }),
+    )
+    const records = [{ key: null, value: Uint8Array.of(1), headers: [], type: 0 }]
+    for (const partition of [0, 1])
+      await finish(
+        cluster,
+        node.streams.produce({ stream: 'orders', partition, records, session: null, timeoutMs: 5_000 }),
+      )
+    const partitions = () => shards().flatMap(({ state }) => [...new Keyspace(state).partitions.all()]).length
+    assert.ok(await wait(cluster, 1_000, () => partitions() === 2))
+    await finish(
+      cluster,
+      Promise.all(shards().map(each => node.host.checkpointer.cover(each, each.appliedIndex))),
+    )
+    await finish(cluster, node.streams.delete('orders'))
+    assert.ok(await wait(cluster, 5_000, () => partitions() === 0))
+    await doubleShards(cluster)
+    assert.deepEqual([partitions(), cluster.violations], [0, []])
   })
 
   it('keep the scaled limits, which a shard gets once it needs them', async () => {
