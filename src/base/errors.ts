@@ -594,3 +594,9 @@ export function hasCode(
 
 export const invalid = (what: string, accepted: string) =>
   new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
+
+export const notReady = (why: string) => new RoundhouseError('NOT_READY', { why })
+
+export const outcomeUnknown = (why: string) => new RoundhouseError('OUTCOME_UNKNOWN', { why })
+
+export const overloaded = (what: string, max: number) => new RoundhouseError('OVERLOADED', { what, max })

@@ -6,7 +6,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Streams } from '../../src/cluster/node/streams/streams.ts'
+import { maintenanceLimits } from '../../src/cluster/node/streams/maintenance.ts'
 import { archived, checkNoGap, recordMoment } from './archive.ts'
 import { Dice } from './dice.ts'
 import { Fault } from './fault.ts'

@@ -33,6 +33,18 @@ export function sleep(clock: Clock, ms: number): Promise<void> {
   return new Promise(resolve => void clock.after(ms, resolve))
 }
 
+/** Checks the condition every `everyMs`. Returns false if it is not met within `msMax`. */
+export async function pollUntil(
+  clock: Clock,
+  isMet: () => boolean,
+  msMax: number,
+  everyMs: number,
+): Promise<boolean> {
+  for (const untilMs = clock.now() + msMax; !isMet(); await sleep(clock, everyMs))
+    if (clock.now() >= untilMs) return false
+  return true
+}
+
 /** Returns the result of `work`, or `fallback` if it fails or takes longer than `ms`. */
 export function resultOr<Result, Fallback>(
   work: Promise<Result>,

@@ -94,7 +94,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks): Clus
 
 /** The components that the replicas need: the failure detector, the clocks and the event log. */
 function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
-  const { clock, random, peers, log, nodeId } = options
+  const { clock, random, peers, nodeId } = options
   const { level } = options.release ?? thisRelease
   const phase = { isReady: false, isStopping: false }
   const intervals = new Intervals(clock)
@@ -123,21 +123,16 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
   const reachability = new Reachability({ ticks: () => later().host.ticks, electionTicks })
   const leaderWaits = new LeaderWaits(clock)
   const clusterClock = new ClusterClock({
-    nodeId,
-    clock,
-    log,
+    ...options,
     stampedMs: () => later().host.stampedMs,
     jumpMsMax: options.clockJumpMsMax,
     hasOthers: () => nodes.others.length > 0,
     isOneMachine: () => isOneMachine(later().controller.metadata),
-    ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
+    memory: options.clockMemory,
   })
   const eventLog = new EventLog({
-    nodeId,
-    startCount: options.startCount,
+    ...options,
     version: options.version ?? '',
-    clock,
-    log,
     store: options.eventBacklog,
     timeMs: () => clusterClock.timeMs,
     level: () => levelIn(later().controller.metadata),
@@ -171,8 +166,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
     downloads: () => later().host.snapshotReceiver.stages,
   })
   const ticker = new Ticker({
-    clock,
-    tickMs: options.tickMs,
+    ...options,
     intervals,
     // A rest must not delay gossip or sweeps by more than a fraction of their interval.
     restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
@@ -183,8 +177,7 @@ function createBaseParts(options: NodeOptions, hooks: NodeHooks, later: Later) {
   })
   const { pauses } = ticker
   const metaRequests = new MetaRequests({
-    clock,
-    random,
+    ...options,
     pauses,
     timeoutMsMax: options.messageTimeoutMs,
     timeMs: () => clusterClock.timeMs,

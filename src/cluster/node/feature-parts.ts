@@ -245,7 +245,7 @@ function createAdminParts(
     sizes,
   })
   const administration = new Administration({ ...cluster, placement, stopCheck })
-  const replication = new Replication({ ...context, execute: call => execute(router, call) })
+  const replication = new Replication({ ...context, router })
   const splits = new Splits({
     ...context,
     spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,

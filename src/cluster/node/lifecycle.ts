@@ -15,7 +15,7 @@ import type { NodeEnd } from './node-options.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
 import { SessionPressure } from './session-pressure.ts'
-import { Streams } from './streams/streams.ts'
+import { maintenanceLimits } from './streams/maintenance.ts'
 import { Transactions } from './transactions/transactions.ts'
 import { Watches } from './watch/watches.ts'
 
@@ -205,8 +205,8 @@ function startPeriodicTasks(parts: NodeParts): void {
   intervals.every(ClusterClock.tickMs, () => parts.clusterClock.tick())
   intervals.every(SessionPressure.checkMs, () => parts.sessionPressure.check())
   intervals.every(scaleCheckMs, () => scaleLimits(parts.host, controller.metadata))
-  intervals.every(Streams.retainMs, () => parts.streams.maintenance.startRound())
-  intervals.every(Streams.sweepMs, () => parts.streams.maintenance.sweep())
+  intervals.every(maintenanceLimits.retainMs, () => parts.streams.maintenance.startRound())
+  intervals.every(maintenanceLimits.sweepMs, () => parts.streams.maintenance.sweep())
   intervals.every(ProducerTimeouts.checkMs, () => parts.producerTimeouts.check())
   intervals.every(SubscriberDirectory.tickMs, () => parts.subscribers.tick())
   intervals.every(Fences.sweepMs, () => void parts.fences.sweep())

@@ -1,6 +1,7 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
+import { fromUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'
@@ -107,7 +108,7 @@ export interface Call {
   /** Limits a keyless read to these shards, as if the others were empty. */
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
-  readonly order?: CallOrder
+  readonly order?: CallOrder | undefined
   /** With `order`: the call does not start once this is broken. */
   readonly chain?: CallChain | undefined
   /** With `order`, which holds only within each shard: these calls also keep their order across shards. */
@@ -126,11 +127,11 @@ export interface Call {
   readonly callerTimeoutMs?: number | undefined
   /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */
   readonly startWithinMs?: number | undefined
-  readonly signal?: AbortSignal
+  readonly signal?: AbortSignal | undefined
   /** Called when a blocking pop or read has found nothing and starts to wait. */
   readonly onWait?: (() => void) | undefined
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
-  readonly access?: ScriptAccess
+  readonly access?: ScriptAccess | undefined
   /** For SCAN, the keys that the caller may know of. Absent if it may read all. */
   readonly keyFilter?: KeyFilter
   /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
@@ -223,6 +224,25 @@ export function execute(target: CallTarget, call: Call): Promise<CallResult> {
     }),
   )
 }
+
+/** What a part of the node needs to run commands of its own. */
+export interface OwnCalls {
+  readonly router: CallTarget
+  readonly timeoutMsMax: number
+}
+
+/** Runs a command for the node itself. Numbers and strings become arguments in UTF-8. */
+export function runCommand(
+  { router, timeoutMsMax }: OwnCalls,
+  command: string,
+  words: readonly (Bytes | number | string)[],
+  changes?: Partial<Call>,
+): Promise<CallResult> {
+  const args = words.map(each => (typeof each === 'object' ? each : fromUtf8(String(each))))
+  return execute(router, Object.assign(plainCall(command, args, timeoutMsMax), changes))
+}
+
+export const countIn = ({ reply }: CallResult) => (reply.kind === 'count' ? Number(reply.count) : 0)
 
 /** Passes the outcome of a call that runs as a promise to its receiver. */
 export function passOutcome(running: Promise<CallResult>, receiver: CallReceiver): void {

@@ -1,9 +1,9 @@
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { invalid, notReady, RoundhouseError } from '../../base/errors.ts'
+import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
 
 /** Unwraps a value that is available once the node has joined a cluster. Throws NOT_READY. */
 export function requireJoined<Known>(known: Known | null | undefined): Known {
-  if (known === null || known === undefined)
-    throw new RoundhouseError('NOT_READY', { why: 'it has not joined a cluster yet' })
+  if (known === null || known === undefined) throw notReady('it has not joined a cluster yet')
   return known
 }
 
@@ -20,4 +20,16 @@ export function requireAddress(node: string, address: string | null): string {
 export function requireShard(shard: number, count: number): void {
   if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
     throw invalid(`shard ${shard}`, `0 to ${count - 1}`)
+}
+
+/** The nodes that have not left. */
+export const presentNodes = ({ nodes }: Pick<ClusterMetadata, 'nodes'>) =>
+  nodes.filter(({ state }) => state !== 'left')
+
+export const presentIds = (metadata: Pick<ClusterMetadata, 'nodes'>) =>
+  presentNodes(metadata).map(({ nodeId }) => nodeId)
+
+/** Throws UNKNOWN_NODE. */
+export function requireNode(node: string, known: readonly string[]): void {
+  if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
 }

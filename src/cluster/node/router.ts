@@ -1,13 +1,14 @@
 import { shardOfSlot, slotCount, slotOf } from '../../base/api/slot.ts'
-import { type ErrorKind, hasCode, invalid, RoundhouseError } from '../../base/errors.ts'
+import { type ErrorKind, hasCode, invalid, notReady, overloaded } from '../../base/errors.ts'
 import { assert } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { Durations } from '../../base/lib/durations.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import { appended } from '../../base/lib/short-list.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
-import type { Command, GatherPart, Plan, Reply } from '../../core/commands/command.ts'
+import type { Command, Plan, Reply } from '../../core/commands/command.ts'
 import { checkDatabase, usesDatabase } from '../../core/commands/shared/databases.ts'
+import { done } from '../../core/commands/shared/replies.ts'
 import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
 import { parseCall, parseSpanningCall } from '../../core/commands/table.ts'
 import { Keyspace } from '../../core/keyspace/keyspace.ts'
@@ -86,8 +87,9 @@ export class Router implements CallTarget {
   /** Key accesses per slot since the counters were last reset. */
   readonly slotCalls = new Uint32Array(slotCount)
   private readonly routes: Routes
-  private inFlight = 0
-  private inFlightBytes = 0
+  callsInFlight = 0
+  /** The size of their arguments. */
+  callBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
   private finished: LocatedCall[] = []
   readonly held: HeldCalls
@@ -211,17 +213,17 @@ export class Router implements CallTarget {
     checkSession(call)
     // A node does not cancel the calls that it has given up. If it is still waiting, it sends this one again.
     if (call.hops > 0 && call.session === null && command.access === 'write' && this.options.pauses?.isWaking)
-      throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
+      throw notReady('it has just resumed after a pause')
     let bytes = 0
     if (call.parsed === undefined) for (const { length } of call.args) bytes += length
     else for (const { args } of call.parsed.statements) for (const { length } of args) bytes += length
-    if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
+    if (this.callsInFlight >= callsMax) this.reject('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
-    if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
+    if (this.callBytes + bytes > bytesMax) this.reject('bytes in flight', bytesMax)
     const marks = call.hops === 0 ? this.gate.enter() : 0
     if (!isBatchOfConnection(call)) this.counters.calls++
-    this.inFlight++
-    this.inFlightBytes += bytes
+    this.callsInFlight++
+    this.callBytes += bytes
     const located = locate(part, call, this.options)
     located.receiver = receiver
     located.bytes = bytes
@@ -232,8 +234,8 @@ export class Router implements CallTarget {
 
   private release({ command, call, bytes, marks, startedMs, cohort }: LocatedCall, nowMs: number): void {
     if (call.hops === 0) this.gate.leave(marks)
-    this.inFlight--
-    this.inFlightBytes -= bytes
+    this.callsInFlight--
+    this.callBytes -= bytes
     if (cohort !== null) cohort.count--
     else if (!isBatchOfConnection(call)) this.durations.observe(command.name, nowMs - startedMs)
   }
@@ -245,18 +247,8 @@ export class Router implements CallTarget {
     if (outcome instanceof Error) this.countFailure(command, call, outcome)
   }
 
-  /** The number of calls in flight. */
-  get callsInFlight(): number {
-    return this.inFlight
-  }
-
   get isFull(): boolean {
-    return this.inFlight >= fullCalls
-  }
-
-  /** The size of the arguments of the calls in flight. */
-  get callBytes(): number {
-    return this.inFlightBytes
+    return this.callsInFlight >= fullCalls
   }
 
   private countFailure(command: Command, call: Call, error: unknown): void {
@@ -270,9 +262,9 @@ export class Router implements CallTarget {
     this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)
   }
 
-  private overloaded(what: string, max: number): never {
+  private reject(what: string, max: number): never {
     this.counters.rejected++
-    throw new RoundhouseError('OVERLOADED', { what, max })
+    throw overloaded(what, max)
   }
 
   private run(parsed: ResolvedCall, call: Call): Promise<CallResult> | CallResult {
@@ -331,24 +323,16 @@ export class Router implements CallTarget {
   ): Promise<CallResult> {
     const doublings = this.gate.routedUnder()
     const results = await Promise.allSettled(this.startParts(parts, call))
-    const gathered: GatherPart[] = []
-    let lagMs = 0
-    let revision = 0
-    let stampMs = Number.POSITIVE_INFINITY
-    for (const [i, result] of results.entries()) {
+    const applied = results.map(result => {
+      if (result.status === 'fulfilled') return result.value
       // Some parts may have been applied, so the outcome of the whole call is unknown.
-      if (result.status === 'rejected')
-        throw command.access === 'read' || parts.length === 1
-          ? result.reason
-          : partlyFailed(command.name, parts.length, result.reason as Error)
-      gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
-      lagMs = Math.max(lagMs, result.value.lagMs)
-      revision = Math.max(revision, result.value.revision)
-      if (command.destroys) stampMs = Math.min(stampMs, result.value.stampMs ?? 0)
-    }
+      const isDefinite = command.access === 'read' || parts.length === 1
+      throw isDefinite ? result.reason : partlyFailed(command.name, parts.length, result.reason as Error)
+    })
+    const gathered = applied.map(({ reply }, i) => ({ positions: parts[i]!.positions, reply }))
     const shards = parts.map(({ shard }) => shard)
     const reply = command.gather!(joinInherited(command, gathered, shards, doublings), args)
-    return command.destroys ? { reply, revision, lagMs, stampMs } : { reply, revision, lagMs }
+    return joined(command, reply, applied)
   }
 
   /** Runs a call of several steps after the earlier calls of its client, and holds up the later ones in all shards. */
@@ -375,12 +359,9 @@ export class Router implements CallTarget {
       ? Number.POSITIVE_INFINITY
       : clock.now() + call.timeoutMs
     let step: Plan | Reply = plan
-    let lagMs = 0
-    let revision = 0
-    let stampMs = Number.POSITIVE_INFINITY
+    let earlier: CallResult[] = []
     while ('request' in step) {
-      if (command.access === 'read' && call.signal?.aborted === true)
-        throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      if (command.access === 'read' && call.signal?.aborted === true) throw notReady('the caller has gone')
       // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
       const session = command.keys === 'shard-by-shard' ? null : call.session
       const within = changedCall(call, {
@@ -397,14 +378,10 @@ export class Router implements CallTarget {
           ? stoppedEarly(command.name, error)
           : error
       })
-      for (const result of results) {
-        lagMs = Math.max(lagMs, result.lagMs)
-        revision = Math.max(revision, result.revision)
-        if (command.destroys) stampMs = Math.min(stampMs, result.stampMs ?? 0)
-      }
+      earlier = [joined(command, done, [...earlier, ...results])]
       step = step.next(results.map(({ reply }) => reply))
     }
-    return command.destroys ? { reply: step, revision, lagMs, stampMs } : { reply: step, revision, lagMs }
+    return joined(command, step, earlier)
   }
 
   /** All parts start now, so that an ordered call keeps its position. A shard outside of `call.shards` counts as empty. */
@@ -415,6 +392,14 @@ export class Router implements CallTarget {
       return { reply: part.command.run(empty, part.args), revision: 0, lagMs: 0 }
     })
   }
+}
+
+/** The result of a call that has run as several parts. */
+function joined({ destroys }: Command, reply: Reply, parts: readonly CallResult[]): CallResult {
+  const revision = Math.max(0, ...parts.map(each => each.revision))
+  const lagMs = Math.max(0, ...parts.map(each => each.lagMs))
+  if (!destroys) return { reply, revision, lagMs }
+  return { reply, revision, lagMs, stampMs: Math.min(...parts.map(({ stampMs = 0 }) => stampMs)) }
 }
 
 /** A session needs a 16-byte ID and a sequence of at least 1. */

@@ -7,7 +7,7 @@
  */
 
 import { crc32 } from '@node-rs/crc32'
-import { isErrorCode, RemoteError, RoundhouseError } from '../../base/errors.ts'
+import { isErrorCode, outcomeUnknown, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { type Deferred, deferred } from '../../base/lib/deferred.ts'
@@ -133,7 +133,7 @@ export function chunkIn(bytes: Buffer, { part, position, length }: Transfer, add
   const { error, code, response, id } = decode(bytes, address)
   if (error !== '') {
     if (isErrorCode(code)) throw new RemoteError(code, error)
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address}: ${error}` })
+    throw outcomeUnknown(`${address}: ${error}`)
   }
   if (response?.$case !== 'value') throw broken(address, 'the response has no chunk')
   const chunk = response.value

@@ -2,13 +2,14 @@
  * Reads protobuf primitives whose numbers are safe integers; the counterpart of ByteSink. The input is untrusted: every
  * read checks its bounds and throws INVALID_ARGUMENT.
  */
-import { RoundhouseError } from '../../base/errors.ts'
+import { invalid, type RoundhouseError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
+import { type Decoder, decodeMessage } from '../../base/net/grpc/proto-io.ts'
 
-const varint = 0
+export const varint = 0
 const fixed64 = 1
-const lengthDelimited = 2
+export const lengthDelimited = 2
 const fixed32 = 5
 
 export class ByteSource {
@@ -94,20 +95,21 @@ export class ByteSource {
     }
   }
 
-  /** Calls `field` for each field up to `end`, and skips the fields for which it returns false. */
-  fields(end: number, field: (tag: number) => boolean): void {
-    while (this.at < end) {
-      const tag = this.number()
-      if (!field(tag)) this.skip(tag, end)
-    }
-    this.expectEnd(end)
-  }
-
   expectEnd(end: number): void {
     if (this.at !== end) throw malformedFrame('fields that fit within their enclosing message')
   }
 }
 
 export function malformedFrame(accepted: string): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', { what: 'frame', accepted })
+  return invalid('frame', accepted)
+}
+
+/** Decodes a rare message with the generated codec. Throws INVALID_ARGUMENT. */
+export function decodeOrReject<T>(type: Decoder<T>, bytes: Bytes, bytesMax: number, what: string): T {
+  if (bytes.length > bytesMax) throw malformedFrame(`${what} of at most ${bytesMax} bytes`)
+  try {
+    return decodeMessage(type, bytes)
+  } catch {
+    throw malformedFrame(`${what} in protobuf`)
+  }
 }

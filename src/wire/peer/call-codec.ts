@@ -4,6 +4,7 @@
  *   request   `key` is args[0]; `key_bytes` (for keys that are not UTF-8) overrides it; enums and 64-bit numbers are checked
  *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both) · nested
  */
+
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { invalid } from '../../base/errors.ts'
@@ -22,6 +23,7 @@ import type { Call, CallResult, Session, Transfer } from '../../cluster/node/por
 import { nestedKinds } from '../../core/commands/redis/nested.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { ByteSink } from './byte-sink.ts'
+import { lengthDelimited, varint } from './byte-source.ts'
 import { decodePlainRequest } from './plain-request.ts'
 
 type Reply = CallResult['reply']
@@ -140,20 +142,8 @@ export function readTransfer(transfer: ProtoTransfer): Transfer {
 
 export function writeTransfer(transfer: Transfer): CommandRequest {
   const { shard, snapshot, part, position, length } = transfer
-  return {
-    command: '',
-    key: '',
-    keyBytes: noBuffer,
-    args: [],
-    id: 0n,
-    session: noBuffer,
-    sequence: 0n,
-    ackedBelow: 0n,
-    read: 0,
-    noForward: false,
-    hops: 0,
-    transfer: { shard: BigInt(shard), snapshot, part, position: BigInt(position), length },
-  }
+  const fields = { shard: BigInt(shard), snapshot, part, position: BigInt(position), length }
+  return CommandRequest.create({ transfer: fields })
 }
 
 // --- Responses ------------------------------------------------------------------------------------------------------
@@ -193,18 +183,12 @@ export function encodeResponse(result: CallResult, id: bigint): Buffer {
   if (value !== null) {
     sink.byte((2 << 3) | lengthDelimited)
     sink.bytes(value)
-  } else if (scalar >= 0) {
-    sink.byte(((reply.kind === 'success' ? 3 : 4) << 3) | varint)
-    sink.varint(scalar)
-  }
+  } else if (scalar >= 0) sink.tagged(((reply.kind === 'success' ? 3 : 4) << 3) | varint, scalar)
   putTail(sink, 16, callId)
   putTail(sink, 21, revision)
   putTail(sink, 22, lagMs)
   return sink.finish()
 }
-
-const varint = 0
-const lengthDelimited = 2
 
 /** Returns the reply's numeric value, -1 if it is nil or a byte string, or null if it needs the generated encoder. */
 function scalarOf(reply: Reply): number | null {

@@ -9,7 +9,7 @@
  * This class never resends a call: without a response, the call's outcome is unknown.
  */
 
-import { isError, RoundhouseError } from '../../base/errors.ts'
+import { isError, notReady, outcomeUnknown, RoundhouseError } from '../../base/errors.ts'
 import { PeerService } from '../../base/gen/roundhouse/v1/peer.ts'
 import { ChurnMap } from '../../base/lib/churn-map.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
@@ -90,9 +90,7 @@ export class CallStream {
       this.connection.retire()
       this.passOnUnsent()
     } else while (this.unsent.length > 0) this.add(this.unsent.shift()!)
-    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: `a call at ${this.options.address}: ${reason}`,
-    })
+    const unknown = outcomeUnknown(`a call at ${this.options.address}: ${reason}`)
     for (const outgoing of this.sent.values()) outgoing?.receive(unknown)
     this.sent.clear()
   }
@@ -196,9 +194,7 @@ export class CallStream {
   private rejectIfExpired(outgoing: OutgoingCall, nowMs: number): boolean {
     if (outgoing.deadline > nowMs) return false
     const why = `the call could not be sent to ${this.options.address} in time`
-    outgoing.receive(
-      this.state === 'dialing' ? this.connection.unreachable(why) : new RoundhouseError('NOT_READY', { why }),
-    )
+    outgoing.receive(this.state === 'dialing' ? this.connection.unreachable(why) : notReady(why))
     return true
   }
 }

@@ -8,15 +8,16 @@
  * The input is untrusted. The decoder rejects local-only message kinds, numbers above 2^53 - 1, nonconsecutive entries
  * and invalid lengths.
  */
+
 import { ConfState as ProtoConfState } from '../../base/gen/roundhouse/v1/peer.ts'
 import { BrokenInvariant } from '../../base/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../base/lib/bytes.ts'
 import { varintBytes } from '../../base/lib/varint.ts'
-import { decodeMessage, encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { PeerMessage } from '../../cluster/shard/ports.ts'
 import type { ConfState, Entry, Message, MessageKind, Snapshot } from '../../core/raft/types.ts'
 import { apartBytesMin, type ByteSink } from './byte-sink.ts'
-import { type ByteSource, malformedFrame } from './byte-source.ts'
+import { type ByteSource, decodeOrReject, lengthDelimited, malformedFrame, varint } from './byte-source.ts'
 
 /**
  * Message type numbers match etcd's, and our own start at 64. A number never changes its meaning. null marks kinds that
@@ -119,9 +120,6 @@ function snapshotBytes({ meta, data }: Snapshot): number {
 
 // --- Writing ----------------------------------------------------------------------------------------------------------
 
-const varint = 0
-const lengthDelimited = 2
-
 function putNumber(sink: ByteSink, field: number, value: number): void {
   if (value !== 0) sink.tagged((field << 3) | varint, value)
 }
@@ -130,10 +128,6 @@ function putBlob(sink: ByteSink, field: number, value: Bytes): void {
   if (value.length === 0) return
   sink.byte((field << 3) | lengthDelimited)
   sink.bytes(value)
-}
-
-function putLength(sink: ByteSink, field: number, bytes: number): void {
-  sink.tagged((field << 3) | lengthDelimited, bytes)
 }
 
 /** Writes exactly `messageBytes` bytes. */
@@ -154,14 +148,14 @@ export function writeMessage(sink: ByteSink, { group, message: m }: PeerMessage)
   putBlob(sink, 12, m.context)
   for (let i = 0; i < m.entries.length; i++) writeEntry(sink, m.entries[i]!)
   if (m.snapshot !== null) {
-    putLength(sink, 14, snapshotBytes(m.snapshot))
+    sink.tagged((14 << 3) | lengthDelimited, snapshotBytes(m.snapshot))
     writeSnapshot(sink, m.snapshot)
   }
   putNumber(sink, 15, m.leaderCommit)
 }
 
 function writeEntry(sink: ByteSink, entry: Entry): void {
-  putLength(sink, 13, entryBytes(entry))
+  sink.tagged((13 << 3) | lengthDelimited, entryBytes(entry))
   putNumber(sink, 1, entry.term)
   putNumber(sink, 2, entry.index)
   putNumber(sink, 3, entry.kind === 'confChange' ? 1 : 0)
@@ -198,19 +192,24 @@ function withIds<From, To>(
 export function readMessage(source: ByteSource, end: number): PeerMessage {
   let group = 0
   let kind: MessageKind | undefined
-  let to = 0
-  let from = 0
-  let term = 0
-  let logTerm = 0
-  let index = 0
-  let commit = 0
-  let leaderCommit = 0
-  let vote = 0
-  let reject = false
-  let rejectHint = 0
-  let context = emptyBytes
   let entries: Entry[] | null = null
-  let snapshot: Snapshot | null = null
+  const m: { -readonly [Field in keyof Message]: Message[Field] } = {
+    kind: 'MsgProp',
+    to: 0,
+    from: 0,
+    term: 0,
+    logTerm: 0,
+    index: 0,
+    entries: noEntries,
+    commit: 0,
+    leaderCommit: 0,
+    vote: 0,
+    snapshot: null,
+    reject: false,
+    rejectHint: 0,
+    context: emptyBytes,
+    responses: noMessages,
+  }
   while (source.at < end) {
     const tag = source.number()
     switch (tag) {
@@ -221,34 +220,34 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
         kind = kindOfNumber[source.number()]
         break
       case (3 << 3) | varint:
-        to = source.number()
+        m.to = source.number()
         break
       case (4 << 3) | varint:
-        from = source.number()
+        m.from = source.number()
         break
       case (5 << 3) | varint:
-        term = source.number()
+        m.term = source.number()
         break
       case (6 << 3) | varint:
-        logTerm = source.number()
+        m.logTerm = source.number()
         break
       case (7 << 3) | varint:
-        index = source.number()
+        m.index = source.number()
         break
       case (8 << 3) | varint:
-        commit = source.number()
+        m.commit = source.number()
         break
       case (9 << 3) | varint:
-        vote = source.number()
+        m.vote = source.number()
         break
       case (10 << 3) | varint:
-        reject = source.number() !== 0
+        m.reject = source.number() !== 0
         break
       case (11 << 3) | varint:
-        rejectHint = source.number()
+        m.rejectHint = source.number()
         break
       case (12 << 3) | lengthDelimited:
-        context = source.bytesWithin(end)
+        m.context = source.bytesWithin(end)
         break
       case (13 << 3) | lengthDelimited: {
         if (entries?.length === entriesMax) throw malformedFrame(`at most ${entriesMax} entries in a message`)
@@ -259,10 +258,10 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
         break
       }
       case (14 << 3) | lengthDelimited:
-        snapshot = readSnapshot(source, source.lengthWithin(end))
+        m.snapshot = readSnapshot(source, source.lengthWithin(end))
         break
       case (15 << 3) | varint:
-        leaderCommit = source.number()
+        m.leaderCommit = source.number()
         break
       default:
         source.skip(tag, end)
@@ -271,30 +270,13 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
   source.expectEnd(end)
   if (kind === undefined) throw malformedFrame('a message kind that is sent between nodes')
   if (group > groupMax) throw malformedFrame(`groups up to ${groupMax}`)
-  if (to === 0 || from === 0) throw malformedFrame('nonzero sender and recipient replica IDs')
-  if ((snapshot !== null) !== (kind === 'MsgSnap'))
+  if (m.to === 0 || m.from === 0) throw malformedFrame('nonzero sender and recipient replica IDs')
+  if ((m.snapshot !== null) !== (kind === 'MsgSnap'))
     throw malformedFrame('a snapshot in every MsgSnap and in no other message')
-  if (entries !== null) checkEntries(kind, index, entries)
-  return {
-    group,
-    message: {
-      kind,
-      to,
-      from,
-      term,
-      logTerm,
-      index,
-      entries: entries ?? noEntries,
-      commit,
-      leaderCommit,
-      vote,
-      snapshot,
-      reject,
-      rejectHint,
-      context,
-      responses: noMessages,
-    },
-  }
+  if (entries !== null) checkEntries(kind, m.index, entries)
+  m.kind = kind
+  m.entries = entries ?? noEntries
+  return { group, message: m }
 }
 
 /** Raft assumes that the entries of a MsgApp are consecutive after its index and that their terms never decrease. */
@@ -344,24 +326,20 @@ function readSnapshot(source: ByteSource, end: number): Snapshot {
   let term = 0
   let confState: ConfState | null = null
   let data = emptyBytes
-  source.fields(end, tag => {
+  while (source.at < end) {
+    const tag = source.number()
     if (tag === ((1 << 3) | varint)) index = source.number()
     else if (tag === ((2 << 3) | varint)) term = source.number()
     else if (tag === ((3 << 3) | lengthDelimited)) confState = decodeConfState(source.bytesWithin(end))
     else if (tag === ((4 << 3) | lengthDelimited)) data = source.bytesWithin(end)
-    else return false
-    return true
-  })
+    else source.skip(tag, end)
+  }
+  source.expectEnd(end)
   if (confState === null) throw malformedFrame('a snapshot with its configuration')
   return { meta: { index, term, confState }, data }
 }
 
 function decodeConfState(bytes: Bytes): ConfState {
-  if (bytes.length > confStateBytesMax)
-    throw malformedFrame(`a configuration of at most ${confStateBytesMax} bytes`)
-  try {
-    return withIds(decodeMessage(ProtoConfState, bytes), id => toSafeInteger(id, 'replica ID'))
-  } catch {
-    throw malformedFrame('a configuration with replica IDs up to 2^53 - 1')
-  }
+  const state = decodeOrReject(ProtoConfState, bytes, confStateBytesMax, 'a configuration')
+  return withIds(state, id => toSafeInteger(id, 'replica ID'))
 }

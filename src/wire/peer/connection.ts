@@ -8,7 +8,7 @@
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import { clusterHeader } from '../../base/api/cluster-header.ts'
-import { type RemoteError, RoundhouseError } from '../../base/errors.ts'
+import { outcomeUnknown, type RemoteError, RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { dial } from '../../base/net/dial.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
@@ -186,7 +186,7 @@ export class PeerConnection {
       // No node fails like this on a working connection. The address may have passed to another program.
       const broke = (reason: string) => {
         if (!isSettled) this.isRetired = true
-        settle(new RoundhouseError('OUTCOME_UNKNOWN', { why: `${path} at ${address}: ${reason}` }))
+        settle(outcomeUnknown(`${path} at ${address}: ${reason}`))
       }
       const listener: StreamListener = {
         onData: bytes => {

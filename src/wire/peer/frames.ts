@@ -10,11 +10,11 @@ import { Frame, type Handshake } from '../../base/gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { shortList } from '../../base/lib/short-list.ts'
 import { varintBytes } from '../../base/lib/varint.ts'
-import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
+import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
 import type { PeerMessage } from '../../cluster/shard/ports.ts'
 import { ByteSink } from './byte-sink.ts'
-import { ByteSource, malformedFrame } from './byte-source.ts'
+import { ByteSource, decodeOrReject, malformedFrame } from './byte-source.ts'
 import { apartBytes, messageBytes, readMessage, writeMessage } from './codec.ts'
 
 export const trafficClasses = ['appends', 'control'] as const
@@ -102,22 +102,12 @@ export function encodeHandshake(identity: Identity, trafficClass: TrafficClass):
 
 /** Reads the first frame of a stream. Throws INVALID_ARGUMENT if it is not a handshake. */
 export function readHandshake(bytes: Bytes): { identity: Identity; trafficClass: TrafficClass } {
-  if (bytes.length > frameLimits.handshakeBytesMax)
-    throw malformedFrame(`a handshake of at most ${frameLimits.handshakeBytesMax} bytes`)
-  const { handshake, messages } = decodeFirst(bytes)
+  const { handshake, messages } = decodeOrReject(Frame, bytes, frameLimits.handshakeBytesMax, 'a handshake')
   const trafficClass = trafficClasses.find(each => each === handshake?.lane)
   if (handshake === undefined || trafficClass === undefined || messages.length > 0) {
     throw malformedFrame(`a handshake as the first frame, for lane ${trafficClasses.join(' or ')}`)
   }
   return { identity: identityOf(handshake), trafficClass }
-}
-
-function decodeFirst(bytes: Bytes): Frame {
-  try {
-    return decodeMessage(Frame, bytes)
-  } catch {
-    throw malformedFrame('a protobuf roundhouse.v1.Frame')
-  }
 }
 
 export function identityOf({ clusterId, nodeId, storeId }: Handshake): Identity {

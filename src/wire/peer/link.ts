@@ -70,10 +70,8 @@ export interface LinkOptions extends Destination {
 /** A frame queued while dialing. The frames of a traffic class stay in order. */
 interface Early {
   readonly trafficClass: TrafficClass
-  readonly frame: LinkFrame
+  readonly frame: EncodedFrame
 }
-
-type LinkFrame = Pick<EncodedFrame, 'parts' | 'bytes'>
 
 interface Open {
   readonly streams: Readonly<Record<TrafficClass, Stream>>
@@ -142,8 +140,13 @@ export class Link {
   private offer(trafficClass: TrafficClass, frame: EncodedFrame): void {
     const { counters, queuedBytesMax = linkLimits.queuedBytesMax } = this.options
     const reserve = trafficClass === 'control' ? 0 : linkLimits.controlReserveBytes
-    if (this.queuedBytes + frame.bytes > queuedBytesMax - reserve) counters.messagesDropped += frame.messages
-    else this.write(trafficClass, frame)
+    if (this.queuedBytes + frame.bytes > queuedBytesMax - reserve) {
+      counters.messagesDropped += frame.messages
+      return
+    }
+    this.queuedBytes += frame.bytes
+    if (this.early !== null) this.early.push({ trafficClass, frame })
+    else this.writeTo(this.open!, trafficClass, frame)
   }
 
   /** Dials now if the link is waiting to. */
@@ -163,13 +166,7 @@ export class Link {
     this.drop()
   }
 
-  private write(trafficClass: TrafficClass, frame: LinkFrame): void {
-    this.queuedBytes += frame.bytes
-    if (this.early !== null) this.early.push({ trafficClass, frame })
-    else this.writeTo(this.open!, trafficClass, frame)
-  }
-
-  private writeTo(open: Open, trafficClass: TrafficClass, { parts, bytes }: LinkFrame): void {
+  private writeTo(open: Open, trafficClass: TrafficClass, { parts, bytes }: EncodedFrame): void {
     const taken = () => {
       // The bytes of an abandoned connection are no longer counted.
       if (this.open === open) this.queuedBytes -= bytes

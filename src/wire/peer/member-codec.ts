@@ -60,9 +60,8 @@ export function writeMember(record: MemberRecord): Node {
 }
 
 function nodeOf(record: MemberRecord): Node {
-  const { load, leads, state, disk = 'ok' } = record
-  const pairs: number[] = []
-  for (const { shard, term } of leads) pairs.push(shard, term)
+  const { load, leads, state } = record
+
   return {
     nodeId: record.nodeId,
     nodeAddr: record.peerAddress,
@@ -76,12 +75,13 @@ function nodeOf(record: MemberRecord): Node {
     zone: record.zone,
     hints: JSON.stringify({
       load: [load.replicas, load.leaders, load.storedBytes, load.freeBytes, load.operationsPerSecond],
-      leads: pairs,
-      disk: disk === 'ok' ? undefined : disk,
-      ...Object.fromEntries(plainHints.map(([hint, field]) => [hint, record[field] || undefined])),
+      leads: leads.flatMap(({ shard, term }) => [shard, term]),
+
+      ...Object.fromEntries(
+        plainHints.map(([hint, field]) => [hint, isSent(record[field]) ? record[field] : undefined]),
+      ),
       backups: record.backups,
-      failures: record.failures?.length ? record.failures : undefined,
-      stuck: record.stuckGroups?.length ? record.stuckGroups : undefined,
+
       locks: record.overdueLocks?.length
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
         : undefined,
@@ -177,15 +177,15 @@ function readHints(text: string): Hints {
   const leads: Leadership[] = []
   for (let i = 0; i + 1 < pairs.length; i += 2) leads.push({ shard: pairs[i]!, term: pairs[i + 1]! })
   const plain = plainHints.filter(([hint, , isValid]) => isValid(hints?.[hint]))
-  const disk = diskStates.find(each => each === hints?.disk && each !== 'ok')
+
   return {
     load: { replicas, leaders, storedBytes, freeBytes, operationsPerSecond },
     leads,
-    ...(disk === undefined ? {} : { disk }),
+
     ...Object.fromEntries(plain.map(([hint, field]) => [field, hints![hint]])),
-    ...(isFailures(hints?.failures) ? { failures: hints.failures } : {}),
+
     ...readBackups(hints?.backups),
-    ...readStuck(hints?.stuck),
+
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
     ...readMoves(hints?.moves, hints?.obstacle),
@@ -203,14 +203,8 @@ function readBackups(value: unknown): Pick<MemberDetails, 'backups'> {
 function readMoves(value: unknown, obstacle: unknown): Pick<MemberDetails, 'moves'> {
   const cells = numbers(value, 3, 3)
   if (cells === null || !cells.every(Number.isSafeInteger)) return {}
-  return {
-    moves: {
-      doneBytes: cells[0]!,
-      leftBytes: cells[1]!,
-      bytesPerSecond: cells[2]!,
-      ...(isText(obstacle) && { obstacle }),
-    },
-  }
+  const [doneBytes = 0, leftBytes = 0, bytesPerSecond = 0] = cells
+  return { moves: { doneBytes, leftBytes, bytesPerSecond, ...(isText(obstacle) && { obstacle }) } }
 }
 
 function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
@@ -222,11 +216,6 @@ function readPace(value: unknown): Pick<MemberDetails, 'pace'> {
 function readWork(value: unknown): Pick<MemberDetails, 'work'> {
   const [percent = 0, shard = -1, shardPercent = 0, limitPercent = 0] = numbers(value, 4, 4) ?? []
   return isUint32(shard) ? { work: { percent, shard, shardPercent, limitPercent } } : {}
-}
-
-function readStuck(value: unknown): Pick<MemberDetails, 'stuckGroups'> {
-  const stuckGroups = numbers(value, 1, leadsMax)
-  return stuckGroups?.every(isUint32) ? { stuckGroups } : {}
 }
 
 function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {
@@ -247,8 +236,15 @@ const isText = textUpTo(textCharsMax)
 /** Returns a check for the integers from 1 to `max`. */
 const upTo = (max: number) => (value: unknown) => isCount(value) && value !== 0 && (value as number) <= max
 
-/** The hints that are a field of the record as it is. One that is false, 0 or empty is omitted. */
+/** A value that is false, 0, empty or `ok` is omitted. */
+const isSent = (value: unknown) =>
+  Array.isArray(value) ? value.length > 0 : Boolean(value) && value !== 'ok'
+
+/** The hints that are a field of the record as it is. */
 const plainHints: readonly [hint: string, field: keyof Hints, isValid: (value: unknown) => boolean][] = [
+  ['disk', 'disk', value => value !== 'ok' && diskStates.some(each => each === value)],
+  ['failures', 'failures', isFailures],
+  ['stuck', 'stuckGroups', value => numbers(value, 1, leadsMax)?.every(isUint32) === true],
   ['stops', 'isStopping', isTrue],
   ['sentinel', 'isSentinelQueried', isTrue],
   ['quiet', 'hasQuietClients', isTrue],

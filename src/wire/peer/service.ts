@@ -3,16 +3,16 @@
  * sender, and serves their requests. A malformed frame closes its stream with an error and has no other effect.
  */
 
-import { RoundhouseError } from '../../base/errors.ts'
+import { overloaded, RoundhouseError } from '../../base/errors.ts'
 import { AskRequest, AskResponse, PeerService as Contract } from '../../base/gen/roundhouse/v1/peer.ts'
 import type { Clock } from '../../base/lib/clock.ts'
-import { decodeMessage, encodeMessage } from '../../base/net/grpc/proto-io.ts'
+import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import type { Respond, ServerCall, ServerMethod } from '../../base/net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import { encodedBytesMax } from '../../core/commands/machine/call-codec.ts'
 import { requireIdentity } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
-import { malformedFrame } from './byte-source.ts'
+import { decodeOrReject, malformedFrame } from './byte-source.ts'
 import { identityOf, readHandshake } from './frames.ts'
 import { FrameDecoder } from './repeated-frames.ts'
 import { decodeRound, isRoundFrame } from './round-codec.ts'
@@ -99,13 +99,13 @@ export class PeerHandlers {
     const { caller, peerService: service } = stream.principal
     const { streamsMax, handshakeMsMax } = peerLimits
     if (this.ends.size >= streamsMax) {
-      const overloaded = new RoundhouseError('OVERLOADED', { what: 'frame streams', max: streamsMax })
+      const error = overloaded('frame streams', streamsMax)
       const [longest] = this.unidentified
       if (longest === undefined) {
-        callback(statusOf(overloaded))
+        callback(statusOf(error))
         return
       }
-      longest(overloaded)
+      longest(error)
     }
     const memory = stream.memory
     const decoder = new FrameDecoder()
@@ -158,7 +158,7 @@ export class PeerHandlers {
     this.endsOf.set(node, ends.add(end))
     const max = peerLimits.streamsOfNodeMax
     const [oldest] = ends
-    if (ends.size > max) oldest!(new RoundhouseError('OVERLOADED', { what: `streams of ${node}`, max }))
+    if (ends.size > max) oldest!(overloaded(`streams of ${node}`, max))
   }
 
   private forget(node: string, end: End): void {
@@ -174,11 +174,17 @@ export class PeerHandlers {
     const reject = (error: unknown) => callback(statusOf(error))
     const max = peerLimits.requestsMax
     if (this.requestsInFlight >= max) {
-      reject(new RoundhouseError('OVERLOADED', { what: 'requests from other nodes', max }))
+      reject(overloaded('requests from other nodes', max))
       return
     }
     try {
-      const { from, method, body } = readAskRequest(call.request)
+      const { from, method, body } = decodeOrReject(
+        AskRequest,
+        call.request,
+        peerLimits.requestBytesMax,
+        'a request',
+      )
+      if (from === undefined || method === '') throw malformedFrame('a request with a sender and a method')
       requireIdentity(caller, from.nodeId)
       this.requestsInFlight++
       service
@@ -195,18 +201,4 @@ export class PeerHandlers {
       reject(error)
     }
   }
-}
-
-function readAskRequest(bytes: Buffer): AskRequest & { from: NonNullable<AskRequest['from']> } {
-  if (bytes.length > peerLimits.requestBytesMax)
-    throw malformedFrame(`a request of at most ${peerLimits.requestBytesMax} bytes`)
-  let request: AskRequest
-  try {
-    request = decodeMessage(AskRequest, bytes)
-  } catch {
-    throw malformedFrame('a protobuf roundhouse.v1.AskRequest')
-  }
-  const { from, method, body } = request
-  if (from === undefined || method === '') throw malformedFrame('a request with a sender and a method')
-  return { from, method, body }
 }

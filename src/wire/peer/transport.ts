@@ -5,7 +5,7 @@
  */
 
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
-import { hasCode, isError, RemoteError, RoundhouseError } from '../../base/errors.ts'
+import { hasCode, isError, outcomeUnknown, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { HeartbeatRequest, HeartbeatResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { AskRequest, AskResponse } from '../../base/gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -424,6 +424,6 @@ function decodeResponse<T>(address: string, read: () => T): T {
   try {
     return read()
   } catch {
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address} sent a malformed response` })
+    throw outcomeUnknown(`${address} sent a malformed response`)
   }
 }

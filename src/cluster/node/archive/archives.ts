@@ -3,7 +3,7 @@
  * others. Each call both fetches the next entries and tells every node what the archive has stored, so that it can free the rest.
  */
 
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { invalid, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { isCount } from '../../../base/lib/shape.ts'
@@ -92,7 +92,7 @@ export class Archives {
   async read(request: ReadLogsRequest): Promise<Bytes> {
     // Only a writer that has opened the archive may read, and the other nodes rely on this check.
     if (requireJoined(this.context.metadata()).epoch < request.writer)
-      throw new RoundhouseError('NOT_READY', { why: 'its cluster metadata does not have this writer yet' })
+      throw notReady('its cluster metadata does not have this writer yet')
     this.note(request)
     const metadata = requireJoined(this.context.metadata())
     const { doublings = 0, doubling } = metadata

@@ -14,8 +14,8 @@ import {
 } from '../../shard/archive/excerpts.ts'
 import type { Journal } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { confirmedIndex } from '../backup/confirmed-index.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { confirmedIndex } from '../routing/own-reads.ts'
 
 /** A shard that has no quorum delays the entries of the others by this much. */
 export const confirmMsMax = 1_000

@@ -1,8 +1,8 @@
 /** Holds and releases all shards for a rewind. docs/internals/rewind.md has the safety argument. Every call can be repeated at any node. */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
+import { toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
@@ -12,7 +12,7 @@ import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
 import { callPeer } from '../peer-methods.ts'
-import { type CallTarget, execute, plainCall, type Session } from '../ports.ts'
+import { type CallTarget, runCommand, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { type ClientHold, drainMsMax } from './client-hold.ts'
@@ -101,12 +101,11 @@ export class Rewinds {
     const untilMs = clock.now() + timeoutMsMax
     return this.inAllShards(async shard => {
       for (; ; await sleep(clock, pollMs)) {
-        const { reply } = await this.run(shard, shardHold.name, [number])
+        const { reply } = await runCommand(this.options, shardHold.name, [number], { shard })
         assert(reply.kind === 'value', 'SHARD.HOLD returns JSON')
         const held: HeldShard = JSON.parse(toUtf8(reply.value))
         if (isMet(held)) return held
-        if (clock.now() > untilMs)
-          throw new RoundhouseError('NOT_READY', { why: `shard ${shard} cannot be rewound yet: ${why}` })
+        if (clock.now() > untilMs) throw notReady(`shard ${shard} cannot be rewound yet: ${why}`)
       }
     })
   }
@@ -122,12 +121,12 @@ export class Rewinds {
     requireJoined(metadata())
     const number = await meta<number>('META.REWIND.RELEASE', request)
     if (number === 0) return
-    if (!(await catchUp())) throw new RoundhouseError('NOT_READY', { why: 'its metadata is behind' })
+    if (!(await catchUp())) throw notReady('its metadata is behind')
     const deleted = rangesOf(goneOf(requireJoined(metadata())))
     await this.inAllShards(async shard => {
       // A node with stale metadata would otherwise commit a key together with a record for a stream that was replaced.
-      await this.run(shard, streamDrop.name, ['RANGES', ...deleted.flat()])
-      await this.run(shard, shardRelease.name, [number])
+      await runCommand(this.options, streamDrop.name, ['RANGES', ...deleted.flat()], { shard })
+      await runCommand(this.options, shardRelease.name, [number], { shard })
     })
     await meta('META.REWIND.END', request)
     await catchUp()
@@ -136,10 +135,5 @@ export class Rewinds {
   private inAllShards<Result>(work: (shard: number) => Promise<Result>): Promise<Result[]> {
     const { shardCount } = requireJoined(this.options.metadata()).settings
     return inParallel([...Array(shardCount).keys()], shardsAtOnce, work)
-  }
-
-  private run(shard: number, command: string, words: readonly (number | string)[]) {
-    const args = words.map(each => fromUtf8(String(each)))
-    return execute(this.options.router, { ...plainCall(command, args, this.options.timeoutMsMax), shard })
   }
 }

@@ -1,4 +1,4 @@
-import { invalid, isError, RoundhouseError } from '../../../base/errors.ts'
+import { invalid, isError, notReady, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { Leases } from '../../../base/transfer/leases.ts'
@@ -11,9 +11,9 @@ import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.
 import type { Session, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { confirmedIndex } from '../routing/own-reads.ts'
 import type { Admission } from '../transactions/admission.ts'
 import { BarrierCopies } from './barrier-copies.ts'
-import { confirmedIndex } from './confirmed-index.ts'
 import type { ClusterBarrier, ShardBarrier, ShardCopy } from './ports.ts'
 
 /** The most copies held or in progress at one node. Each can take as much disk space as its shard. */
@@ -136,8 +136,7 @@ export class ShardCopies {
       this.transactions.resume()
     }
     if (step !== 'mark') return []
-    if (!host.isHolding)
-      throw new RoundhouseError('NOT_READY', { why: 'the write pause for the backup timed out' })
+    if (!host.isHolding) throw notReady('the write pause for the backup timed out')
     const marks = [...host.all()].flatMap(replica => {
       const index = replica.group === metaGroup ? null : replica.proposeVerify()
       return index === null ? [] : [{ replica, index }]
@@ -157,7 +156,7 @@ export class ShardCopies {
     const isPrepared = ({ isLeader, locks }: Replica) =>
       isLeader && locks.holders.values().some(({ writeBytes }) => writeBytes > 0)
     if (!(await this.eventually(() => ![...this.options.host.all()].some(isPrepared))))
-      throw new RoundhouseError('NOT_READY', { why: 'a transaction did not finish in time for the backup' })
+      throw notReady('a transaction did not finish in time for the backup')
   }
 
   private async eventually(isMet: () => boolean): Promise<boolean> {
@@ -247,8 +246,7 @@ export class ShardCopies {
 
   async createLocally(shard: number, at: number | null = null): Promise<ShardCopy> {
     const { nodeId } = this.options
-    if (this.held.size + this.making >= copiesMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'shard copies', max: copiesMax })
+    if (this.held.size + this.making >= copiesMax) throw overloaded('shard copies', copiesMax)
     this.making++
     try {
       const snapshot = await (at === null

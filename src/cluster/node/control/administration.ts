@@ -1,5 +1,5 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { pollUntil } from '../../../base/lib/clock.ts'
 import { hasStartedLeaving, type ReplaceRequest, type StateRequest } from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
@@ -11,7 +11,7 @@ import {
 import { rejection } from '../../../core/metadata/placement.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { Session } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { presentIds, presentNodes, requireJoined, requireNode } from '../require.ts'
 import type { Controller } from './controller.ts'
 import type { MetaRequests } from './meta-requests.ts'
 import type { NodeTable } from './node-table.ts'
@@ -142,15 +142,16 @@ export class Administration {
   /** Resolves when the local metadata shows a change that has been committed, or after one second. */
   private async awaitLocally(isShown: (metadata: ClusterMetadata) => boolean): Promise<void> {
     const { controller, options } = this.parts
-    const untilMs = options.clock.now() + 1_000
-    while (!(controller.metadata !== null && isShown(controller.metadata)) && options.clock.now() < untilMs)
-      await sleep(options.clock, 10)
+    await pollUntil(
+      options.clock,
+      () => controller.metadata !== null && isShown(controller.metadata),
+      1_000,
+      10,
+    )
   }
 }
 
 function recordOf(nodes: readonly NodeRecord[], node: string): NodeRecord {
-  const present = nodes.filter(({ state }) => state !== 'left')
-  const found = present.find(({ nodeId }) => nodeId === node)
-  if (found !== undefined) return found
-  throw new RoundhouseError('UNKNOWN_NODE', { node, known: present.map(({ nodeId }) => nodeId).join(' ') })
+  requireNode(node, presentIds({ nodes }))
+  return presentNodes({ nodes }).find(({ nodeId }) => nodeId === node)!
 }

@@ -46,7 +46,7 @@ export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock
   /** Whether this node knows of other members, running or not. */
   readonly hasOthers: () => boolean
   readonly isOneMachine: () => boolean
-  readonly memory?: ClockMemory
+  readonly memory?: ClockMemory | undefined
   /** The largest step forward that is followed. Absent: any. 0: any, and at once. */
   readonly jumpMsMax?: number | undefined
 }

@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import {
@@ -674,7 +674,7 @@ export class Controller {
   ): Promise<Response> {
     return new Promise((resolve, reject) => {
       if (this.options.timeMs() > (once?.untilMs ?? Number.POSITIVE_INFINITY))
-        throw new RoundhouseError('NOT_READY', { why: 'the request reached the meta shard too late' })
+        throw notReady('the request reached the meta shard too late')
       const settle = (result: Settled) => {
         if (!result.ok) return reject(result.error)
         const reply = result.replies[0]

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
+import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 
 /**
  * Throws NO_MAJORITY unless the node reaches a majority of the meta shard's voters. Without one, it cannot tell nodes that are
@@ -12,4 +13,8 @@ export function requireMajority(
   const reached = voters.filter(voter => voter === node || reaches(voter)).length
   if (voters.length > 0 && 2 * reached <= voters.length)
     throw new RoundhouseError('NO_MAJORITY', { node, reached, voters: voters.length })
+}
+
+export function votersOf(metadata: ClusterMetadata | null, group: number): string[] {
+  return metadata?.shards.get(group)?.voters.map(({ node }) => node) ?? []
 }

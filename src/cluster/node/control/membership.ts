@@ -1,4 +1,4 @@
-import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isTransient, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { thisRelease } from '../../../core/commands/machine/release.ts'
 import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../../core/metadata/commands.ts'
@@ -325,9 +325,9 @@ export class Membership {
   private async join(): Promise<NodeRecord | null> {
     const { options } = this
     if (this.clusterId === null && this.contacts().length === 0 && options.discoverSeeds === undefined)
-      throw new RoundhouseError('NOT_READY', {
-        why: 'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
-      })
+      throw notReady(
+        'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
+      )
     for (let round = 0; !this.parent.isStopping(); round++) {
       await this.resolveName(round)
       for (const seed of this.contacts()) {

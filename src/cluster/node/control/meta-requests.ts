@@ -5,7 +5,7 @@
  * The session is the client's, so a retry at another node and a copy that was delayed on its way here find the same reply. For
  * a caller without one, this node creates a session that covers its own attempts.
  */
-import { hasCode, isErrorCode, isTransient, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isErrorCode, isTransient, outcomeUnknown, RemoteError } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Random } from '../../../base/lib/prng.ts'
 import type { Settlement } from '../../../core/metadata/settlements.ts'
@@ -86,7 +86,7 @@ export class MetaRequests {
       )
       if (decision.isRepeated || isOutdated?.(decision.response) !== true) return decision
     }
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'other requests keep conflicting with this one' })
+    throw outcomeUnknown('other requests keep conflicting with this one')
   }
 
   /** Whether another copy of the call has decided it. For a plan that must change something after all. */
@@ -121,7 +121,7 @@ export class MetaRequests {
       return send<Decision<Response>>(command, request, { session, sequence, ackedBelow, untilMs })
     }).then(decision => {
       if (decision !== null) return decision
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'this node was paused during the call' })
+      throw outcomeUnknown('this node was paused during the call')
     })
   }
 

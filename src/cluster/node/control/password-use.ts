@@ -1,6 +1,7 @@
 /** Which passwords are in use in the cluster, so that an operator knows when an old one can be removed. */
+
 import type { ClusterParts } from '../cluster-parts.ts'
-import { callNode } from '../peer-methods.ts'
+import { queryNodes } from '../every-node.ts'
 import type { PasswordUse } from './ports.ts'
 
 export interface ClusterPasswordUse {
@@ -14,14 +15,11 @@ const requestTimeoutMs = 2_000
 
 export async function passwordUse({ options, nodes, context }: ClusterParts): Promise<ClusterPasswordUse> {
   const members = [options.nodeId, ...nodes.others].sort()
-  const read = async (node: string) =>
-    node === options.nodeId
-      ? (options.passwordUse?.() ?? [])
-      : callNode(context, node, 'passwords', {}, requestTimeoutMs)
-  const reports = await Promise.all(members.map(node => read(node).catch(() => null)))
+  const own = options.passwordUse?.() ?? []
+  const { responses, missing } = await queryNodes(context, 'passwords', {}, requestTimeoutMs, own, members)
   const merged = new Map<string, ClusterPasswordUse['passwords'][number]>()
-  for (const [i, node] of members.entries())
-    for (const { user, id, isOld, connections, usedMs } of reports[i] ?? []) {
+  for (const [node, report] of responses)
+    for (const { user, id, isOld, connections, usedMs } of report) {
       const known = merged.get(`${user} ${id}`)
       merged.set(`${user} ${id}`, {
         user,
@@ -35,5 +33,5 @@ export async function passwordUse({ options, nodes, context }: ClusterParts): Pr
   const passwords = [...merged.values()].sort(
     (a, b) => a.user.localeCompare(b.user, 'en') || Number(b.isOld) - Number(a.isOld),
   )
-  return { passwords, missing: members.filter((_, i) => reports[i] === null) }
+  return { passwords, missing }
 }

@@ -1,10 +1,11 @@
 /** Turns an operator's move into the pins of its shard, and reports what has become of each pin. */
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+
+import { invalid } from '../../../base/errors.ts'
 import { listText } from '../../../base/lib/plural.ts'
 import { type ClusterMetadata, membersOf, type PinRecord } from '../../../core/metadata/metadata.ts'
 import { pinnedNodes, pinsOf, rejection, type ShardPin } from '../../../core/metadata/placement.ts'
 import type { Placement, ShardPlacement } from '../../../core/ring/placement.ts'
-import { requireShard } from '../require.ts'
+import { presentIds, requireNode, requireShard } from '../require.ts'
 import type { MoveRequest, PinStatus } from './ports.ts'
 import { placementMembers, type RebalanceInput, targetPlacement } from './rebalancer.ts'
 
@@ -86,9 +87,7 @@ function checkRequest(metadata: ClusterMetadata, { shard, role, to, from }: Move
       `from '${from}'`,
       role === 'leader' ? 'none for a leader' : 'a node other than the destination',
     )
-  const known = metadata.nodes.filter(({ state }) => state !== 'left').map(({ nodeId }) => nodeId)
-  for (const node of from === null ? [to] : [to, from])
-    if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+  for (const node of from === null ? [to] : [to, from]) requireNode(node, presentIds(metadata))
 }
 
 function follows({ replicas, leader }: ShardPlacement, { nodeId, role }: ShardPin): boolean {

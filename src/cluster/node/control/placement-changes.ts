@@ -1,7 +1,8 @@
 /** Serves an operator's changes to the placement, and previews of them. */
+
 import type { RebalancePlan } from '../../../base/api/placement.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { notReady } from '../../../base/errors.ts'
+import { pollUntil } from '../../../base/lib/clock.ts'
 import type { ShardCountRequest } from '../../../core/metadata/doubling.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import {
@@ -17,7 +18,7 @@ import { previewDoubling } from '../doubling/preview.ts'
 import type { Session } from '../ports.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { requireMajority } from './majority.ts'
+import { requireMajority, votersOf } from './majority.ts'
 import type { Survey } from './next-sizes.ts'
 import { pinsAfterMove } from './pins.ts'
 import { objection } from './placement-rules.ts'
@@ -128,14 +129,11 @@ export class PlacementChanges {
   /** Resolves when this node's status shows every change that was acknowledged before the call, through any node. */
   async catchUp(): Promise<void> {
     const { nodeId, metadata, meta, isSilent } = this.options
-    const voters =
-      requireJoined(metadata())
-        .shards.get(metaGroup)
-        ?.voters.map(({ node }) => node) ?? []
+    const voters = votersOf(requireJoined(metadata()), metaGroup)
     // This only fails fast. The linearizable read is the proof.
     requireMajority(nodeId, voters, voter => !isSilent(voter))
     if (!(await this.reach(await meta<Epoch>('META.EPOCH', {}))))
-      throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
+      throw notReady('its copy of the cluster metadata is behind')
   }
 
   /** The metadata with every change that was acknowledged before. Throws NO_MAJORITY. */
@@ -145,13 +143,8 @@ export class PlacementChanges {
   }
 
   /** Returns false if the local metadata does not reach the epoch in time. */
-  private async reach({ epoch }: Epoch): Promise<boolean> {
+  private reach({ epoch }: Epoch): Promise<boolean> {
     const { clock, metadata } = this.options
-    const untilMs = clock.now() + catchUpMsMax
-    while ((metadata()?.epoch ?? 0) < epoch) {
-      if (clock.now() > untilMs) return false
-      await sleep(clock, 10)
-    }
-    return true
+    return pollUntil(clock, () => (metadata()?.epoch ?? 0) >= epoch, catchUpMsMax, 10)
   }
 }

@@ -3,14 +3,16 @@
  * and passes that to the controller's own planner, so the two cannot use different rules. The controller plans again after every
  * move, and the order in which moves complete can change a few of its choices.
  */
+
 import type { BrokenRule, RebalancePlan } from '../../../base/api/placement.ts'
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { invalid } from '../../../base/errors.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import type { ClusterMetadata, NodeRecord } from '../../../core/metadata/metadata.ts'
 import { checkFactor } from '../../../core/metadata/placement.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
 import { machinesOf } from '../../../core/ring/machines.ts'
 import { membersMax } from '../../../core/ring/placement.ts'
+import { presentIds, presentNodes, requireNode } from '../require.ts'
 import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
 import { nodeLoads, sampleOf } from './load-samples.ts'
 import { loadsForChange, withLoads } from './next-loads.ts'
@@ -44,9 +46,8 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
   const bytesOf = (shard: number) => shardBytes.get(shard) ?? 0
   const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
   const percents = loadPercents({ ...input, isLost }, metadata)
-  const nodes = metadata.nodes
+  const nodes = presentNodes(metadata)
     .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
-    .filter(({ state }) => state !== 'left')
     .map(({ nodeId }) => {
       const [held, kept] = [shardsOn(before, nodeId), shardsOn(after, nodeId)]
       return {
@@ -130,11 +131,9 @@ export function withChange(metadata: ClusterMetadata, change: ClusterChange): Cl
   const { add, remove } = change
   const replicationFactor = change.replicationFactor ?? metadata.settings.replicationFactor
   checkFactor(replicationFactor)
-  const present = metadata.nodes.filter(({ state }) => state !== 'left')
-  const known = present.map(({ nodeId }) => nodeId)
-  if (known.length + add.length > membersMax) throw invalid('nodes to add', `at most ${membersMax} members`)
-  for (const node of remove)
-    if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+  const present = presentNodes(metadata)
+  if (present.length + add.length > membersMax) throw invalid('nodes to add', `at most ${membersMax} members`)
+  for (const node of remove) requireNode(node, presentIds(metadata))
   const nodes = present.map((node): NodeRecord => {
     const isLeaving = node.state === 'leaving' || remove.includes(node.nodeId)
     return { ...node, state: isLeaving ? 'leaving' : 'member' }

@@ -1,12 +1,12 @@
 import { sleep } from '../../../base/lib/clock.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import { callNode, type ShardProgress } from '../peer-methods.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import type { OwnCalls } from '../ports.ts'
+import { runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 
-export interface ReplicationOptions extends NodeContext {
-  readonly execute: (call: Call) => Promise<CallResult>
-}
+type ReplicationOptions = NodeContext & OwnCalls
 
 const reportMsMax = 1_000
 const pollMs = { min: 2, max: 100 }
@@ -53,12 +53,11 @@ export class Replication {
   /** Queries the leaders of the shards that have fewer than `wanted` followers so far. */
   private async poll(counts: readonly ShardCount[], wanted: number, timeoutMs: number): Promise<void> {
     const { nodeId, leaderOf } = this.options
-    const byLeader = new Map<string, number[]>()
-    for (const [shard, { followers }] of counts.entries()) {
-      const leader = followers < wanted ? leaderOf(shard) : null
-      if (leader !== null) byLeader.set(leader, [...(byLeader.get(leader) ?? []), shard])
-    }
-    const query = async ([leader, shards]: [string, number[]]) => {
+    const byLeader = groupBy(counts.keys(), shard =>
+      counts[shard]!.followers < wanted ? leaderOf(shard) : null,
+    )
+    const query = async ([leader, shards]: [string | null, number[]]) => {
+      if (leader === null) return
       try {
         const reporting =
           leader === nodeId
@@ -82,19 +81,14 @@ export class Replication {
     shards: readonly number[],
     timeoutMs: number = reportMsMax,
   ): Promise<readonly ShardProgress[]> {
-    const { host, execute } = this.options
+    const { host, doublings } = this.options
     const reports = await Promise.allSettled(
       shards.map(async (shard): Promise<ShardProgress[]> => {
         const replica = host.group(shard)
         if (replica?.isLeader !== true) return []
         // A linearizable read proves that this replica still leads and has applied every acknowledged write.
-        await execute({
-          ...plainCall('DBSIZE', [], timeoutMs),
-          shard,
-          doublings: this.options.doublings(),
-          forward: false,
-          hops: 1,
-        })
+        const changes = { timeoutMs, shard, doublings: doublings(), forward: false, hops: 1 }
+        await runCommand(this.options, 'DBSIZE', [], changes)
         const matches = replica.configuration.members
           // A follower that has gone silent does not count, even if it had everything.
           .filter(({ replica: id }) => id !== replica.id && replica.isCaughtUp(id, Number.POSITIVE_INFINITY))

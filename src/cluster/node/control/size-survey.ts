@@ -8,7 +8,8 @@ import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts
 import { loadPercent } from '../../../core/ring/loads.ts'
 import type { ReplicaState } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callNode, type SizeReport } from '../peer-methods.ts'
+import { queryNodes } from '../every-node.ts'
+import type { SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LoadMeter } from './load-meter.ts'
 import { LoadHistory, loadsForChange } from './next-loads.ts'
@@ -122,14 +123,13 @@ export class SizeSurvey {
   }
 
   async collect(): Promise<Survey> {
-    const { nodeId: self, metadata, isDown, bytesMin, leaderOf } = this.options
-    const nodes = (metadata()?.nodes ?? []).filter(node => node.state !== 'left' && !isDown(node.nodeId))
-    const reports = new Map<string, SizeReport>()
-    await Promise.allSettled(
-      nodes.map(async ({ nodeId }) => {
-        if (nodeId === self) reports.set(nodeId, this.report())
-        else reports.set(nodeId, await callNode(this.options, nodeId, 'sizes', {}, requestTimeoutMs))
-      }),
+    const { metadata, bytesMin, leaderOf } = this.options
+    const { responses: reports } = await queryNodes(
+      this.options,
+      'sizes',
+      {},
+      requestTimeoutMs,
+      this.report(),
     )
     for (const [node, { doublings = 0 }] of reports)
       if (doublings !== this.options.doublings()) reports.delete(node)

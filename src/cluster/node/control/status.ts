@@ -16,8 +16,10 @@ import { type Configuration, nodesOf } from '../../shard/replica/configuration.t
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
 import { shardCountAdvice, withDoubling } from '../doubling/status.ts'
+import { presentNodes } from '../require.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
+import { votersOf } from './majority.ts'
 import type { MovePace } from './move-pace.ts'
 import { pinStatus } from './pins.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
@@ -175,8 +177,7 @@ export class ClusterView {
   }
 
   backupDuty(metadata: ClusterMetadata): BackupDuty {
-    const members = metadata.nodes
-      .filter(({ state }) => state !== 'left')
+    const members = presentNodes(metadata)
       .map(({ nodeId }) => this.detector.view.member(nodeId))
       // This node has not heard of a member whose record is still the one that it was registered with.
       .map(member => (member?.incarnation === 0 ? undefined : member))
@@ -216,7 +217,7 @@ export class ClusterView {
   private votersOf(group: number): readonly string[] {
     const configuration = this.configurationOf(group)
     if (configuration !== null) return nodesOf(configuration, configuration.confState.voters)
-    return this.controller.metadata?.shards.get(group)?.voters.map(member => member.node) ?? []
+    return votersOf(this.controller.metadata, group)
   }
 
   private shardStatus(group: number, metadata: ClusterMetadata | null): ShardStatus {

@@ -4,10 +4,12 @@
  * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
  * therefore queries all live nodes. It reserves nothing: two nodes that are checked at the same time can both pass.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+
 import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { callNode, type ShardSync, type SyncReport } from '../peer-methods.ts'
+import { queryNodes } from '../every-node.ts'
+import type { ShardSync, SyncReport } from '../peer-methods.ts'
+import { requireNode } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { requireMajority } from './majority.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
@@ -36,8 +38,7 @@ export class StopCheck {
   async check(node: string): Promise<StopBlocker[]> {
     const { nodeId, status } = this.options
     const known = status().nodes.map(each => each.nodeId)
-    if (node !== nodeId && !known.includes(node))
-      throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+    if (node !== nodeId) requireNode(node, known)
     // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows what it follows.
     const reports = await (node === nodeId ? this.reports() : this.reportsOfMajority())
     return stopBlockers(node, status(), reports)
@@ -93,14 +94,9 @@ export class StopCheck {
 
   private async collect(): Promise<SyncReports> {
     const { nodeId: self, status } = this.options
-    const reports = new Map<string, SyncReport>()
-    const query = async ({ nodeId, state }: NodeStatus) => {
-      if (nodeId === self || state === 'dead') return
-      const report = await callNode(this.options, nodeId, 'sync', {}, reportMsMax).catch(() => null)
-      if (report !== null) reports.set(nodeId, report)
-    }
-    await Promise.all(status().nodes.map(query))
-    return reports.set(self, this.report())
+    const others = status().nodes.flatMap(({ nodeId }) => (nodeId === self ? [] : nodeId))
+    return (await queryNodes(this.options, 'sync', {}, reportMsMax, this.report(), [...others, self]))
+      .responses
   }
 }
 

@@ -10,6 +10,7 @@ import type { Detector } from '../../../core/gossip/detector.ts'
 import type { DiskState, MemberRecord } from '../../../core/gossip/member.ts'
 import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
+import { votersOf } from '../control/majority.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { WrongNode } from '../ports.ts'
 import type { EventLog } from './event-log.ts'
@@ -274,8 +275,4 @@ const shutDown = 'it was shut down'
 
 function downEvent(node: string, cause: string) {
   return { kind: 'node_down', nodes: [node], message: `${node} is down`, cause, isObserved: true } as const
-}
-
-function votersOf(metadata: ClusterMetadata, group: number): string[] {
-  return metadata.shards.get(group)?.voters.map(({ node }) => node) ?? []
 }

@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { type Command, type ListItem, type Reply, read } from '../../../core/commands/command.ts'
+import type { Command, ListItem, Reply } from '../../../core/commands/command.ts'
 import { readFenceName, readFenceRequest } from '../../../core/commands/geo/fence-request.ts'
 import { fenceSet } from '../../../core/commands/geo/fence-set.ts'
 import { geoFenceCreate, geoFenceDelete, geoFenceNamespaces } from '../../../core/commands/geo/geo.ts'
@@ -11,9 +11,10 @@ import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../
 import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { eventsIn } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
+import { type Call, type CallResult, countIn, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { peek } from '../routing/own-reads.ts'
 
 /**
  * Creates, deletes and lists fences. The cluster metadata holds the authoritative list, and each shard keeps a complete
@@ -49,16 +50,6 @@ function areaOf(shape: Shape): unknown {
   const { latitudes, west, east } = shape
   return { box: { south: Math.min(...latitudes), west, north: Math.max(...latitudes), east } }
 }
-
-/** An internal command that reads the local replica, however stale it is. */
-const fenceVersion = read({
-  name: 'FENCE.VERSION',
-  summary: 'Which fences a shard has',
-  usage: '',
-  keys: 'none',
-  isInternal: true,
-  run: keyspace => ({ kind: 'count', count: keyspace.fences.version }),
-})
 
 export class Fences {
   private readonly options: FencesOptions
@@ -177,8 +168,7 @@ export class Fences {
       ...(changes === null ? [] : [changes.checksum, ...changes.removedIds]),
     ]
     const args = words.map(each => fromUtf8(String(each)))
-    const { reply } = await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard })
-    return reply.kind === 'count' ? Number(reply.count) : 0
+    return countIn(await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard }))
   }
 
   /** Updates the shards that this node leads if their fences are out of date. */
@@ -191,8 +181,7 @@ export class Fences {
     try {
       for (const replica of [...host.all()]) {
         if (!replica.isLeader || replica.group === metaGroup) continue
-        const known = replica.peek(fenceVersion, [])
-        if (known?.kind === 'count' && Number(known.count) < catalog.version)
+        if ((peek(replica, ({ fences }) => fences.version) ?? catalog.version) < catalog.version)
           await this.sendToShard(replica.group, catalog, null)
       }
     } catch (error) {

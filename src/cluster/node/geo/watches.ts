@@ -1,8 +1,9 @@
 import { descendantsOf } from '../../../base/api/slot.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { ListItem } from '../../../core/commands/command.ts'
 import { type AreaCursor, readAreaCursor, writeAreaCursor } from '../../../core/commands/geo/area-cursor.ts'
@@ -10,7 +11,8 @@ import { checkNamespace, positionText, readAreaQuery } from '../../../core/comma
 import type { Area } from '../../../core/geometry/area.ts'
 import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
-import { type CallTarget, execute, plainCall } from '../ports.ts'
+import type { OwnCalls } from '../ports.ts'
+import { runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
@@ -24,11 +26,9 @@ import type { Watches } from '../watch/watches.ts'
  * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
  * which each was read, so no object is missed or reported twice.
  */
-export interface GeoWatchesOptions
-  extends Pick<NodeContext, 'clock' | 'shardCount' | 'doublings' | 'timeoutMsMax'> {
+export interface GeoWatchesOptions extends OwnCalls, Pick<NodeContext, 'clock' | 'shardCount' | 'doublings'> {
   /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
-  readonly router: CallTarget
 }
 
 const shardsAtOnce = 16
@@ -86,18 +86,14 @@ export class GeoWatches implements GeoWatchService {
         const { given, cursor } = all[shard >> times]!
         return { given: [...given], cursor: cursor && { after: cursor.after, view: 0 } }
       })
-      const left = all.entries()
       const doublings = this.options.doublings()
       const isWanted = () => signal?.aborted !== true && doublings === this.options.doublings()
-      const work = async () => {
-        for (const [shard, delivery] of left)
-          while (delivery.cursor !== null && isWanted())
-            await this.deliverPage(shard, delivery, [namespace, ...area], onObjects, signal)
-      }
       // No page may still be on its way when the children take over.
-      const results = await Promise.allSettled(Array.from({ length: shardsAtOnce }, work))
-      for (const result of results) if (result.status === 'rejected') throw result.reason
-      if (signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      await inParallel([...all.entries()], shardsAtOnce, async ([shard, delivery]) => {
+        while (delivery.cursor !== null && isWanted())
+          await this.deliverPage(shard, delivery, [namespace, ...area], onObjects, signal)
+      })
+      if (signal?.aborted === true) throw notReady('the caller has gone')
       return all.map(({ given }) => given)
     })
   }
@@ -110,12 +106,8 @@ export class GeoWatches implements GeoWatchService {
     signal: AbortSignal | undefined,
   ): Promise<void> {
     const cursor = { ...delivery.cursor!, shard }
-    const words = ['LIMIT', String(pageObjects), 'CURSOR'].map(fromLatin1)
-    const { reply } = await execute(this.options.router, {
-      ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
-      shard,
-      ...(signal === undefined ? {} : { signal }),
-    })
+    const words = [...args, 'LIMIT', pageObjects, 'CURSOR', writeAreaCursor(cursor)]
+    const { reply } = await runCommand(this.options, 'GEO.WITHIN', words, { shard, signal })
     if (reply.kind !== 'list' || reply.cursor === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
     const next = readAreaCursor(reply.cursor)

@@ -4,7 +4,7 @@ import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
 import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
-import { type CallResult, type CallTarget, changedCall, execute, plainCall } from '../ports.ts'
+import { type CallResult, type CallTarget, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -46,15 +46,14 @@ export class ProducerCalls {
    * would otherwise keep repeating transactions that run out of time after PREPARE.
    */
   atomically(key: Bytes, operationsFor: (shardCount: number) => readonly Operation[]): Promise<CallResult> {
-    const { router, timeoutMsMax } = this.options
-    return router.gate.keepCount(() => {
-      const call = plainCall(atomic.name, atomicArgs(key, operationsFor(this.shardCount)), timeoutMsMax)
-      return execute(router, changedCall(call, { extraMs: 2 * timeoutMsMax }))
-    })
+    const extraMs = 2 * this.options.timeoutMsMax
+    return this.options.router.gate.keepCount(() =>
+      runCommand(this.options, atomic.name, atomicArgs(key, operationsFor(this.shardCount)), { extraMs }),
+    )
   }
 
   execute({ command, args }: Operation): Promise<CallResult> {
-    return execute(this.options.router, plainCall(command, args, this.options.timeoutMsMax))
+    return runCommand(this.options, command, args)
   }
 }
 

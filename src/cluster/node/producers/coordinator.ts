@@ -6,7 +6,7 @@
  * records that number at every participant, which then rejects whatever arrives late (KIP-890).
  */
 import { descendantsOf, slotOf } from '../../../base/api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, quote } from '../../../base/lib/bytes.ts'
 import {
   addToTransaction,
@@ -139,9 +139,7 @@ export class ProducerCoordinator implements ProducerService {
       await awaitEnded(this.calls, key, ended)
     } catch (error) {
       if (!hasCode(error)) throw error
-      throw new RoundhouseError('OUTCOME_UNKNOWN', {
-        why: `a shard has not confirmed the ${outcome}: ${error.message}`,
-      })
+      throw outcomeUnknown(`a shard has not confirmed the ${outcome}: ${error.message}`)
     }
   }
 
@@ -245,8 +243,7 @@ export class ProducerCoordinator implements ProducerService {
       replacedId !== undefined && createdMs > transaction.startedMs
     // If this node is behind and they are all replaced, nothing of the transaction remains.
     if ([...used].map(stream => streams.known(stream)).every(each => each && !isReplacement(each))) return
-    if (!(await streams.catchUp()))
-      throw new RoundhouseError('NOT_READY', { why: 'it cannot read the current list of streams' })
+    if (!(await streams.catchUp())) throw notReady('it cannot read the current list of streams')
     const isRestoredOver = streams
       .list()
       .some(each => used.has(each.replacedId ?? 0) || (used.has(each.id) && isReplacement(each)))

@@ -1,6 +1,6 @@
 /** Ends a Kafka transaction with one of our own across shards, so that it needs no recovery, barrier or archiving of its own. */
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, type RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import {
   awaitEnd,
@@ -17,8 +17,7 @@ import { keyOfSlot, type ProducerCalls } from './calls.ts'
 /** A request fails with `contended` if its ID changes this often between its read and its write. */
 export const attemptsMax = 5
 
-export const contended = (): RoundhouseError =>
-  new RoundhouseError('NOT_READY', { why: 'other requests keep changing the transactional ID' })
+export const contended = (): RoundhouseError => notReady('other requests keep changing the transactional ID')
 
 export const refOf = ({ producer, number, deadlineMs }: TransactionRef): TransactionRef => ({
   producer,

@@ -2,6 +2,7 @@
  * Ends the records and offsets whose transactional ID no longer has their transaction open. They would hold back consumers forever.
  * Only `recover --unsafe` leaves such orphans, because each shard can lose another part of a transaction.
  */
+
 import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { endOffsets, getId } from '../../../core/commands/producers/producers.ts'
@@ -9,7 +10,7 @@ import { endOperation } from '../../../core/commands/streams/stream-transactions
 import { allPending } from '../../../core/keyspace/groups/kafka/rows.ts'
 import { isUnfinished, type TransactionRef } from '../../../core/keyspace/producers/rows.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { peek } from '../streams/tails.ts'
+import { peek } from '../routing/own-reads.ts'
 import type { ProducerCalls } from './calls.ts'
 
 /** What a transaction has open in one partition or group. */
@@ -23,7 +24,7 @@ export interface OpenPart {
 export function openParts(replica: Replica, key: Bytes, beforeMs: number): Map<string, OpenPart[]> {
   const found = new Map<string, OpenPart[]>()
   const add = (part: OpenPart) => found.get(part.id)?.push(part) ?? found.set(part.id, [part])
-  peek(replica, ({ transactions }) => {
+  peek(replica, ({ partitions: { transactions } }) => {
     for (const { stream, partition, first } of transactions.oldestOfEach())
       for (const { id, startedMs, ...transaction } of transactions.list({ stream, partition }, first))
         if (startedMs < beforeMs)

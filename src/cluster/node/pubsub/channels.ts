@@ -4,7 +4,7 @@
  * received it. Streams and watches exist for data that must not be lost.
  */
 
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { fanOutLimits, visitEach } from '../../../base/lib/fan-out.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
@@ -240,7 +240,7 @@ export class Channels implements ChannelService {
 
   private checkSpace({ bytes }: { readonly bytes: number }): void {
     const max = this.options.overloadBytes ?? defaultOverloadBytes
-    if (bytes > max) throw new RoundhouseError('OVERLOADED', { what: 'bytes of undelivered messages', max })
+    if (bytes > max) throw overloaded('bytes of undelivered messages', max)
   }
 
   /** Messages without subscribers do not wait behind others. */

@@ -2,6 +2,7 @@
  * The commands that a node runs itself instead of routing them to a shard: blocking pops and reads, PUBLISH and SPUBLISH. They are
  * built from the ports of the service that they are given, so the caller's rights apply to every step.
  */
+
 import {
   type BlockingPop,
   type CollectionType,
@@ -13,7 +14,7 @@ import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
 import { commands, parseSpanningCall } from '../../../core/commands/table.ts'
-import { type Call, type CallResult, execute, plainCall } from '../ports.ts'
+import { type Call, type CallResult, countIn, execute, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
 import { publishInOrder } from '../routing/call-order.ts'
 import type { Service } from '../service.ts'
@@ -124,18 +125,11 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
 
 /** The keys may be on several nodes, so the steps of a call are always forwarded. */
 function stepOf(call: Call): Call {
-  return {
-    ...plainCall('', [], call.timeoutMs),
-    database: call.database,
-    ...(call.order === undefined ? {} : { order: call.order }),
-  }
+  return { ...plainCall('', [], call.timeoutMs), database: call.database, order: call.order }
 }
 
 function lengthReader(service: Ports, type: CollectionType, step: Call): (key: Bytes) => Promise<number> {
-  return async key => {
-    const { reply } = await execute(service, { ...step, command: lengthCommands[type], args: [key] })
-    return reply.kind === 'count' ? Number(reply.count) : 0
-  }
+  return key => execute(service, { ...step, command: lengthCommands[type], args: [key] }).then(countIn)
 }
 
 async function publish(service: Ports, name: string, call: Call): Promise<CallResult> {

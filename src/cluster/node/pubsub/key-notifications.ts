@@ -1,7 +1,7 @@
 import { isDatabase } from '../../../base/api/databases.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { type Clock, pollUntil } from '../../../base/lib/clock.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
@@ -76,7 +76,7 @@ export class KeyNotifications {
     const untilMs = clock.now() + settleMs.max
     try {
       const positions = await this.watch.leaderPositions()
-      while (!this.watch.hasReached(positions) && clock.now() < untilMs) await sleep(clock, settleMs.poll)
+      await pollUntil(clock, () => this.watch.hasReached(positions), untilMs - clock.now(), settleMs.poll)
     } catch (error) {
       // The shared watch keeps retrying a watch that cannot be opened now.
       if (!hasCode(error)) throw error

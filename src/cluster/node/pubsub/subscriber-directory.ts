@@ -7,6 +7,7 @@
  * forgets a series that has gone silent, so both a lost sender and a restarted receiver are repaired.
  */
 
+import { resultOr } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
@@ -80,13 +81,8 @@ export class SubscriberDirectory {
   announced(): Promise<void> | null {
     const pending = [...this.outgoing.values()].filter(each => each.sending !== null && !each.isDoubted)
     if (pending.length === 0) return null
-    return new Promise(resolve => {
-      const cancel = this.options.clock.after(waitMsMax, resolve)
-      void Promise.all(pending.map(({ sending }) => sending)).then(() => {
-        cancel()
-        resolve()
-      })
-    })
+    const sent = Promise.all(pending.map(({ sending }) => sending)).then(() => {})
+    return resultOr(sent, undefined, this.options.clock, waitMsMax)
   }
 
   /** Returns false if the sender must start a new series. */

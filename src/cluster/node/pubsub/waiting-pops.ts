@@ -4,7 +4,7 @@
  * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
  */
 import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
@@ -80,10 +80,9 @@ export class WaitingPops implements PopService {
     if (found === null && !isUndecided) pop.onWait?.()
     if (found !== null || signal.aborted) return found
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-    if (this.waiters.size >= waitersMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'blocking pops on this node', max: waitersMax })
+    if (this.waiters.size >= waitersMax) throw overloaded('blocking pops on this node', waitersMax)
     if (this.queues.size + names.filter(name => !this.queues.has(name)).length > keysMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'keys of blocking pops on this node', max: keysMax })
+      throw overloaded('keys of blocking pops on this node', keysMax)
     return new Promise((resolve, reject) => {
       const waiter = new Waiter(pop, (result, error) => {
         cancelTimer()

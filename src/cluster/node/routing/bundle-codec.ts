@@ -7,7 +7,7 @@
  * ```
  */
 
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { invalid, outcomeUnknown } from '../../../base/errors.ts'
 import { ByteReader, Malformed } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
@@ -75,9 +75,7 @@ export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
     while (outcomes.length < count) outcomes.push(readOutcome(reader))
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: 'the bundle response has no outcome for this call',
-    })
+    const unknown = outcomeUnknown('the bundle response has no outcome for this call')
     while (outcomes.length < count) outcomes.push(unknown)
   }
   return outcomes

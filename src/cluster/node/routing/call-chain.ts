@@ -1,4 +1,4 @@
-import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isTransient, notReady } from '../../../base/errors.ts'
 
 /**
  * The calls that a client has in flight for one shard, if it repeats failed calls itself (`CommandRequest.chain`). Once one of them
@@ -25,7 +25,7 @@ export class CallChain {
   explain(error: unknown): unknown {
     if (!this.isBroken || error === this.cause || !hasCode(error, 'NOT_READY', 'NO_LEADER')) return error
     if (hasCode(this.cause, 'NOT_LEADER')) return this.cause
-    return new RoundhouseError('NOT_READY', { why: 'another call of its chain has failed, and comes first' })
+    return notReady('another call of its chain has failed, and comes first')
   }
 }
 

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { type PublishPosition, PublishTicket } from './publish-ticket.ts'
 
@@ -106,9 +106,11 @@ export class CallOrder {
   }
 }
 
+type Publisher = { enterPublish(): PublishPosition }
+
 /** Calls `publish`, which must pass its messages on before it returns, when the client's earlier calls have settled. */
 export async function publishInOrder<Result>(
-  { order, signal }: { readonly order?: { enterPublish(): PublishPosition }; readonly signal?: AbortSignal },
+  { order, signal }: { readonly order?: Publisher | undefined; readonly signal?: AbortSignal | undefined },
   publish: () => Promise<Result>,
 ): Promise<Result> {
   const publishing = order?.enterPublish()
@@ -116,7 +118,7 @@ export async function publishInOrder<Result>(
     if (publishing?.previous != null) {
       await publishing.previous
       // The earlier writes of a caller that has gone may have been dropped.
-      if (signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      if (signal?.aborted === true) throw notReady('the caller has gone')
     }
     // The ticket is left here, before the subscribers are counted.
     return publish()

@@ -2,7 +2,7 @@
  * The outcome of a call to a shard, over all its attempts. This file is the only place where a node derives it from an error
  * code, which is all that another node reports. The layers above switch on `status`.
  */
-import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isError, isTransient, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import type { CallResult } from '../ports.ts'
 
 export type CallOutcome<Result = CallResult> =
@@ -85,9 +85,9 @@ export const retryReserveMs = (timeoutMs: number) => Math.min(100, timeoutMs / 5
 
 /** The error of a write that was sent to each of its shards separately. The other parts may have been applied. */
 export function partlyFailed(command: string, shards: number, error: Error): Error {
-  return new RoundhouseError('OUTCOME_UNKNOWN', {
-    why: `${command} is not atomic across its ${shards} shards, and one part failed: ${error.message}`,
-  })
+  return outcomeUnknown(
+    `${command} is not atomic across its ${shards} shards, and one part failed: ${error.message}`,
+  )
 }
 
 /**

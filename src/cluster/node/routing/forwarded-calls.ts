@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import { prices } from '../../../base/lib/prices.ts'
 import { type Outcome, reportIn } from '../../../core/commands/machine/call-codec.ts'
@@ -119,7 +119,8 @@ export class ForwardedCalls {
         arrivedMs: sentMs,
         missingMs: null,
       }
-      const waiting = this.byShard.get(shard) ?? this.addShard(shard)
+      if (!this.byShard.has(shard)) this.byShard.set(shard, new ChurnMap())
+      const waiting = this.byShard.get(shard)!
       waiting.set(id, attempt)
       this.options.peers.submit(address, attempt)
     })
@@ -209,12 +210,6 @@ export class ForwardedCalls {
     return bytes
   }
 
-  private addShard(shard: number): ChurnMap<number, Attempt> {
-    const waiting = new ChurnMap<number, Attempt>()
-    this.byShard.set(shard, waiting)
-    return waiting
-  }
-
   /** Must be called every few ticks. */
   review(): void {
     const { clock, nodeId, candidates, probe } = this.options
@@ -239,7 +234,7 @@ export class ForwardedCalls {
           this.noteLost(call)
           call.isAbandoned = true
           const why = `${node} did not respond and no longer leads shard ${shard}`
-          resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))
+          resolve(failureOf(outcomeUnknown(why)))
         } else if (this.isLate(call, nowMs)) {
           waiting.delete(id)
           this.explain(call, null)

@@ -1,6 +1,6 @@
 /** Sends a write with very many arguments to its shard as KEY.PACKED, without blocking this node or the leader. */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { mayBePacked, packWrite } from '../../../core/commands/effects/packed-write.ts'
@@ -41,7 +41,7 @@ export async function runPacked(
     const args = await turnBudgetOf(clock).run(parsed.command.name, packWrite(parsed))
     await ticket?.previous
     // Earlier calls of a caller that has gone may have been dropped, and this one must not be applied without them.
-    if (call.signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+    if (call.signal?.aborted === true) throw notReady('the caller has gone')
     const { order: _, kept: __, ...unordered } = changedCall(call, {})
     const result = await shards.run({ shard, command: packedWrite, args }, unordered)
     // The calls that have waited behind this one get a new deadline.

@@ -61,12 +61,7 @@ export class Routes {
       return { kind: 'shard', shard: call.shard }
     }
     if (command.keys === 'every-shard') {
-      const parts = Array.from({ length: shardCount }, (_, shard) => ({
-        shard,
-        command,
-        args,
-        positions: [],
-      }))
+      const parts = [...Array(shardCount).keys()].map(shard => ({ shard, command, args, positions: [] }))
       return { kind: 'scatter', parts }
     }
     if (command.plan !== undefined) {

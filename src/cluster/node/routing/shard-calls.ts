@@ -1,4 +1,4 @@
-import { hasCode, isError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, invalid, isError, notReady, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { levelOf } from '../../../core/commands/machine/release.ts'
@@ -60,9 +60,9 @@ export interface ShardCallsOptions
 const retryPauseMs = { min: 5, max: 100 }
 /** A call waits this long for news of a leader before it guesses. A guess may hit a frozen node, and wait there. */
 const newsMs = 500
-const dropped = notSent(new RoundhouseError('NOT_READY', { why: 'the reply was waiting for memory' }))
+const dropped = notSent(notReady('the reply was waiting for memory'))
 /** The call has not run in its bundle, and is sent again at once. */
-const postponed = notSent(new RoundhouseError('NOT_READY', { why: 'the call was left out of its bundle' }))
+const postponed = notSent(notReady('the call was left out of its bundle'))
 
 /**
  * Picks the node for each attempt: the most likely leader, then each of the others. It restarts when a new leader is
@@ -202,10 +202,7 @@ export class ShardCalls {
         if (located.outcome === null && this.isOver(located))
           return endWith(
             located,
-            located.unknown ??
-              notSent(
-                new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }),
-              ),
+            located.unknown ?? notSent(notReady('the call timed out waiting for earlier calls')),
           )
       }
       const replica =
@@ -463,17 +460,10 @@ export class ShardCalls {
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
       const { database, order: client, trace } = call
+      const { deadline } = located
       const read =
         replica.readStale(command, args, database, this.options.writeMebibytes?.(), trace) ??
-        replica.readStaleInThread({
-          command,
-          args,
-          database,
-          client,
-          caller: call,
-          deadline: located.deadline,
-          trace,
-        })
+        replica.readStaleInThread({ command, args, database, client, caller: call, deadline, trace })
       const outcomeOf = ({ reply, index, lagMs }: StaleRead) => {
         replica.work.noteRead(trace)
         replica.work.noteReadReply(reply, args.length, trace)
@@ -622,13 +612,10 @@ export class ShardCalls {
     const { commands, pauses } = this.options
     const sessionless = bundle.filter(({ call }) => call.session === null)
     if (sessionless.some(isRead) || !bundle.every(each => mayBeBundled(each, commands)))
-      throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: 'bundle',
-        accepted: 'key writes, and key reads with sessions',
-      })
+      throw invalid('bundle', 'key writes, and key reads with sessions')
     // As for a single call (router.ts), the sender may have given these up.
     if (sessionless.length > 0 && pauses?.isWaking === true)
-      throw new RoundhouseError('NOT_READY', { why: 'it has just resumed after a pause' })
+      throw notReady('it has just resumed after a pause')
   }
 }
 

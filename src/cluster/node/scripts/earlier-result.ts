@@ -2,7 +2,7 @@
  * A script without keys is applied in the shard of the first key that it uses, and only that shard's session has its result.
  * Once the script has been flushed or evicted, a retry cannot find that shard by running it, so it queries all shards.
  */
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, outcomeUnknown } from '../../../base/errors.ts'
 import type { CallResult } from '../ports.ts'
 
 /** No script has this name. A shard responds with what its session has stored, or else stores NO_SCRIPT there. */
@@ -24,9 +24,9 @@ export async function findEarlierResult(
     const error: unknown = result.reason
     if (!hasCode(error)) throw error
     if (error.kind !== 'precondition' && error.kind !== 'invalid')
-      throw new RoundhouseError('OUTCOME_UNKNOWN', {
-        why: `the script is not stored, and a shard that may have run it did not respond (${error.message})`,
-      })
+      throw outcomeUnknown(
+        `the script is not stored, and a shard that may have run it did not respond (${error.message})`,
+      )
   }
   return null
 }

@@ -1,6 +1,6 @@
 /** SCRIPT KILL. A client cannot know which node runs its script, so the command reaches all of them. */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { CallResult } from '../ports.ts'
@@ -34,7 +34,7 @@ export class ScriptKill {
     if (own > 0 || results.some(each => each.status === 'fulfilled' && each.value.killed > 0))
       return { reply: done, revision: 0, lagMs: 0 }
     if (results.some(each => each.status === 'rejected'))
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a node did not respond to SCRIPT KILL' })
+      throw outcomeUnknown('a node did not respond to SCRIPT KILL')
     throw new RoundhouseError('SCRIPT_ERROR', { text: 'NOTBUSY No scripts in execution right now.' })
   }
 }

@@ -1,6 +1,6 @@
 /** A client's call that contains scripts: EVAL or EVALSHA alone, or any number of them among the commands of a transaction. */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { outcomeUnknown } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
@@ -60,7 +60,7 @@ export class ScriptCall {
       ({ script }, i) => all[i] !== undefined && (script === null || all[i].kind !== 'success'),
     )
     if (isComplete || retryRequestIn(all[0]!) !== null) return all
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the script was lost' })
+    throw outcomeUnknown('the reply of the script was lost')
   }
 
   /** TXN.COMMIT gets only the first reply of a stored entry. */

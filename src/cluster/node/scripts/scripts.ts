@@ -10,7 +10,7 @@
 
 import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { prices } from '../../../base/lib/prices.ts'
@@ -222,8 +222,7 @@ export class Scripts {
     try {
       await position.publishing?.previous
       // The earlier writes of a caller that has gone may have been dropped.
-      if (call.signal?.aborted === true)
-        throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+      if (call.signal?.aborted === true) throw notReady('the caller has gone')
       return await this.run(scriptCall, position, unordered(call))
     } finally {
       for (const shard of reservation.keys()) this.options.noteBusy(shard)

@@ -1,5 +1,5 @@
-import { RoundhouseError } from '../../../base/errors.ts'
-import { memberIds, queryNodes } from '../every-node.ts'
+import { queryNodes } from '../every-node.ts'
+import { presentIds, requireJoined, requireNode } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { SlowCall, SlowCalls, SlowCallsQuery } from './ports.ts'
 import { type SlowLog, slowLogLimits } from './slow-log.ts'
@@ -23,16 +23,17 @@ export async function readSlowCalls(
       .filter(({ timeMs, durationUs }) => timeMs >= sinceMs && durationUs >= minUs)
       .sort((a, b) => (sort === 'duration' && b.durationUs - a.durationUs) || b.timeMs - a.timeMs)
       .slice(0, wanted)
-  if (node === context.nodeId) return { calls: selected(own.list(limit)), missing: [] }
-  const known = memberIds(context)
-  if (node !== undefined && !known.includes(node))
-    throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(', ') })
-  const query = { method: 'slow-log', request: { limit }, timeoutMs: requestTimeoutMs } as const
+  const calls = own.list(limit)
+  if (node === context.nodeId) return { calls: selected(calls), missing: [] }
+  if (node !== undefined) requireNode(node, presentIds(requireJoined(context.metadata())))
+  const nodes = node === undefined ? undefined : [node]
   const { responses, missing } = await queryNodes(
     context,
-    node === undefined ? known : [node],
-    query,
-    own.list(limit),
+    'slow-log',
+    { limit },
+    requestTimeoutMs,
+    calls,
+    nodes,
   )
-  return { calls: selected(responses.flat()), missing }
+  return { calls: selected([...responses.values()].flat()), missing }
 }

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, overloaded } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
@@ -74,9 +74,7 @@ export class AppendQueue {
   ): Promise<number> {
     const { clock } = this.options
     if (this.waiting >= appendLimits.waitingMax)
-      return Promise.reject(
-        new RoundhouseError('OVERLOADED', { what: 'appends waiting', max: appendLimits.waitingMax }),
-      )
+      return Promise.reject(overloaded('appends waiting', appendLimits.waitingMax))
     trace?.visit(location.shard)
     return new Promise((resolve, reject) => {
       const one = { batch, timeoutMs, deadline: clock.now() + timeoutMs, isCanceled, trace, resolve, reject }
@@ -140,11 +138,7 @@ export class AppendQueue {
         together.push(each)
       } else {
         // An append that its caller has abandoned must not be applied.
-        each.reject(
-          new RoundhouseError('NOT_READY', {
-            why: 'the append was canceled or timed out while it was queued',
-          }),
-        )
+        each.reject(notReady('the append was canceled or timed out while it was queued'))
       }
       taken++
     }

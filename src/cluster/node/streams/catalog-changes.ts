@@ -3,7 +3,7 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
-import { fromUtf8 } from '../../../base/lib/bytes.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import {
@@ -33,20 +33,16 @@ import {
   type TopicConfigs,
   withCompression,
 } from '../../../core/metadata/topic-configs.ts'
-import { type Call, type CallTarget, execute, plainCall, type Session } from '../ports.ts'
+import type { OwnCalls } from '../ports.ts'
+import { runCommand, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
-interface Options
-  extends Pick<
-    NodeContext,
-    'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random' | 'timeoutMsMax'
-  > {
-  readonly router: CallTarget
-}
+type Options = OwnCalls &
+  Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random'>
 
 /** Compaction works within a partition, so a key that maps to another one would keep its old value despite its tombstone. */
 export function checkKeysStay(
@@ -195,16 +191,14 @@ export class CatalogChanges {
    * is added later needs no such entry, because no earlier revision has it.
    */
   private async revise(stream: StreamRecord): Promise<void> {
-    const { metadata, router, timeoutMsMax } = this.options
-    const { settings } = requireJoined(metadata())
-    const calls = new Map<number, Call>()
+    const { shardCount } = requireJoined(this.options.metadata()).settings
+    const byShard = new Map<number, (Bytes | number)[]>()
     for (let partition = 0; partition < stream.partitions; partition++) {
       const key = partitionKey(stream, partition)
-      const args = [key, ...[stream.id, partition, revisionOf(stream)].map(each => fromUtf8(String(each)))]
-      calls.set(shardOfSlot(slotOf(key), settings.shardCount), plainCall('STREAM.REVISE', args, timeoutMsMax))
+      byShard.set(shardOfSlot(slotOf(key), shardCount), [key, stream.id, partition, revisionOf(stream)])
     }
     try {
-      await Promise.all([...calls.values()].map(call => execute(router, call)))
+      await Promise.all([...byShard.values()].map(words => runCommand(this.options, 'STREAM.REVISE', words)))
     } catch (error) {
       if (!hasCode(error)) throw error
       throw new RoundhouseError('OUTCOME_UNKNOWN', {

@@ -1,5 +1,4 @@
-import { hasCode } from '../../../base/errors.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { pollUntil, resultOr } from '../../../base/lib/clock.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 const syncLimits = {
@@ -24,22 +23,16 @@ export class CatalogSync {
     if (this.requests >= syncLimits.requestsMax) return false
     const { clock, metadata } = this.context
     const untilMs = clock.now() + syncLimits.waitMsMax
-    const epoch = await new Promise<number>((resolve, reject) => {
-      const cancel = clock.after(syncLimits.waitMsMax, () => resolve(0))
-      void this.currentEpoch().then(resolve, reject).then(cancel)
-    })
-    while ((metadata()?.epoch ?? 0) < epoch && clock.now() < untilMs) await sleep(clock, syncLimits.pollMs)
-    return epoch > 0 && (metadata()?.epoch ?? 0) >= epoch
+    const epoch = await resultOr(this.currentEpoch(), 0, clock, syncLimits.waitMsMax)
+    const isCurrent = () => (metadata()?.epoch ?? 0) >= epoch
+    return epoch > 0 && (await pollUntil(clock, isCurrent, untilMs - clock.now(), syncLimits.pollMs))
   }
 
-  /** Returns 0 if the meta shard has no leader. */
+  /** Rejects if the meta shard has no leader. */
   private async currentEpoch(): Promise<number> {
     this.requests++
     try {
       return (await this.context.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
-    } catch (error) {
-      if (hasCode(error)) return 0
-      throw error
     } finally {
       this.requests--
     }

@@ -1,9 +1,10 @@
 /** The partitions whose consumers wait for an open Kafka transaction, for the metrics. Only a scrape does this work. */
+
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { peek } from '../routing/own-reads.ts'
 import type { StreamNames } from './names.ts'
 import type { HeldPartition } from './ports.ts'
-import { peek } from './tails.ts'
 
 /** Covers the replicas that lead their shards, and returns the longest wait first. */
 export function heldPartitions(
@@ -13,7 +14,7 @@ export function heldPartitions(
 ): HeldPartition[] {
   return [...replicas]
     .filter(({ isLeader, group }) => isLeader && group !== metaGroup)
-    .flatMap(replica => peek(replica, ({ transactions }) => transactions.oldestOfEach()) ?? [])
+    .flatMap(replica => peek(replica, ({ partitions }) => partitions.transactions.oldestOfEach()) ?? [])
     .flatMap(({ stream: id, partition, startedMs }) => {
       const stream = names.withId(id)?.name
       return stream === undefined ? [] : [{ stream, partition, ageMs: Math.max(0, nowMs - startedMs) }]

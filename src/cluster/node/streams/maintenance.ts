@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import type { Reply } from '../../../core/commands/command.ts'
@@ -193,10 +193,7 @@ export class StreamMaintenance {
     const { records, offsets, stable, end } = recordsIn(
       await this.call('STREAM.READ', location, [from, stepLimits.bytes]),
     )
-    if (stable < end)
-      throw new RoundhouseError('NOT_READY', {
-        why: `${location.stream}/${location.partition} has an open transaction`,
-      })
+    if (stable < end) throw notReady(`${location.stream}/${location.partition} has an open transaction`)
     // If compaction has moved the records meanwhile, the step has no effect.
     const moved = records.views(stepLimits.records)
     const offsetOf = (i: number) => offsets?.[i] ?? from + i
@@ -279,7 +276,7 @@ export class StreamMaintenance {
   }
 
   private async sweepShard(shard: number, gone: GoneStreams): Promise<void> {
-    const reply = await this.callShard(shard, 'STREAM.GONE', ['RANGES'], 'stale')
+    const reply = await this.call('STREAM.GONE', shard, ['RANGES'], 'stale')
     if (reply.kind !== 'list') return
     // The shard may already know of these deletions, possibly from a node with newer metadata.
     const known = reply.items.map(({ value }) => Number(toUtf8(value!)))
@@ -295,27 +292,21 @@ export class StreamMaintenance {
   }
 
   private async dropRanges(shard: number, ranges: readonly IdRange[]): Promise<void> {
-    if (ranges.length > 0) await this.callShard(shard, 'STREAM.DROP', ['RANGES', ...ranges.flat()])
+    if (ranges.length > 0) await this.call('STREAM.DROP', shard, ['RANGES', ...ranges.flat()])
   }
 
-  private async callShard(
-    shard: number,
-    command: string,
-    words: readonly (number | string)[],
-    read: Call['read'] = 'linearizable',
-  ): Promise<Reply> {
-    const call = plainCall(command, words.map(text), maintenanceLimits.callMs)
-    return (await this.options.execute({ ...call, shard, read })).reply
-  }
-
+  /** Runs a command on a partition, or on a whole shard. */
   private async call(
     command: string,
-    location: PartitionLocation,
-    more: readonly (number | string | Bytes)[],
+    at: PartitionLocation | number,
+    words: readonly (number | string | Bytes)[],
     read: Call['read'] = 'linearizable',
   ): Promise<Reply> {
-    const args = [...argsOf(location), ...more.map(each => (typeof each === 'object' ? each : text(each)))]
-    return (await this.options.execute({ ...plainCall(command, args, maintenanceLimits.callMs), read })).reply
+    const [shard, first] = typeof at === 'number' ? [at, []] : [null, argsOf(at)]
+    const args = [...first, ...words.map(each => (typeof each === 'object' ? each : text(each)))]
+    return (
+      await this.options.execute({ ...plainCall(command, args, maintenanceLimits.callMs), shard, read })
+    ).reply
   }
 
   private report(work: string, shard: number, { message: cause }: Error, stream?: string): void {

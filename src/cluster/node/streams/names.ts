@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, overloaded } from '../../../base/errors.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
 import {
   checkStreamName,
@@ -152,8 +152,7 @@ export class StreamNames {
   private once(name: string, partitionMin: number, need: Need, run: Lookup['run']): Promise<StreamRecord> {
     const pending = this.lookups.get(name)
     if (pending !== undefined) return this.join(name, pending, need)
-    if (this.lookups.size >= lookupsMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'concurrent stream lookups', max: lookupsMax })
+    if (this.lookups.size >= lookupsMax) throw overloaded('concurrent stream lookups', lookupsMax)
     return this.start(name, partitionMin, run)
   }
 

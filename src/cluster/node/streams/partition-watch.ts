@@ -6,16 +6,18 @@
  * changes (tails.ts). One linearizable read per shard, followed by such a report, therefore confirms all of them.
  */
 
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
+import { emptyRead } from '../routing/own-reads.ts'
 import type { PartitionWatch, WatchedPartition } from './ports.ts'
-import { emptyRead, rangeAt, type StreamTails, type TailListener } from './tails.ts'
+import { rangeAt, type StreamTails, type TailListener } from './tails.ts'
 
 export interface WatchOptions {
   readonly clock: Clock
@@ -93,7 +95,7 @@ export class ShardedWatch implements PartitionWatch {
   }
 
   add(location: PartitionLocation, onChange: () => void): WatchedPartition {
-    if (this.isClosed) throw new RoundhouseError('NOT_READY', { why: 'the consumer has disconnected' })
+    if (this.isClosed) throw notReady('the consumer has disconnected')
     this.options.checkExists(location)
     const watched = new Watched(location, this.shardOf(location), onChange)
     watched.doubled = () => {
@@ -190,24 +192,20 @@ export class ShardedWatch implements PartitionWatch {
     const { clock, rangeOf } = this.options
     // The replica that has failed the read may be inside its turn.
     await Promise.resolve()
-    const left = [...all].values()
-    const run = async () => {
-      for (const watched of left) {
-        unconfirmed.add(watched)
-        try {
-          const before = { stable: watched.stable, end: watched.end }
-          const { start, stable, end } = await rangeOf(watched.location, Math.max(1, deadline - clock.now()))
-          // A change that was reported meanwhile may be newer than the response, and is not reported again.
-          watched.set({
-            start,
-            stable: watched.stable > before.stable ? Math.max(stable, watched.stable) : stable,
-            end: watched.end > before.end ? Math.max(end, watched.end) : end,
-          })
-        } catch (error) {
-          watched.failed(error)
-        }
+    await inParallel([...all], callsPerShardMax, async watched => {
+      unconfirmed.add(watched)
+      try {
+        const before = { stable: watched.stable, end: watched.end }
+        const { start, stable, end } = await rangeOf(watched.location, Math.max(1, deadline - clock.now()))
+        // A change that was reported meanwhile may be newer than the response, and is not reported again.
+        watched.set({
+          start,
+          stable: watched.stable > before.stable ? Math.max(stable, watched.stable) : stable,
+          end: watched.end > before.end ? Math.max(end, watched.end) : end,
+        })
+      } catch (error) {
+        watched.failed(error)
       }
-    }
-    await Promise.all(Array.from({ length: Math.min(all.size, callsPerShardMax) }, run))
+    })
   }
 }

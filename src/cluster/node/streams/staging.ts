@@ -9,18 +9,14 @@ import type {
   StageRequest,
 } from '../../../core/metadata/staged-streams.ts'
 import { checkPartitions } from '../../../core/metadata/streams.ts'
-import { type CallTarget, execute, plainCall } from '../ports.ts'
+import type { OwnCalls } from '../ports.ts'
+import { runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import { named } from './names.ts'
 
-type Options = Pick<
-  NodeContext,
-  'metadata' | 'doublings' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'
-> & {
-  readonly router: CallTarget
-}
+type Options = OwnCalls & Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'leaderOf' | 'random'>
 
 const positionReadsMax = 32
 
@@ -77,15 +73,12 @@ export class StreamStaging {
   }
 
   private revisions(): Promise<number[]> {
-    const { metadata, router, timeoutMsMax } = this.options
-    const { shardCount } = requireJoined(metadata()).settings
+    const { shardCount } = requireJoined(this.options.metadata()).settings
     // The offsets of the streams' groups can be in any shard.
     // The read waits for no transaction, and a shard serves it during a rewind.
-    const reads = Array.from({ length: shardCount }, (_, shard) => ({
-      ...plainCall('STREAM.GONE', [], timeoutMsMax),
-      shard,
-    }))
-    return inParallel(reads, positionReadsMax, async read => (await execute(router, read)).revision)
+    const read = async (shard: number) =>
+      (await runCommand(this.options, 'STREAM.GONE', [], { shard })).revision
+    return inParallel([...Array(shardCount).keys()], positionReadsMax, read)
   }
 
   private async change<Result>(command: string, request: object): Promise<Result> {

@@ -1,7 +1,8 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { pollUntil } from '../../../base/lib/clock.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type Packed, pack } from '../../../base/lib/packed.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
@@ -27,7 +28,12 @@ import {
 } from '../../../core/keyspace/streams/partition-transactions.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import { rejectWhileRestoring } from '../../../core/metadata/backups.ts'
-import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  type StreamRecord,
+} from '../../../core/metadata/metadata.ts'
 import { partitionsFor } from '../../../core/metadata/partition-growth.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import { argsOf, partitionKey } from '../../../core/metadata/partition-slots.ts'
@@ -40,9 +46,9 @@ import {
   type Call,
   type CallResult,
   type CallTarget,
-  changedCall,
+  countIn,
   execute,
-  plainCall,
+  runCommand,
   type Session,
 } from '../ports.ts'
 import { requireJoined } from '../require.ts'
@@ -57,7 +63,7 @@ import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
 import { heldPartitions } from './held-back.ts'
-import { maintenanceLimits, StreamMaintenance } from './maintenance.ts'
+import { StreamMaintenance } from './maintenance.ts'
 import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
 import type {
@@ -141,15 +147,11 @@ export class Streams implements StreamService {
     this.appends = new AppendQueue({
       timeoutMsMax: options.timeoutMsMax,
       clock: options.clock,
-      append: async (location, batches, timeoutMs, trace) =>
-        countOf(await execute(options.router, { ...this.appendCall(location, batches, timeoutMs), trace })),
+      append: (location, batches, timeoutMs, trace) =>
+        this.appendPacked(location, batches, { timeoutMs, trace }),
     })
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
-
-  /** The intervals of the maintenance's rounds and sweeps. */
-  static readonly retainMs = maintenanceLimits.retainMs
-  static readonly sweepMs = maintenanceLimits.sweepMs
 
   registered(metadata: ClusterMetadata): void {
     const { streams } = metadata
@@ -195,9 +197,8 @@ export class Streams implements StreamService {
     if (isRepeated) return void (await this.catchUp())
     const { id, partitions } = stream
     this.names.forget(named(name))
-    const untilMs = this.options.clock.now() + shownMsMax
-    while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
-      await sleep(this.options.clock, 5)
+    const { clock, metadata } = this.options
+    await pollUntil(clock, () => metadata()?.streams.get(named(name))?.id !== id, shownMsMax, 5)
     await underOneCount(this.options, () => {
       const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
       return this.maintenance.drop(id, [...new Set(shards)])
@@ -228,12 +229,8 @@ export class Streams implements StreamService {
 
   async describe(name: string): Promise<StreamDescription> {
     const stream = await this.names.find(name)
-    const partitions: PartitionStatus[] = []
-    for (let from = 0; from < stream.partitions; from += describedAtOnceMax) {
-      const several = range(from, Math.min(stream.partitions, from + describedAtOnceMax))
-      partitions.push(...(await Promise.all(several.map(each => this.statusOf(stream, each)))))
-    }
-    return { stream, partitions }
+    const statusOf = (partition: number) => this.statusOf(stream, partition)
+    return { stream, partitions: await inParallel(range(0, stream.partitions), describedAtOnceMax, statusOf) }
   }
 
   private async statusOf(stream: StreamRecord, partition: number): Promise<PartitionStatus> {
@@ -241,7 +238,7 @@ export class Streams implements StreamService {
     const location = this.locationOf(stream, partition)
     const { shard } = location
     const record = metadata()?.shards.get(shard)
-    const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
+    const replicas = record === undefined ? [] : membersOf(record).map(member => member.node)
     const where = { partition, shard, leader: leaderOf(shard), replicas }
     try {
       const { visibleEnd, stable, end, ...info } = await this.info(location)
@@ -267,10 +264,10 @@ export class Streams implements StreamService {
     const { response: id } = await this.options.decide(session, plan)
     const location = await this.find(name, partition, id)
     try {
-      const result = await this.run('STREAM.TRIM', location, [String(before)], session)
+      const result = await this.run('STREAM.TRIM', location, [before], { session })
       onApplied?.(result.stampMs)
       this.maintenance.truncated(location)
-      return countOf(result)
+      return countIn(result)
     } catch (error) {
       throw await this.withRange(error, location, before)
     }
@@ -344,21 +341,12 @@ export class Streams implements StreamService {
     const packed = packBatch(batch.records)
     checkKeys(stream, hasKeys(batch.records))
     const location = this.locationOf(stream, batch.partition ?? this.partitionOf(batch, stream))
+    const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
     let offset: number
     try {
-      if (session === null) {
-        const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
-        offset = await this.appends.append(location, packed, timeoutMs, isCanceled, trace)
-      } else {
-        const result = await execute(this.options.router, {
-          ...this.appendCall(location, [packed], timeoutMs),
-          session,
-          trace,
-          ...(signal === undefined ? {} : { signal }),
-          ...(order === undefined ? {} : { order }),
-        })
-        offset = countOf(result)
-      }
+      offset = await (session === null
+        ? this.appends.append(location, packed, timeoutMs, isCanceled, trace)
+        : this.appendPacked(location, [packed], { timeoutMs, session, trace, signal, order }))
     } catch (error) {
       // The shard knows the partition's key but not the stream's name.
       throw hasCode(error, 'NO_SUCH_STREAM')
@@ -394,22 +382,15 @@ export class Streams implements StreamService {
       codec === null || batch.isFinal === true || hasBatch(records.bytes)
         ? records
         : compressRecords(codec, [records])
-    const args = [...argsOf(location), bytes]
-    if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
+    const words: (Bytes | number | string)[] = [bytes]
+    if (sequence !== null) words.push(sequence.producer, sequence.epoch, sequence.sequence)
     let { name } =
       sequence === null ? streamProduce : sequence.resumes ? streamProduceResume : streamProduceOnce
     if (transaction !== undefined) {
       name = streamProduceTransactional.name
-      args.push(
-        ...[sequence?.resumes ? 1 : 0, transaction.number, transaction.deadlineMs, transaction.id].map(text),
-      )
+      words.push(sequence?.resumes ? 1 : 0, transaction.number, transaction.deadlineMs, transaction.id)
     }
-    const result = await execute(this.options.router, {
-      isChecked: true,
-      ...plainCall(name, args, timeoutMs, null, trace),
-      ...(signal === undefined ? {} : { signal }),
-      ...(order === undefined ? {} : { order }),
-    })
+    const result = await this.run(name, location, words, { isChecked: true, timeoutMs, trace, signal, order })
     this.counters.batches++
     this.counters.records += records.count
     const [offset = 0, start = 0, timestampMs] = numbersOf(result)
@@ -435,14 +416,15 @@ export class Streams implements StreamService {
     return this.options.meta(newProducerId.name, {})
   }
 
-  private appendCall(location: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
+  private appendPacked(
+    location: PartitionLocation,
+    batches: readonly Packed[],
+    changes: Partial<Call>,
+  ): Promise<number> {
     const codec = this.codecOf(location)
-    if (codec !== null) {
-      const args = [...argsOf(location), compressRecords(codec, batches).bytes]
-      return { isChecked: true, ...plainCall(streamCompressed.name, args, timeoutMs) }
-    }
-    const bytes = batches.map(batch => batch.bytes)
-    return { isChecked: true, ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs) }
+    const { name } = codec === null ? streamBatch : streamCompressed
+    const parts = codec === null ? batches.map(({ bytes }) => bytes) : [compressRecords(codec, batches).bytes]
+    return this.run(name, location, parts, { isChecked: true, ...changes }).then(countIn)
   }
 
   async copy(
@@ -473,18 +455,17 @@ export class Streams implements StreamService {
     const timesMs = records.map(({ timestampMs }) => timestampMs)
     const codec = this.codecOf(location)
     let command = 'STREAM.COPY'
-    let parts: Bytes[]
+    let parts: (Bytes | number)[]
     if (offsets !== null) {
       command = 'STREAM.PLACE'
-      parts = encoded.flatMap((record, i) => [text(offsets[i]!), text(timesMs[i]!), record])
+      parts = encoded.flatMap((record, i) => [offsets[i]!, timesMs[i]!, record])
     } else if (codec !== null) {
       command = 'STREAM.COPY.COMPRESSED'
-      parts = compressCopied(codec, encoded, timesMs).flatMap(([timeMs, run]) => [text(timeMs), run])
-    } else parts = encoded.flatMap((record, i) => [text(timesMs[i]!), record])
-    const call = plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
+      parts = compressCopied(codec, encoded, timesMs).flat()
+    } else parts = encoded.flatMap((record, i) => [timesMs[i]!, record])
     for (;;) {
       try {
-        return countOf(await execute(this.options.router, call))
+        return countIn(await this.run(command, location, [offset, ...parts]))
       } catch (error) {
         if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, location, offset)
         await this.maintenance.spill(location)
@@ -500,17 +481,13 @@ export class Streams implements StreamService {
 
   /** The runs must have been encoded or validated by this node. */
   private async fill(location: PartitionLocation, copy: RunsCopy): Promise<number> {
-    const { router, timeoutMsMax } = this.options
     const { visibleEnd, stable } = await this.info(location)
     // A long gap takes several entries, and an earlier attempt may have appended some of them.
     const isResumed =
       visibleEnd <= copy.from && copy.from < stable && stable <= (copy.runs[0]?.offset ?? copy.to)
     try {
       for (const args of fillArguments(isResumed ? { ...copy, from: stable } : copy))
-        await execute(router, {
-          isChecked: true,
-          ...plainCall(streamFill.name, [...argsOf(location), ...args], timeoutMsMax),
-        })
+        await this.run(streamFill.name, location, args, { isChecked: true })
     } catch (error) {
       throw await this.withRange(error, location, copy.from)
     }
@@ -571,34 +548,28 @@ export class Streams implements StreamService {
     trace: Trace | undefined,
   ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
-    const args = [...argsOf(location), text(from), text(bytesMax)]
     const name = keepsBatches ? 'STREAM.FETCH' : 'STREAM.READ'
     const command = options.isUncommitted === true ? `${name}.UNCOMMITTED` : name
     // A stalled replica would never return the records for which another node has woken the reader.
     const read =
       isLinearizable || this.options.contact.isBypassed(this.shardOf(location.key)) ? 'linearizable' : 'stale'
-    const { reply, lagMs } = await execute(
-      this.options.router,
-      changedCall(
-        plainCall(command, args, timeoutMs, null, trace),
-        signal === undefined ? { read } : { read, signal },
-      ),
-    )
+    const changes = { read, timeoutMs, trace, signal } as const
+    const { reply, lagMs } = await this.run(command, location, [from, bytesMax], changes)
     const { records, offsets, start, visibleEnd, stable, end, next } = recordsIn(reply)
     return { stored: records, offsets, start, visibleEnd, stable, end, next, lagMs }
   }
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
     this.checkStreamExists(location)
-    return this.run('STREAM.SEEK', location, [String(timestampMs)]).then(countOf)
+    return this.run('STREAM.SEEK', location, [timestampMs]).then(countIn)
   }
 
   async search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
     for (let from = 0; ; ) {
       this.checkStreamExists(location)
-      const args = [...argsOf(location), text(timestampMs), text(from)]
-      const call = plainCall('STREAM.SEARCH', args, this.options.timeoutMsMax)
-      const [offset, foundMs] = numbersOf(await execute(this.options.router, { ...call, isChecked: true }))
+      const [offset, foundMs] = numbersOf(
+        await this.run('STREAM.SEARCH', location, [timestampMs, from], { isChecked: true }),
+      )
       if (offset === undefined) return null
       if (foundMs !== undefined) return { offset, timestampMs: foundMs }
       from = offset
@@ -619,8 +590,7 @@ export class Streams implements StreamService {
     location: PartitionLocation,
     countMax: number = partitionTransactionLimits.openMax,
   ): Promise<readonly OpenTransaction[]> {
-    const call = plainCall(streamOpen.name, [...argsOf(location), text(countMax)], this.options.timeoutMsMax)
-    const { reply } = await execute(this.options.router, { ...call, isChecked: true })
+    const { reply } = await this.run(streamOpen.name, location, [countMax], { isChecked: true })
     return reply.kind === 'list' ? reply.items.map(({ value }) => JSON.parse(toUtf8(value!))) : []
   }
 
@@ -658,9 +628,7 @@ export class Streams implements StreamService {
     location: PartitionLocation,
     timeoutMs = this.options.timeoutMsMax,
   ): Promise<typeof nothing & PartitionRange> {
-    const values = numbersOf(
-      await execute(this.options.router, plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
-    )
+    const values = numbersOf(await this.run('STREAM.INFO', location, [], { timeoutMs }))
     const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, records = visibleEnd - start] = values
     const [stable = visibleEnd, end = stable, hiddenRecords = 0] = values.slice(5)
     return {
@@ -678,14 +646,10 @@ export class Streams implements StreamService {
   private run(
     command: string,
     location: PartitionLocation,
-    more: readonly string[],
-    session: Session | null = null,
+    words: readonly (Bytes | number | string)[],
+    changes?: Partial<Call>,
   ): Promise<CallResult> {
-    const { router, timeoutMsMax } = this.options
-    return execute(
-      router,
-      plainCall(command, [...argsOf(location), ...more.map(text)], timeoutMsMax, session),
-    )
+    return runCommand(this.options, command, [...argsOf(location), ...words], changes)
   }
 
   /**
@@ -718,16 +682,10 @@ function checkStreamId({ name, id }: StreamRecord, asked: number): void {
 
 const nothing = { start: 0, end: 0, timestampMs: 0, bytes: 0, records: 0, hiddenRecords: 0 }
 
-const text = (value: number | string) => fromUtf8(String(value))
-
 function range(from: number, to: number): number[] {
   return Array.from({ length: to - from }, (_, i) => from + i)
 }
 
 function numbersOf({ reply }: CallResult): number[] {
   return reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
-}
-
-function countOf({ reply }: CallResult): number {
-  return reply.kind === 'count' ? Number(reply.count) : 0
 }

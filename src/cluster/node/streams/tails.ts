@@ -1,13 +1,13 @@
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { type Command, read } from '../../../core/commands/command.ts'
-import { type Partitions, partitionRow } from '../../../core/keyspace/streams/partitions.ts'
+import { partitionRow } from '../../../core/keyspace/streams/partitions.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { WaitRequest, WaitResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+import { peek } from '../routing/own-reads.ts'
 
 /**
  * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, and reports
@@ -60,32 +60,11 @@ interface Tail extends TailLocation {
   isPolling: boolean
 }
 
-/** Reads from the replica's rows, without opening any file. Returns undefined if the replica cannot be read now. */
-export function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result): Result | undefined {
-  let result: Result | undefined
-  const run: Command['run'] = ({ partitions }) => {
-    result = look(partitions)
-    return noReply
-  }
-  replica.peek({ ...emptyRead, name: 'STREAM.PEEK', run }, [])
-  return result
-}
-
 export function rangeAt(replica: Replica, { id, partition }: TailLocation): PartitionRange | undefined {
-  return peek(replica, partitions => partitions.rangeOf({ stream: id, partition }))
+  return peek(replica, ({ partitions }) => partitions.rangeOf({ stream: id, partition }))
 }
 
 const noRange: PartitionRange = { start: 0, visibleEnd: 0, stable: 0, end: 0 }
-const noReply = { kind: 'count', count: 0 } as const
-
-export const emptyRead = read({
-  name: 'STREAM.POSITION',
-  summary: 'Reads nothing',
-  usage: '',
-  keys: 'none',
-  isInternal: true,
-  run: () => noReply,
-})
 
 export class StreamTails {
   private readonly options: TailsOptions
@@ -133,10 +112,7 @@ export class StreamTails {
     if (isDue((replica === null ? found?.known : rangeAt(replica, location)) ?? noRange)) return true
     if (replica === null && offset < (found?.assumedEnd ?? 0)) return true
     if (this.waiters >= tailLimits.waitersMax)
-      throw new RoundhouseError('OVERLOADED', {
-        what: 'consumers waiting on this node',
-        max: tailLimits.waitersMax,
-      })
+      throw overloaded('consumers waiting on this node', tailLimits.waitersMax)
     const tail = found ?? this.add(location)
     return new Promise((resolve, reject) => {
       const leave = () => {
@@ -171,10 +147,7 @@ export class StreamTails {
   listen(location: TailLocation, listener: TailListener): () => void {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (this.listeners >= tailLimits.listenersMax)
-      throw new RoundhouseError('OVERLOADED', {
-        what: 'partitions that Kafka consumers read on this node',
-        max: tailLimits.listenersMax,
-      })
+      throw overloaded('partitions that Kafka consumers read on this node', tailLimits.listenersMax)
     const tail = this.tails.get(location.shard)?.get(nameOf(location)) ?? this.add(location)
     tail.listeners.add(listener)
     this.listeners++
@@ -189,8 +162,7 @@ export class StreamTails {
   /** Serves another node's long poll. Returns the ends of the local replica, at the latest after the requested timeout. */
   async handle(request: WaitRequest): Promise<WaitResponse> {
     const { shard, offset, stable: seenStable } = request
-    if (this.local(shard) === null)
-      throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
+    if (this.local(shard) === null) throw notReady(`this node has no replica of shard ${shard}`)
     const isDue = ({ visibleEnd, stable, end }: PartitionRange) =>
       end > offset || (seenStable === undefined ? end === offset && visibleEnd < end : stable > seenStable)
     await this.until(request, isDue, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
@@ -203,7 +175,7 @@ export class StreamTails {
   progressed(replica: Replica): boolean {
     const tails = this.tails.get(replica.group)
     if (tails === undefined) return true
-    const rows = peek(replica, ({ changed }) => changed.take())
+    const rows = peek(replica, ({ partitions }) => partitions.changed.take())
     if (rows === undefined) return false
     for (const row of rows ?? [...tails.keys()]) {
       const tail = tails.get(row)

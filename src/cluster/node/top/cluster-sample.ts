@@ -1,6 +1,6 @@
 import { type TopSort, topRows, topWaitMs } from '../../../base/api/top.ts'
 import { extended } from '../../../base/lib/extended.ts'
-import { memberIds, queryNodes } from '../every-node.ts'
+import { queryNodes } from '../every-node.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { addCounts, HeavyRows, idOf, weightOf } from './heavy-rows.ts'
@@ -14,16 +14,9 @@ export async function sampleCluster(
   query: TopQuery,
 ): Promise<ClusterSample> {
   if (query.shard !== undefined) requireShard(query.shard, requireJoined(context.shardCount()))
-  const nodes = memberIds(context)
-  const { responses, missing } = await queryNodes(
-    context,
-    nodes,
-    { method: 'top', request: query, timeoutMs: topWaitMs(query.durationMs) },
-    own.sample(query),
-  )
-  const responders = nodes.filter(each => !missing.includes(each))
-  const samples = new Map(responders.map((nodeId, i) => [nodeId, responses[i]!]))
-  return { ...merge(samples, query.sort, shard => context.leaderOf(shard)), missing }
+  const waitMs = topWaitMs(query.durationMs)
+  const { responses, missing } = await queryNodes(context, 'top', query, waitMs, own.sample(query))
+  return { ...merge(responses, query.sort, shard => context.leaderOf(shard)), missing }
 }
 
 /** Adds up the samples, which are given by node. */

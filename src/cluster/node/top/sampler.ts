@@ -5,7 +5,7 @@
  * Each call is drawn with a probability p and then stands for 1/p calls, which keeps every rate unbiased. p falls as the node gets
  * busier, so the cost per second is bounded. It rises with a call's size and time, so that a few costly calls are not missed.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { overloaded } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -57,8 +57,7 @@ export class Sampler {
     const id = `${query.by} ${query.sort} ${query.shard} ${query.durationMs}`
     const shared = this.running.get(id)
     if (shared !== undefined) return shared.sample
-    if (this.running.size >= queriesMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'different queries of top', max: queriesMax })
+    if (this.running.size >= queriesMax) throw overloaded('different queries of top', queriesMax)
     const tally = new Tally(query)
     const fromMs = clock.now()
     const sample = sleep(clock, query.durationMs).then(() => {

@@ -73,8 +73,8 @@ export async function runBatch(
       trace,
       batch: report,
       onRead,
-      ...(signal && { signal }),
-      ...(access && { access }),
+      signal,
+      access,
     })
     return { kind: 'ended', outcomes: resultsOf(calls, reply) }
   } catch (thrown) {

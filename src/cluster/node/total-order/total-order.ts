@@ -13,7 +13,7 @@
  */
 import { BatchPlanner } from '../../../base/api/batch-planner.ts'
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
@@ -340,7 +340,7 @@ function countBeforeRewrite(members: readonly Member[]): number {
   return end === -1 ? members.length : end
 }
 
-const goneError = () => new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
+const goneError = () => notReady('the caller has gone')
 
 function unavailableError({ shape }: Member, shards: ReadonlySet<number>): Error | undefined {
   const shard = shards.size === 0 ? undefined : shape!.shards.find(each => shards.has(each))

@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, outcomeUnknown, type RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
@@ -198,8 +198,7 @@ export class Attempt {
     )
     if (state.name !== 'done') return this.withoutResult(state)
     // A resolver was faster than the abort.
-    if (replies.size < pieces.length)
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    if (replies.size < pieces.length) throw outcomeUnknown('the reply of the transaction was lost')
     return replies
   }
 
@@ -496,5 +495,5 @@ export const isSmall = ({ batch }: StepScope, isLarge: boolean): boolean => batc
 
 const withoutSession = { hasSession: false, needsReplies: false }
 const ok = applied<Verdict>('ok')
-const tooLate = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a shard did not respond in time' }))
+const tooLate = failureOf(outcomeUnknown('a shard did not respond in time'))
 const abandoned = new Error('the attempt was abandoned')

@@ -1,5 +1,5 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -152,8 +152,7 @@ export class Coordinator {
       isFree && !staysParallel && split.statements.length <= transactionLimits.unpausedArgumentsMax
     return this.repeat(state, async count => {
       const locksFirst = staysParallel && count >= parallelAttemptsMax
-      if (locksFirst && run.isNodeWide === true)
-        throw new RoundhouseError('NOT_READY', { why: 'a key is locked' })
+      if (locksFirst && run.isNodeWide === true) throw notReady('a key is locked')
       const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
       const primary = hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.shardCount()!)
       const attempt = new Attempt(this.steps, this.finisher, state, primary)
@@ -236,8 +235,7 @@ export class Coordinator {
     if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
       return null
     this.noteCommitted(attempt, pieces, result.revision)
-    if (committed.replies.length === 0)
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    if (committed.replies.length === 0) throw outcomeUnknown('the reply of the transaction was lost')
     return {
       replies: await this.steps.pass(combine(split, replies.set(attempt.primary, committed.replies))),
       revision: result.revision,
@@ -491,11 +489,7 @@ export class Coordinator {
       // The whole attempt was lost to another transaction.
       state.trace?.add(spanOf('lock', null, startedMs, clock.now() + pauseMs))
       if (clock.now() + pauseMs + reserveMs >= state.deadline)
-        return notSent(
-          new RoundhouseError('NOT_READY', {
-            why: 'the transaction timed out waiting for other transactions',
-          }),
-        )
+        return notSent(notReady('the transaction timed out waiting for other transactions'))
       if (pauseMs > 0) await sleep(clock, pauseMs)
     }
   }

@@ -163,27 +163,14 @@ export class Finisher implements HeldFinishes {
     return this.notices.get(id)?.isPlaced === true
   }
 
-  private hold(
-    { id, primary, participants, isRecorded }: Committed,
-    shards: readonly number[],
-  ): Promise<boolean> {
+  private hold(committed: Committed, shards: readonly number[]): Promise<boolean> {
     return new Promise(end => {
       const receivedMs = this.steps.options.clock.now()
       const left = shards.length
       const { host, isWatched } = this.steps.options
       const isPlaced = shards.every(shard => host.group(shard)?.isLeader === true)
-      const notice: Notice = {
-        id,
-        primary,
-        participants,
-        isRecorded,
-        receivedMs,
-        left,
-        isApplied: true,
-        isPlaced,
-        end,
-      }
-      this.notices.set(id, notice)
+      const notice: Notice = { receivedMs, left, isApplied: true, isPlaced, end, ...committed }
+      this.notices.set(notice.id, notice)
       for (const shard of shards) {
         const notices = this.held.get(shard)
         if (notices === undefined) this.held.set(shard, [notice])

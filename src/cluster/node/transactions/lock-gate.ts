@@ -1,4 +1,4 @@
-import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { isError, notReady, type RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
@@ -432,8 +432,7 @@ class ShardQueue {
     } else this.releaseNext(waiter)
     waiter.done(outcome)
     for (const each of behind) this.endWait(each)
-    for (const each of behind)
-      each.done(notSent(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })))
+    for (const each of behind) each.done(notSent(notReady('an earlier write was rejected')))
   }
 
   advanceSoon(): void {
@@ -485,14 +484,14 @@ class ShardQueue {
   private failureOf({ located, term }: Waiter, nowMs: number, isOrderBroken: boolean): Error | null {
     const { replica } = this
     if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
-    if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+    if (isOrderBroken) return notReady('an earlier write was rejected')
     const operation = { command: located.command.name, args: located.args }
     if (replica.isStalled && holdsLocks(operation)) return stalledError(replica.group)
     // In a busy shard, the FINISH that releases the key may only be waiting in line.
     const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
     if (isInTime && located.call.signal?.aborted !== true) return null
     const why = `the call timed out waiting for a transaction in shard ${replica.group}`
-    return new RoundhouseError('NOT_READY', { why })
+    return notReady(why)
   }
 }
 

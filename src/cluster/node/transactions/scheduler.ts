@@ -6,7 +6,7 @@
  * beyond its *patience*. That only aborts an attempt, so safety never depends on it.
  */
 
-import { isError, RoundhouseError } from '../../../base/errors.ts'
+import { isError, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { RecentMinimum } from '../../../base/lib/recent-minimum.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
@@ -158,11 +158,7 @@ export class Scheduler {
     const untilMs = Math.min(run.deadline, queuedMs + (call.startWithinMs ?? Number.POSITIVE_INFINITY))
     if (call.signal?.aborted !== true && this.options.clock.now() < untilMs) return false
     this.over.add(settle)
-    settle(
-      notSent(
-        new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }),
-      ),
-    )
+    settle(notSent(notReady('the transaction timed out waiting for earlier calls')))
     return true
   }
 

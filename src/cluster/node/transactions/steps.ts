@@ -1,6 +1,6 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 
-import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, invalid, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -194,17 +194,13 @@ export class Steps {
       this.call(shard, command, args, scope).finally(cancel).then(resolve, reject)
     })
     if (outcome.status !== 'unknown') return unwrap(outcome)
-    throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
+    throw notReady(`shard ${shard} did not respond in time`)
   }
 
   /** Runs a piece at its leader without locking. See `Participant.read` for the response. */
   async read(shard: number, given: Partial<Read> & Pick<Read, 'piece'>, scope: StepScope) {
-    const { reply, revision } = await this.send(
-      shard,
-      readPiece,
-      encodeRead({ ...plainRead, ...given }),
-      scope,
-    )
+    const args = encodeRead({ ...plainRead, ...given })
+    const { reply, revision } = await this.send(shard, readPiece, args, scope)
     return { response: readResponse(reply, 3), revision }
   }
 
@@ -257,23 +253,14 @@ export class Steps {
   }
 
   /** Returns the shard's outcome of the transaction. If it had none, and no piece of a parallel commit, it now has an abort. */
-  resolve(shard: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
-    return this.call(shard, resolve, encodeIds([id]), { ...unscoped, trace }).then(outcome =>
-      resolutionOf(shard, outcome),
-    )
+  async resolve(shard: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    return resolutionOf(shard, await this.call(shard, resolve, encodeIds([id]), { ...unscoped, trace }))
   }
 
   /** Returns the outcome of a parallel commit, which is the proposed one unless it had another. */
-  decide(
-    shard: number,
-    id: string,
-    { isCommitted, participants }: Outcome,
-    trace?: Trace,
-  ): Promise<CallOutcome<Resolution>> {
-    const args = encodeDecide({ id, isCommitted, participants })
-    return this.call(shard, decide, args, { ...unscoped, trace }).then(outcome =>
-      resolutionOf(shard, outcome),
-    )
+  async decide(shard: number, id: string, outcome: Outcome, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    const args = encodeDecide({ id, isCommitted: outcome.isCommitted, participants: outcome.participants })
+    return resolutionOf(shard, await this.call(shard, decide, args, { ...unscoped, trace }))
   }
 
   /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */
@@ -317,13 +304,6 @@ function resolutionOf(shard: number, outcome: CallOutcome): CallOutcome<Resoluti
   const reader = new ByteReader(response.bytes)
   const prepared = standing === 'prepared' ? { revision: reader.varint(), shards: readShards(reader) } : null
   const { isCommitted, participants } = prepared === null ? decodeOutcome(response.bytes) : aborted
-  return applied({
-    shard,
-    isCommitted,
-    participants,
-    isForgotten: standing === 'forgotten',
-    prepared,
-    logClockMs,
-    revision,
-  })
+  const isForgotten = standing === 'forgotten'
+  return applied({ shard, isCommitted, participants, isForgotten, prepared, logClockMs, revision })
 }

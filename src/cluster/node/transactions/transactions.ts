@@ -1,5 +1,5 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { LimitError, RoundhouseError } from '../../../base/errors.ts'
+import { LimitError, outcomeUnknown } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { mapWithPauses, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
@@ -395,7 +395,7 @@ function* resultOf(
 ): Pausable<CallResult> {
   // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
   if (replies === null && (command.operations === undefined || !hasSession))
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    throw outcomeUnknown('the reply of the transaction was lost')
   const all = replies ?? statements.map(() => done)
   // A transaction that writes was checked before its commit.
   if (!statements.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)

@@ -1,19 +1,24 @@
 /** Determines where in each shard a new watch starts. */
+
+import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
-import { extended } from '../../../base/lib/extended.ts'
+import type { Bytes } from '../../../base/lib/bytes.ts'
+import { fromLatin1 } from '../../../base/lib/bytes.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { writeKeyCursor } from '../../../core/commands/shared/cursor.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import { type Call, type CallTarget, execute } from '../ports.ts'
+import type { OwnCalls } from '../ports.ts'
+import { runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { positionRead, positionReadAfter } from '../routing/position-read.ts'
 import type { WatchOptions } from './ports.ts'
 import { cursorFrom, positionsUnder, shardsOf } from './target.ts'
 
 export interface StartPositionsOptions
-  extends Pick<NodeContext, 'clock' | 'shardCount' | 'doublings' | 'timeoutMsMax'> {
+  extends OwnCalls,
+    Pick<NodeContext, 'clock' | 'shardCount' | 'doublings'> {
   readonly host: Pick<Host, 'readable'>
-  readonly router: CallTarget
 }
 
 export const positionLimits = {
@@ -62,27 +67,23 @@ export class StartPositions {
   ): Promise<Map<number, number>> {
     const timeoutMs = isLenient ? positionLimits.lenientMs : this.options.timeoutMsMax
     const positions = new Map<number, number>()
-    const left = [...shards]
     const shardCount = requireJoined(this.options.shardCount())
-    const { clock, router } = this.options
-    const read = (call: Call) => execute(router, signal === undefined ? call : extended(call, { signal }))
-    const poll = async () => {
-      for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
-        const deadline = clock.now() + timeoutMs
-        const withoutWaiting = () =>
-          read(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
-        const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
-        const request =
-          target === null
-            ? withoutWaiting()
-            : read(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
-        const { revision } = await (isLenient
-          ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
-          : request)
-        positions.set(shard, revision)
-      }
-    }
-    await Promise.all(Array.from({ length: Math.min(left.length, positionLimits.positionReadsMax) }, poll))
+    const { clock, host } = this.options
+    await inParallel(shards.toReversed(), positionLimits.positionReadsMax, async shard => {
+      const deadline = clock.now() + timeoutMs
+      const read = ([command, ...words]: Words, timeoutMs: number) =>
+        runCommand(this.options, command, words, { shard, timeoutMs, signal })
+      const withoutWaiting = () => read(positionRead(shard, shardCount), Math.max(1, deadline - clock.now()))
+      const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
+      const request =
+        target === null
+          ? withoutWaiting()
+          : read(positionReadAfter(target, shard), waitMs).catch(withoutWaiting)
+      const { revision } = await (isLenient
+        ? request.catch(() => ({ revision: host.readable(shard)?.revision ?? -1 }))
+        : request)
+      positions.set(shard, revision)
+    })
     return positions
   }
 
@@ -108,4 +109,19 @@ export class StartPositions {
         )
     }
   }
+}
+
+/** A linearizable read whose only purpose is the revision that comes with the reply. */
+type Words = readonly [command: string, ...args: (Bytes | string)[]]
+
+/** Waits for no transaction, because it reads a key that belongs to another shard and is never locked here. */
+function positionRead(shard: number, shardCount: number): Words {
+  return ['EXISTS', tagOfSlot(slotsOfShard((shard + 1) % shardCount, shardCount).from)]
+}
+
+/** Waits for the transactions that are about to write a key of the target, which may have been acknowledged already. */
+function positionReadAfter(target: Target, shard: number): Words {
+  if (target.kind === 'key') return ['EXISTS', fromLatin1(target.key)]
+  const pattern = fromLatin1(`${target.prefix.replace(/[\\*?[]/g, '\\$&')}*`)
+  return ['SCAN', writeKeyCursor({ shard, after: null }), 'MATCH', pattern, 'COUNT', '1']
 }

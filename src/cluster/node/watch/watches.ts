@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { checkDatabase } from '../../../core/commands/shared/databases.ts'
@@ -171,13 +171,9 @@ export class Watches implements WatchService, WatchOwner {
 
   private reserve(count: number): void {
     const { watchesMax, subscriptionsMax } = watchLimits
-    if (this.reserved.watches >= watchesMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'watches on this node', max: watchesMax })
+    if (this.reserved.watches >= watchesMax) throw overloaded('watches on this node', watchesMax)
     if (this.reserved.subscriptions + count > subscriptionsMax)
-      throw new RoundhouseError('OVERLOADED', {
-        what: 'watches on this node, counted per shard',
-        max: subscriptionsMax,
-      })
+      throw overloaded('watches on this node, counted per shard', subscriptionsMax)
     this.reserved.watches++
     this.reserved.subscriptions += count
   }
@@ -538,10 +534,9 @@ export class Watches implements WatchService, WatchOwner {
     const respond = () => {
       if (doublings !== this.options.doublings()) throw new RoundhouseError('DOUBLING', {})
       const replica = host.readable(shard)
-      if (replica === null)
-        throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
+      if (replica === null) throw notReady(`this node has no replica of shard ${shard}`)
       if (request.waitMs > 0 && contact.isBypassed(shard))
-        throw new RoundhouseError('NOT_READY', { why: `its replica of shard ${shard} is behind` })
+        throw notReady(`its replica of shard ${shard} is behind`)
       if (isMirror && !this.isStopped) this.shard(shard).retention.lease(node, after)
       const bytesMax = Math.min(request.bytesMax, watchLimits.responseBytesMax)
       return responseOf(this.watched.ringOf(replica), replica.revision, { ...request, bytesMax })

@@ -84,7 +84,7 @@ export interface Read {
   readonly client?: object | undefined
   readonly claim?: ReadClaim | undefined
   /** Only a long read looks at its signal, which a protocol may create on demand. */
-  readonly caller?: { readonly signal?: AbortSignal }
+  readonly caller?: { readonly signal?: AbortSignal | undefined }
   readonly startLeftMs?: (() => number) | null
   readonly deadline: number
   readonly trace?: SpanSink | undefined

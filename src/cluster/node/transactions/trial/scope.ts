@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../../../base/errors.ts'
+import { notReady } from '../../../../base/errors.ts'
 import type { Bytes } from '../../../../base/lib/bytes.ts'
 import type { TransactionState } from '../attempt.ts'
 import type { RecentWrites } from '../recent-writes.ts'
@@ -52,6 +52,6 @@ export class TrialScope {
   checkTime(): void {
     this.extendDeadline()
     if (this.steps.options.clock.now() >= this.state.deadline)
-      throw new RoundhouseError('NOT_READY', { why: 'the transaction timed out running its commands' })
+      throw notReady('the transaction timed out running its commands')
   }
 }

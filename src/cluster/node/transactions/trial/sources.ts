@@ -2,6 +2,7 @@
 
 import { hasCode } from '../../../../base/errors.ts'
 import { type Bytes, emptyBytes } from '../../../../base/lib/bytes.ts'
+import { resultOr } from '../../../../base/lib/clock.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import { Outlasted } from '../../../../core/commands/scripts/supervision.ts'
 import { scan } from '../../../../core/commands/server/scan.ts'
@@ -152,11 +153,8 @@ export class Sources {
     const [needed, ...others] = [...this.missing.values()].map((fetch, i) => fetch(i === 0))
     const settled = Promise.allSettled(others)
     await needed
-    if (others.length > 0)
-      await new Promise<void>(resolve => {
-        const cancel = clock.after(Math.max(grace.msMin, grace.factor * (clock.now() - startedMs)), resolve)
-        void settled.then(cancel).then(resolve)
-      })
+    const graceMs = Math.max(grace.msMin, grace.factor * (clock.now() - startedMs))
+    if (others.length > 0) await resultOr(settled, null, clock, graceMs)
     this.round++
     this.certainBefore.shift()
     this.certainBefore.push(this.certain)
