@@ -29,7 +29,7 @@ export const worlds = new Set<World>()
 /** Retention and compaction run this often instead of every ten seconds. */
 const maintenanceMs = 250
 const warningsShown = 20
-const { retainMs } = Streams
+const { retainMs } = maintenanceLimits
 
 /** `onLine` receives the operator's actions and the nodes' logs as they happen. */
 export async function runPlan(plan: Plan, onLine: (line: string) => void = () => {}): Promise<Run> {
@@ -51,7 +51,7 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
     },
   )
   worlds.add(world)
-  Object.assign(Streams, { retainMs: maintenanceMs })
+  Object.assign(maintenanceLimits, { retainMs: maintenanceMs })
   let started = 0
   let fault: Fault | null = null
   try {
@@ -88,7 +88,7 @@ export async function runPlan(plan: Plan, onLine: (line: string) => void = () =>
   await world.stop()
   worlds.delete(world)
   // Other tests may follow in this process.
-  if (worlds.size === 0) Object.assign(Streams, { retainMs })
+  if (worlds.size === 0) Object.assign(maintenanceLimits, { retainMs })
   // A child process of a killed node may still write.
   await rm(directory, { recursive: true, force: true, maxRetries: 5 })
   const { acknowledged, rejected, unknown } = world.clients.counts

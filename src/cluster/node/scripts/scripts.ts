@@ -236,7 +236,7 @@ export class Scripts {
     return shardOfDatabase(database, shardCount, this.options.doublings())
   }
 
-  /** Whether the call holds up the later ones in each shard that it names, instead of joining a batch. */
+  /** Whether the call holds up the later ones in each shard that it names, instead of joining a bundle. */
   private mustRunAlone(scriptCall: ScriptCall): boolean {
     const mode = this.modes.of(scriptCall, scriptCall.call.database ?? 0)
     return mode === 'across' || mode === 'alone'

@@ -68,7 +68,7 @@ export class Trace implements SpanSink {
 
   add(span: Span): void {
     const { spans } = this
-    // The writes of a forwarded batch have one trace, and usually one entry.
+    // The writes of a forwarded bundle have one trace, and usually one entry.
     if (spans.includes(span) || spans.push(span) <= spansMax) return
     const shortest = spans.reduce((a, b) => (b.toMs - b.fromMs < a.toMs - a.fromMs ? b : a))
     spans.splice(spans.indexOf(shortest), 1)
