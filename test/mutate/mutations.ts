@@ -1132,7 +1132,7 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A write in flight to a partitioned leader is reported as rejected, and is applied when the connection recovers.',
     file: 'src/cluster/node/routing/forwarded-calls.ts',
-    find: "failureOf(outcomeUnknown(why))",
+    find: 'failureOf(outcomeUnknown(why))',
     replace: "failureOf(new RoundhouseError('NOT_READY', { why }))",
   },
 

@@ -1,6 +1,6 @@
-import { callNode, type PeerMethod, type PeerRequest, type PeerResponse } from './peer-methods.ts'
+import { callNode, callPeer, type PeerMethod, type PeerRequest, type PeerResponse } from './peer-methods.ts'
 import { presentIds, requireJoined } from './require.ts'
-import type { NodeContext } from './routing/context.ts'
+import type { NodeContext, OtherNodes } from './routing/context.ts'
 
 /**
  * Sends a request to several nodes at once, by default to all, which needs no quorum. `own` is this node's response. A node is
@@ -21,4 +21,16 @@ export async function queryNodes<Name extends PeerMethod>(
   const all = await Promise.all(nodes.map(each => read(each).catch(() => null)))
   const responses = new Map(all.flatMap((each, i) => (each === null ? [] : [[nodes[i]!, each] as const])))
   return { responses, missing: nodes.filter(each => !responses.has(each)).sort() }
+}
+
+/** Calls all other nodes that are not down. The response of one that fails is null. */
+export function callOthers<Name extends PeerMethod>(
+  { peers, others }: OtherNodes,
+  method: Name,
+  request: PeerRequest<Name>,
+  timeoutMs: number,
+): Promise<(PeerResponse<Name> | null)[]> {
+  return Promise.all(
+    others().map(address => callPeer(peers, address, method, request, timeoutMs).catch(() => null)),
+  )
 }

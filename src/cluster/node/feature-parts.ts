@@ -28,7 +28,7 @@ import { WaitingPops } from './pubsub/waiting-pops.ts'
 import { Router } from './router.ts'
 import { LeaderContact } from './routing/leader-contact.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
-import { ScriptKill } from './scripts/kill.ts'
+import { killEverywhere } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { readSlowCalls } from './slow-log/cluster-log.ts'
 import type { SlowCallsQuery } from './slow-log/ports.ts'
@@ -140,14 +140,14 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     backlogBytesMax: memory?.publishedBytes,
     overloadBytes: memory?.allConnectionsBytes,
   })
-  const scriptKill = new ScriptKill({ ...context, threads: options.scriptThreads })
+
   const scripts = new Scripts({
     ...context,
     evictor,
     slowLog,
     gate: router.gate,
     recallPosition: id => scanCursors.recall(id),
-    kill: () => scriptKill.killEverywhere(),
+    kill: () => killEverywhere(context, options.scriptThreads?.killScripts() ?? 0),
     channels,
     execute: (call, run) => execute({ submit: (_, receiver) => router.submit(call, receiver, run) }, call),
     interact: interaction => router.transactions.interact(interaction),
@@ -191,7 +191,6 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     movements,
     geoWatches,
     channels,
-    scriptKill,
     scripts,
     pops,
     keyNotifications,

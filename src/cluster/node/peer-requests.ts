@@ -73,7 +73,7 @@ export class PeerRequests {
       'pause-calls': ({ hold }) => parts.callPause.start(hold),
       'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 
-      'kill-scripts': () => ({ killed: parts.scriptKill.killLocally() }),
+      'kill-scripts': () => ({ killed: parts.options.scriptThreads?.killScripts() ?? 0 }),
 
       'database-report': report => parts.evictor.receive(report),
 

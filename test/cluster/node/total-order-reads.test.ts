@@ -37,6 +37,7 @@ function kept(reads: readonly Read[], hasReplicas = true): number | null {
       call,
       receiver: { receive() {} },
       shape: null,
+      parsed: null,
       shardCount: null,
       mustRunAlone: false,
       isRepeated: false,

@@ -11,7 +11,7 @@ import { rangesOf } from '../../../core/keyspace/streams/deleted-streams.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import type { RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callOthers } from '../every-node.ts'
 import { type CallTarget, runCommand, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -54,14 +54,8 @@ export class Rewinds {
 
   /** Leaves out a node that does not respond. The shards continue without it, or cannot be held. */
   async inspect(selection: KeySelection): Promise<RewindReport[]> {
-    const { peers, others } = this.options
-    const reports = await Promise.allSettled(
-      others().map(address => callPeer(peers, address, 'rewind-report', selection, reportMsMax)),
-    )
-    return [
-      this.report(selection),
-      ...reports.flatMap(each => (each.status === 'fulfilled' ? each.value : [])),
-    ]
+    const reports = await callOthers(this.options, 'rewind-report', selection, reportMsMax)
+    return [this.report(selection), ...reports.filter(each => each !== null)]
   }
 
   /** Starts or resumes a rewind. Returns once no client can read or write, and every transaction is applied everywhere or nowhere. */
@@ -85,12 +79,12 @@ export class Rewinds {
 
   /** Repeats until every node has drained in time. One that never does costs its clients some errors, and nothing else. */
   private async drainNodes({ number }: RewindRecord): Promise<void> {
-    const { clientHold, peers, others, clock } = this.options
+    const { clientHold, clock } = this.options
     for (let round = 0; round < drainRoundsMax; round++) {
       const startedMs = clock.now()
-      await Promise.allSettled([
+      await Promise.all([
         clientHold.drain(number),
-        ...others().map(address => callPeer(peers, address, 'hold-clients', { number }, drainMsMax)),
+        callOthers(this.options, 'hold-clients', { number }, drainMsMax),
       ])
       if (clock.now() - startedMs < drainMsMax - pollMs) return
     }

@@ -1,6 +1,6 @@
 import { invalid, isError, notReady, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { pollUntil, sleep } from '../../../base/lib/clock.ts'
 import { Leases } from '../../../base/transfer/leases.ts'
 import type { RestoreRequest } from '../../../core/metadata/backups.ts'
 import type { BackupRecord, BackupTarget, RestoreRecord } from '../../../core/metadata/metadata.ts'
@@ -159,11 +159,8 @@ export class ShardCopies {
       throw notReady('a transaction did not finish in time for the backup')
   }
 
-  private async eventually(isMet: () => boolean): Promise<boolean> {
-    const { clock } = this.options
-    const untilMs = clock.now() + drainMsMax
-    while (!isMet() && clock.now() < untilMs) await sleep(clock, pollMs)
-    return isMet()
+  private eventually(isMet: () => boolean): Promise<boolean> {
+    return pollUntil(this.options.clock, isMet, drainMsMax, pollMs)
   }
 
   /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */

@@ -291,7 +291,7 @@ export class Membership {
 
   private async bootstrap(awaitsRestore: boolean): Promise<void> {
     const { options, host } = this
-    const clusterId = hex(options.random.bytes(16))
+    const clusterId = Buffer.from(options.random.bytes(16)).toString('hex')
     const { shardCount } = options.cluster
     const groups = [
       { group: metaGroup, replica: firstMetaReplica },
@@ -528,8 +528,4 @@ export class Membership {
       },
     )
   }
-}
-
-function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('')
 }

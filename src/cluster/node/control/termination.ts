@@ -2,7 +2,7 @@
  * Tracks whether an orchestrator is waiting to stop this node, as the Helm chart's preStop hook does while the node is
  * needed for a quorum. If it waits for every running node, the whole cluster is being stopped, and waiting protects no client.
  */
-import { callPeer } from '../peer-methods.ts'
+import { callOthers } from '../every-node.ts'
 import type { NodeContext, OtherNodes } from '../routing/context.ts'
 
 export type TerminationOptions = OtherNodes & Pick<NodeContext, 'clock'>
@@ -25,12 +25,9 @@ export class Termination {
 
   /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
   async announce(): Promise<boolean> {
-    const { clock, peers, others } = this.options
-    this.untilMs = clock.now() + leaseMs
+    this.untilMs = this.options.clock.now() + leaseMs
     // A node that does not respond may still be serving clients.
-    const responses = await Promise.all(
-      others().map(address => callPeer(peers, address, 'termination', {}, peerTimeoutMs).catch(() => null)),
-    )
+    const responses = await callOthers(this.options, 'termination', {}, peerTimeoutMs)
     return responses.every(response => response?.isPending === true)
   }
 }

@@ -2,7 +2,7 @@
  * Sends the reports on one database to the other nodes. A lost report costs only precision, so none is repeated. Uses go to every
  * replica of their shard, so that a new leader knows them too.
  */
-import { callPeer } from '../peer-methods.ts'
+import { callNode } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LimitedDatabase } from './limited-database.ts'
 import { evictionLimits } from './limits.ts'
@@ -89,11 +89,11 @@ export class Reports {
 
   /** One request at a time keeps the reports in order. */
   private async send(node: string, peer: Peer): Promise<void> {
-    const { nodeId, peers, addressOf } = this.options
+    const { nodeId } = this.options
     peer.isSending = true
     while (peer.isDue) {
       peer.isDue = false
-      const address = addressOf(node)
+
       const { ceilingBytes } = this.database
       const hasCeiling = Number.isFinite(ceilingBytes)
       const report = {
@@ -104,8 +104,8 @@ export class Reports {
         uses: encodeUses(peer.uses),
       }
       peer.uses = []
-      if (address !== null && (hasCeiling || report.shards.length + report.uses.length > 0))
-        await callPeer(peers, address, 'database-report', report, requestTimeoutMs).catch(() => {})
+      if (hasCeiling || report.shards.length + report.uses.length > 0)
+        await callNode(this.options, node, 'database-report', report, requestTimeoutMs).catch(() => {})
     }
     peer.isSending = false
   }

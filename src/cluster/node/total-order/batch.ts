@@ -8,7 +8,6 @@ import { isWriting } from '../../../core/commands/transactions/piece.ts'
 import {
   type BatchForm,
   type BatchReport,
-  type Call,
   type CallResult,
   execute,
   newBatchReport,
@@ -16,11 +15,10 @@ import {
 } from '../ports.ts'
 import { failureOf } from '../routing/call-outcome.ts'
 import { Trace } from '../slow-log/trace.ts'
+import type { Member } from './member.ts'
 
-export interface BatchedCall {
-  readonly call: Call
-  readonly parsed: ResolvedCall
-}
+/** A member of a total order that is known to be valid. */
+export type BatchedCall = Member & { readonly parsed: ResolvedCall }
 
 /** Only `ended` can have applied anything. */
 export type BatchOutcome =

@@ -5,6 +5,7 @@ import { shortList } from '../../../base/lib/short-list.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
 import { exec } from '../../../core/commands/server/exec.ts'
+import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { keysOf } from '../../../core/commands/shared/scatter.ts'
 import { unitsOf } from '../../../core/commands/shared/work.ts'
 import type { Call, CallReceiver, OrderHost } from '../ports.ts'
@@ -17,6 +18,8 @@ export interface Member extends PlannedCall {
   readonly receiver: CallReceiver
   /** Null until it is needed, which it never is for a client that waits for each reply. */
   shape: Shape | null
+  /** Null until the call first joins a batch. */
+  parsed: ResolvedCall | null
   /** It is a read whose result was out of order (reads.ts). */
   isRepeated: boolean
   /** The count under which `shape` was found. */

@@ -78,6 +78,7 @@ export class TotalOrder implements CallQueue {
       call,
       receiver,
       shape: null,
+      parsed: null,
       shardCount: null,
       mustRunAlone,
       isRepeated: false,
@@ -244,7 +245,7 @@ export class TotalOrder implements CallQueue {
   /** Starts nothing if some of the calls fail at once, because the others may then need no batch. */
   private startBatch(members: readonly Member[]): void {
     const host = this.host!
-    const calls: BatchedCall[] = []
+
     const errors = new Map<Member, Error>()
     const unreachable = new Set(members.flatMap(({ shape }) => shape!.shards))
     for (const shard of unreachable) if (!host.isUnreachable(shard)) unreachable.delete(shard)
@@ -254,22 +255,22 @@ export class TotalOrder implements CallQueue {
         const error = unavailableError(member, unreachable)
         if (error !== undefined) throw error
         if (call.signal?.aborted === true) throw goneError()
-        calls.push({ call, parsed: parseSpanningCall(call.command, call.args, host.commands) })
+        member.parsed ??= parseSpanningCall(call.command, call.args, host.commands)
       } catch (error) {
         errors.set(member, error as Error)
       }
     if (errors.size > 0) this.fail(member => errors.get(member))
-    else void this.runBatch(members, calls)
+    else void this.runBatch(members as readonly BatchedCall[])
   }
 
-  private async runBatch(members: readonly Member[], calls: readonly BatchedCall[]): Promise<void> {
+  private async runBatch(members: readonly BatchedCall[]): Promise<void> {
     const host = this.host!
     const startedMs = host.clock.now()
     const shardCount = host.shardCount()
     this.batch = members
     const isStepwise = this.isStepwise(members)
     const mayBeMerged = isStepwise || members.every(({ shape }) => shape!.writtenKeys.length === 0)
-    const outcome = await runBatch(host, this.connection.takeSequence, calls, { isStepwise, mayBeMerged })
+    const outcome = await runBatch(host, this.connection.takeSequence, members, { isStepwise, mayBeMerged })
     this.batch = null
     this.resume()
     // The calls are planned again for the new shards.
@@ -278,15 +279,15 @@ export class TotalOrder implements CallQueue {
       case 'ended': {
         const tookMs = host.clock.now() - startedMs
         this.remove(members)
-        for (const [i, { call, receiver, shape }] of members.entries()) {
+        for (const [i, { call, receiver, shape, parsed }] of members.entries()) {
           for (const shard of shape!.shards) call.trace?.visit(shard)
-          host.count(calls[i]!.parsed.command, call, outcome.outcomes[i]!, tookMs)
+          host.count(parsed.command, call, outcome.outcomes[i]!, tookMs)
           receiver.receive(outcome.outcomes[i]!)
         }
         return
       }
       case 'unavailable': {
-        const tried = new Set(members)
+        const tried = new Set<Member>(members)
         this.fail(member => (tried.has(member) ? unavailableError(member, outcome.shards) : undefined))
         // A shard that only a script has used is not among those of any call.
         if (!members.some(member => unavailableError(member, outcome.shards))) this.planner.isolate(members)

@@ -1,5 +1,6 @@
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
-import { callPeer, type PeerRequest } from '../peer-methods.ts'
+import { callOthers } from '../every-node.ts'
+import type { PeerRequest } from '../peer-methods.ts'
 import type { OtherNodes } from '../routing/context.ts'
 
 /**
@@ -76,7 +77,7 @@ export class Listeners {
 
   /** Sends nothing that was already sent in this interval. */
   private announce(shards: readonly number[], hasExpiries: boolean): void {
-    const { clock, others, peers } = this.options
+    const { clock } = this.options
     if (shards.length === 0 && !hasExpiries) return
     if (clock.now() >= this.announced.atMs + announceMs)
       this.announced = { atMs: clock.now(), shards: new Set(), hasExpiries: false }
@@ -87,7 +88,6 @@ export class Listeners {
     announced.hasExpiries ||= hasExpiries
     const request = { shards: added, ignoresExpiry: !hasExpiries }
     this.receive(request)
-    for (const address of others())
-      callPeer(peers, address, 'KEYS.HEARD', request, announceMs).catch(() => {})
+    void callOthers(this.options, 'KEYS.HEARD', request, announceMs)
   }
 }

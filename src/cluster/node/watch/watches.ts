@@ -421,6 +421,7 @@ export class Watches implements WatchService, WatchOwner {
     bytesMax: number,
   ): Promise<FeedRead> {
     const { historyFetchesMax, historyFetchMs, historyFetchRounds, retryMs } = watchLimits
+    const askedBytes = Math.min(bytesMax, watchLimits.responseBytesMax)
     if (this.historyFetches >= historyFetchesMax)
       await new Promise<void>(resolve => void this.historyFetchQueue.push(resolve))
     this.historyFetches++
@@ -431,7 +432,8 @@ export class Watches implements WatchService, WatchOwner {
         isCertain = true
         for (const node of this.options.candidates(subscription.shard)) {
           if (this.isStopped || !this.isCurrent(shard)) break
-          const request = historyRequestOf(subscription, bytesMax)
+          const { position: after, target } = subscription
+          const request = { shard: subscription.shard, after, target, bytesMax: askedBytes, waitMs: 0 }
           const fetching = callNode(this.options, node, this.watched.method, request, historyFetchMs)
           const response = readOrNull(await fetching.catch(() => null))
           if (
@@ -587,15 +589,5 @@ function readOrNull(response: ChangesJson | null): ChangesResponse | null {
     return response === null ? null : readResponse(response)
   } catch {
     return null
-  }
-}
-
-function historyRequestOf({ shard, position, target }: Subscription, bytesMax: number): ChangesRequest {
-  return {
-    shard,
-    after: position,
-    target,
-    bytesMax: Math.min(bytesMax, watchLimits.responseBytesMax),
-    waitMs: 0,
   }
 }
