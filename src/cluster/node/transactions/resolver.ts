@@ -24,6 +24,9 @@ const resolutionsInFlightMax = 1_000
 /** The age from which the status shows a lock. That of a crashed coordinator has normally been resolved by then. */
 const overdueMs = 3_000
 
+/** The IDs of the pieces that each shard holds. */
+type Lists = Map<number, Promise<string[]>>
+
 interface PieceAge {
   /** When the piece was first seen, on the monotonic clock and on the replica's log clock. */
   readonly seenMs: number
@@ -156,6 +159,7 @@ export class Resolver {
     this.hasNewPieces = false
     const pieces = new Map<string, PieceAge>()
     const waits = new Map<string, number>()
+    const lists: Lists = new Map()
     this.withOldPieces.clear()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
@@ -179,7 +183,7 @@ export class Resolver {
         const name = `${replica.group} ${id}`
         waits.set(name, this.renewed.has(id) ? 0 : (this.waits.get(name) ?? -elapsedMs) + elapsedMs)
       }
-      if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
+      if (isForgetDue && replica.isLeader) void this.forgetOld(replica, lists)
     }
     this.pieces = pieces
     this.waits = waits
@@ -221,23 +225,23 @@ export class Resolver {
 
   /**
    * An outcome is read here before its participants are queried. They prepared before it was recorded, so a participant
-   * that no longer lists the piece has finished it.
+   * that no longer lists the piece has finished it. No entry is applied during a review, so the first pages of all shards
+   * share their queries.
    */
-  private async forgetOld(replica: Replica): Promise<void> {
+  private async forgetOld(replica: Replica, lists: Lists): Promise<void> {
     const { group } = replica
     if (this.forgetting.has(group)) return
     this.forgetting.add(group)
     const unreachable = new Set<number>()
     try {
-      for (let after = ''; replica.isLeader && !replica.isInstalling; ) {
+      for (let after = ''; replica.isLeader && !replica.isInstalling; lists = new Map()) {
         const old = this.oldOutcomes(replica, after)
         if (old.size === 0) return
         after = [...old.keys()].at(-1)!
         const shards = new Set([...old.values()].flat().filter(shard => !unreachable.has(shard)))
-        const lists = [...shards].map(shard =>
-          this.preparedAt(shard).catch(() => void unreachable.add(shard)),
-        )
-        for (const id of (await Promise.all(lists)).flat()) old.delete(id ?? '')
+        for (const shard of shards) if (!lists.has(shard)) lists.set(shard, this.preparedAt(shard))
+        const own = [...shards].map(shard => lists.get(shard)!.catch(() => void unreachable.add(shard)))
+        for (const id of (await Promise.all(own)).flat()) old.delete(id ?? '')
         const ids = [...old]
           .filter(([, each]) => !each.some(shard => unreachable.has(shard)))
           .map(([id]) => id)
