@@ -14,7 +14,7 @@ export class CallChain {
 
   /** Throws if the call must not start. */
   check(): void {
-    if (this.isBroken) throw new RoundhouseError('NOT_READY', { why: 'its chain is broken' })
+    if (this.isBroken) throw notReady('its chain is broken')
   }
 
   noteFailure(error: unknown): void {
