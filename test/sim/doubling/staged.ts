@@ -2,7 +2,7 @@
  * Moments of a doubling that random faults rarely hit. Each scenario stages one on a small cluster of its own, under the campaign's
  * invariants, and returns what went wrong, or null.
  */
-import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
+import { emptyBytes, fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { execute } from '../../../src/cluster/node/ports.ts'
 import { shardSplit } from '../../../src/core/commands/doubling/steps.ts'
@@ -182,13 +182,19 @@ async function crashAtSplit(scene: Scene): Promise<string | null> {
   absent.crash()
   await wait(cluster, deadMs)
   const parent = replicaOf(leader)!
+  afterLastEntry(leader, propose => propose('SET', keys[0]!, 'late'))
   await requestShards(cluster, doubled)
   if (!(await wait(cluster, settleMs, () => parent.children !== null))) return notDoubled
   follower.crash()
+  // A commit index reaches the disk with the next entry.
+  parent.raft.propose(emptyBytes)
+  leader.node!.host.touch(parent)
   await wait(cluster, 2_000)
   leader.crash()
   void leader.start()
   await wait(cluster, 2_000)
+  if (leader.node!.host.recovery.isReplaying)
+    return 'a node waits for entries that its parent will never apply'
   void follower.start()
   if (!(await awaitDoubling(cluster))) return notDoubled
   return wrongReply(

@@ -70,7 +70,8 @@ export class Recovery {
     const isLate = this.options.clock.now() >= this.replayUntilMs
     for (const [replica, commit] of this.replaying) {
       const isGone = replica.halted !== null || this.replicas.get(replica.id) !== replica
-      if (!isLate && !isGone && replica.appliedIndex < commit) return true
+      // A parent never applies what follows its last entry.
+      if (!isLate && !isGone && replica.children === null && replica.appliedIndex < commit) return true
       this.replaying.delete(replica)
     }
     return false
