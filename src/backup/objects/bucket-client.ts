@@ -1,9 +1,6 @@
 /** The SDK's client. Credentials, region and endpoint come from the standard `AWS_*` sources. */
 import { createHash } from 'node:crypto'
-import { setTimeout as pause } from 'node:timers/promises'
 import { S3 } from '@aws-sdk/client-s3'
-import { ConfiguredRetryStrategy } from '@smithy/core/retry'
-import type { RetryErrorInfo, RetryStrategyV2, SdkError, StandardRetryToken } from '@smithy/types'
 import { lookupHost } from '../../base/net/names.ts'
 import { httpsAgentOf } from './https-agent.ts'
 
@@ -17,7 +14,6 @@ export interface BucketOptions {
 }
 
 const socketsMax = 64
-const attemptsMax = 8
 /** A bucket that denies one kind of request must not cause a call of the credentials' source for each. */
 const renewalPauseMs = 1_000
 
@@ -65,32 +61,6 @@ export class BucketClient {
   }
 }
 
-/**
- * One strategy of the SDK shares a quota among all requests, which an outage uses up. A single failure would then end a request
- * long after the store has recovered. So each decision gets a new strategy, and only the request's token counts its attempts.
- */
-function retryStrategyOf({ retryMs = 100, signal }: BucketOptions): RetryStrategyV2 {
-  const fresh = () => new ConfiguredRetryStrategy(attemptsMax, 0)
-  return {
-    acquireInitialRetryToken: scope => fresh().acquireInitialRetryToken(scope),
-    async refreshRetryTokenForRetry(token, error) {
-      const next = await fresh().refreshRetryTokenForRetry(token as StandardRetryToken, widened(error))
-      // The SDK's own timer would keep a canceled program running.
-      await pause(retryMs * 2 ** (next.getRetryCount() - 2) * (1 + Math.random()), null, { signal })
-      return next
-    },
-    recordSuccess() {},
-  }
-}
-
-/** The SDK retries only four statuses above 499, and only some network errors. Cloudflare, for one, reports outages as 520 to 527. */
-function widened(failure: RetryErrorInfo): RetryErrorInfo {
-  const { $metadata, syscall } = (failure.error ?? {}) as Partial<SdkError & NodeJS.ErrnoException>
-  const mayPass =
-    failure.errorType === 'SERVER_ERROR' ? $metadata?.httpStatusCode !== 501 : syscall !== undefined
-  return mayPass ? { ...failure, errorType: 'TRANSIENT' } : failure
-}
-
 async function createClient(options: BucketOptions): Promise<S3> {
   const { silenceMsMax = 15_000 } = options
   // The warning is about future versions of the library, and would go to the standard error of every command.
@@ -104,7 +74,8 @@ async function createClient(options: BucketOptions): Promise<S3> {
     followRegionRedirects: true,
     // Few stores other than AWS have a host name for each bucket.
     forcePathStyle: (await config.serviceConfiguredEndpoint?.()) !== undefined,
-    retryStrategy: retryStrategyOf(options),
+    // BucketRequests retries. The SDK's strategy shares a quota among all requests, which an outage would use up.
+    maxAttempts: 1,
     // Many stores reject the newer checksums. Every store accepts Content-MD5, and one with Object Lock requires it.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',

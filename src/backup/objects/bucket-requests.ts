@@ -1,6 +1,6 @@
 /**
- * Sends requests to S3 with a time limit. The SDK retries them, for at most 13 s of pauses. This adds what it lacks: waiting through
- * an outage of up to 300 s once the store has responded, renewing credentials, and repeating a damaged transfer.
+ * Sends requests to S3 with a time limit, and retries them for at most 13 s of pauses. Once the store has responded, they can also
+ * wait through an outage of up to 300 s. Credentials that the store rejects are read again.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -15,7 +15,7 @@ export type { BucketOptions }
 
 export type Request<Response> = (s3: S3, options: { abortSignal: AbortSignal }) => Promise<Response>
 
-const damagedAttemptsMax = 5
+const attemptsMax = 8
 const outagePauseMs = 1_000
 /** How long a patient request is repeated. Nodes keep the shards of a barrier for twice as long. */
 const patienceMs = 300_000
@@ -52,14 +52,19 @@ export class BucketRequests {
    * `what` says what the request does, as in "cannot read NAME". The request must be safe to repeat. Throws StorageError.
    * With `needsCleanUp`, the signal gives an attempt in flight a moment to finish, because the store may perform it anyway.
    */
-  async send<Response>(what: string, request: Request<Response>, needsCleanUp = false): Promise<Response> {
-    const { signal, retryMs = 100 } = this.options
+  async send<Response>(
+    what: string,
+    request: Request<Response>,
+    needsCleanUp = false,
+    signal = this.options.signal,
+  ) {
+    const { retryMs = 100 } = this.options
     let untilMs: number | undefined
-    for (let damaged = 0, isRenewed = false; ; ) {
+    for (let attempts = 1, isRenewed = false; ; attempts++) {
       signal?.throwIfAborted()
       const client = this.client.get()
       try {
-        const response = await this.attempt(client, request, requestMsMax, signal, needsCleanUp)
+        const response = await attempt(await client, request, signal, needsCleanUp)
         if (untilMs !== undefined) this.isWaiting = false
         return response
       } catch (error) {
@@ -68,8 +73,8 @@ export class BucketRequests {
           isRenewed = true
           continue
         }
-        if (isDamaged(error) && ++damaged < damagedAttemptsMax) {
-          await pause(retryMs * 2 ** damaged, null, { signal }).catch(() => {})
+        if (attempts < attemptsMax && isTemporary(error)) {
+          await pause(retryMs * 2 ** (attempts - 2) * (1 + Math.random()), null, { signal })
           continue
         }
         const failure = this.failure(what, error as Error)
@@ -84,31 +89,7 @@ export class BucketRequests {
 
   /** Sends a request, even after the signal, and ignores its failure. */
   async cleanUp(request: Request<unknown>): Promise<void> {
-    await this.attempt(this.client.get(), request, cleanUpMsMax).catch(() => {})
-  }
-
-  private async attempt<Response>(
-    client: Promise<S3>,
-    request: Request<Response>,
-    ms: number,
-    signal?: AbortSignal,
-    needsCleanUp = false,
-  ) {
-    const limit = new AbortController()
-    const abort = () => limit.abort()
-    let timer = setTimeout(abort, ms)
-    const onSignal = () => {
-      clearTimeout(timer)
-      if (needsCleanUp) timer = setTimeout(abort, cleanUpMsMax)
-      else abort()
-    }
-    signal?.addEventListener('abort', onSignal)
-    try {
-      return await request(await client, { abortSignal: limit.signal })
-    } finally {
-      clearTimeout(timer)
-      signal?.removeEventListener('abort', onSignal)
-    }
+    await this.send('clean up', request, false, AbortSignal.timeout(cleanUpMsMax)).catch(() => {})
   }
 
   private failure(what: string, error: NodeJS.ErrnoException): StorageError {
@@ -127,6 +108,30 @@ export class BucketRequests {
   }
 }
 
+async function attempt<Response>(
+  s3: S3,
+  request: Request<Response>,
+  signal?: AbortSignal,
+  needsCleanUp = false,
+) {
+  signal?.throwIfAborted()
+  const limit = new AbortController()
+  const abort = () => limit.abort()
+  let timer = setTimeout(abort, requestMsMax)
+  const onSignal = () => {
+    clearTimeout(timer)
+    if (needsCleanUp) timer = setTimeout(abort, cleanUpMsMax)
+    else abort()
+  }
+  signal?.addEventListener('abort', onSignal)
+  try {
+    return await request(s3, { abortSignal: limit.signal })
+  } finally {
+    clearTimeout(timer)
+    signal?.removeEventListener('abort', onSignal)
+  }
+}
+
 const statusOf = (error: unknown) => (error as Partial<S3ServiceException>).$metadata?.httpStatusCode ?? 0
 
 /** A response to HEAD has only its status. A key that is being retired may lose its rights first, which is a 403 too. */
@@ -134,20 +139,23 @@ const rejectsCredentials = (error: unknown) =>
   [401, 403].includes(statusOf(error)) ||
   ['ExpiredToken', 'InvalidToken', 'TokenRefreshRequired'].includes((error as Error).name)
 
-/** The SDK retries none of these, nor sees the failure of a body that the caller reads or checks. */
-function isDamaged(error: unknown): boolean {
-  const { name, code, $metadata } = error as Partial<S3ServiceException> & { code?: string }
+function isTemporary(error: unknown): boolean {
+  const { name, code, syscall, $metadata } = error as Partial<S3ServiceException & NodeJS.ErrnoException>
+  // The SDK has not seen the failure of a body that the caller reads or checks.
   if ($metadata === undefined) return name !== 'CredentialsProviderError' && code !== 'ERR_SETTING'
-  // Node.js could not parse the response as HTTP.
-  if (code?.startsWith('HPE_')) return true
+  // The network has failed, or Node.js could not parse the response as HTTP.
+  if (syscall !== undefined || code?.startsWith('HPE_')) return true
   // A 409 means that another conditional write or a deletion of the same object was in progress.
-  return ['BadDigest', 'IncompleteBody'].includes(name!) || [200, 408, 409].includes(statusOf(error))
+  if (['BadDigest', 'IncompleteBody'].includes(name!) || [200, 408, 409].includes(statusOf(error)))
+    return true
+  // Any other server error counts, because Cloudflare, for one, reports outages as 520 to 527.
+  return (
+    statusOf(error) !== 501 &&
+    [isTransientError, isThrottlingError, isServerError].some(is => is(error as SdkError))
+  )
 }
 
 /** Patient work starts after the store has responded, so missing credentials also mean an outage there. */
 const mayPass = (error: unknown) =>
   ['CredentialsProviderError', 'ExpiredToken', 'AbortError'].includes((error as Error).name) ||
-  (error as NodeJS.ErrnoException).syscall !== undefined ||
-  isDamaged(error) ||
-  (statusOf(error) !== 501 &&
-    [isTransientError, isThrottlingError, isServerError].some(is => is(error as SdkError)))
+  isTemporary(error)

@@ -1,6 +1,5 @@
 /** Creates one object in a bucket: with a single request, or as a multipart upload once it outgrows the first part. */
 import { randomBytes } from 'node:crypto'
-import type { MetadataBearer } from '@smithy/types'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
 import type { BucketRequests, Request } from './bucket-requests.ts'
@@ -122,17 +121,14 @@ export class BucketUpload {
   }
 
   /** Frees the body afterward. */
-  private async sendBody<Response extends MetadataBearer>(
-    body: Buffer,
-    request: Request<Response>,
-  ): Promise<Response> {
+  private async sendBody<Response>(body: Buffer, request: Request<Response>): Promise<Response> {
     let attempts = 0
     const response = await this.send((s3, limit) => {
       attempts++
       return request(s3, limit)
     })
     // The socket of an earlier attempt may still be sending the buffer.
-    if (attempts === 1 && response.$metadata.attempts === 1) dispose(body)
+    if (attempts === 1) dispose(body)
     return response
   }
 

@@ -2,6 +2,7 @@
 import type { Readable } from 'node:stream'
 import type { GetObjectCommandOutput } from '@aws-sdk/client-s3'
 import { inParallel } from '../../base/lib/in-parallel.ts'
+import { partsOf } from '../../base/lib/lists.ts'
 import { type BucketOptions, BucketRequests } from './bucket-requests.ts'
 import { BucketUpload } from './bucket-upload.ts'
 import type { BucketAddress } from './location.ts'
@@ -83,8 +84,7 @@ export class BucketStore implements ObjectStore {
   }
 
   async remove(names: readonly string[]): Promise<void> {
-    for (let at = 0; at < names.length; at += deletionsMax) {
-      const batch = names.slice(at, at + deletionsMax)
+    for (const batch of partsOf(names, deletionsMax)) {
       const left = batch.length > 1 && this.deletesBatches ? await this.removeBatch(batch) : batch
       await inParallel(left, singleDeletionsAtOnce, name =>
         this.requests.send(`delete ${name}`, (s3, limit) => s3.deleteObject(this.objectOf(name), limit)),

@@ -22,3 +22,24 @@ export function* partsOf<Item>(items: Iterable<Item>, size: number): Generator<I
   }
   if (part.length > 0) yield part
 }
+
+/** Like `partsOf`, but an array also has at most `bytesMax`, unless that is less than its only item. */
+export function* batchesOf<Item>(
+  items: Iterable<Item>,
+  size: number,
+  bytesMax: number,
+  bytesOf: (item: Item) => number,
+): Generator<Item[]> {
+  let [batch, bytes] = [[] as Item[], 0]
+  for (const item of items) {
+    const more = bytesOf(item)
+    if (batch.length > 0 && (batch.length >= size || bytes + more > bytesMax)) {
+      yield batch
+      batch = []
+      bytes = 0
+    }
+    batch.push(item)
+    bytes += more
+  }
+  if (batch.length > 0) yield batch
+}

@@ -45,20 +45,20 @@ it('repeats a request after a malformed response, and after any server error but
 })
 
 it('reports an unknown host or missing credentials, but waits for them in a running job', async () => {
-  for (const facts of [
-    { code: 'ENOTFOUND', $metadata: { attempts: 8 } },
-    { name: 'CredentialsProviderError' },
-  ]) {
+  for (const [facts, tries] of [
+    [{ code: 'ENOTFOUND', syscall: 'getaddrinfo', $metadata: {} }, 8],
+    [{ name: 'CredentialsProviderError' }, 1],
+  ] as const) {
     let attempts = 0
     const request = async () => {
-      if (++attempts < 3) throw Object.assign(new Error('injected'), facts)
+      if (++attempts <= 2 * tries) throw Object.assign(new Error('injected'), facts)
     }
     await assert.rejects(open().send('read a', request), /injected/)
-    assert.equal(attempts, 1)
+    assert.equal(attempts, tries)
     await open()
       .patient(() => {})
       .send('read a', request)
-    assert.equal(attempts, 3)
+    assert.equal(attempts, 2 * tries + 1)
   }
 })
 
