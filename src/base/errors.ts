@@ -600,3 +600,13 @@ export const notReady = (why: string) => new RoundhouseError('NOT_READY', { why 
 export const outcomeUnknown = (why: string) => new RoundhouseError('OUTCOME_UNKNOWN', { why })
 
 export const overloaded = (what: string, max: number) => new RoundhouseError('OVERLOADED', { what, max })
+
+export const importError = (source: string, why: string) => new RoundhouseError('IMPORT', { source, why })
+
+/** A handler for `catch` that returns null for an error with one of these codes, and throws any other. */
+export function nullIf(...codes: readonly [ErrorCode, ...ErrorCode[]]): (error: unknown) => null {
+  return error => {
+    if (hasCode(error, ...codes)) return null
+    throw error
+  }
+}

@@ -11,7 +11,7 @@ export async function linesIn(directory: string): Promise<string[]> {
   const storage = directoryStorage(directory)
   const reader = new BackupReader(storage, new AbortController().signal)
   const all: string[] = []
-  const add = async (lines: AsyncIterable<string>) => {
+  const add = async (lines: Iterable<string> | AsyncIterable<string>) => {
     for await (const line of lines) all.push(line)
   }
   try {

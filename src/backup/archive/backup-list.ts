@@ -11,7 +11,8 @@
 import { isError } from '../../base/errors.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
 import { type Manifest, manifestName, readManifest } from '../format/manifest.ts'
-import { StorageError } from '../objects/ports.ts'
+import { hasManifest } from '../format/unfinished.ts'
+import { StorageError, unless } from '../objects/ports.ts'
 import type { Storage } from '../objects/storage.ts'
 
 export interface BackupFolder {
@@ -63,16 +64,8 @@ export async function findAnyBackup(directory: Storage): Promise<string | null> 
   if (clusterId !== undefined) return archiveIn(directory, clusterId).path
   if (objects.some(({ name }) => name === manifestName)) return directory.path
   // `roundhouse backup` accepts any name. A folder of another user, such as lost+found, is none of this node's.
-  for (const folder of folders) {
-    const names = await directory
-      .within(folder)
-      .names()
-      .catch((error: unknown): string[] => {
-        if (error instanceof StorageError && error.reason === 'EACCES') return []
-        throw error
-      })
-    if (names.includes(manifestName)) return directory.pathOf(folder)
-  }
+  for (const folder of folders)
+    if (await hasManifest(directory.within(folder)).catch(unless('EACCES'))) return directory.pathOf(folder)
   return null
 }
 

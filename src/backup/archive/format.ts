@@ -12,7 +12,6 @@
  */
 
 import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../base/errors.ts'
 import { ByteReader, Malformed } from '../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../base/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
@@ -111,15 +110,14 @@ export async function readHeader(
   clusterId: string,
 ): Promise<Header | null> {
   const { name, sequence } = file
-  const corrupt = (what: string) => corruptFile(storage.pathOf(name), what)
+  const corrupt = (what: string) => storage.corrupt(name, what)
   const length = isOpen(file) ? 'unknown' : 'whole'
   for await (const { body } of readItems(storage.read(name, true), storage.pathOf(name), length)) {
     const header = tryJsonObject(body.toString()) as Header | null
     if (isCount(header?.format) && header!.format > archiveFormat)
-      throw new RoundhouseError('BACKUP', {
-        directory: storage.path,
-        why: `${name} has format ${header!.format}, but this release reads only formats 1 to ${archiveFormat}; use a newer release`,
-      })
+      throw storage.rejection(
+        `${name} has format ${header!.format}, but this release reads only formats 1 to ${archiveFormat}; use a newer release`,
+      )
     if (header === null || !isHeader(header)) throw corrupt('its header is invalid')
     if (header.cluster_id !== clusterId) throw corrupt(`it belongs to another cluster, ${header.cluster_id}`)
     if (header.sequence !== sequence) throw corrupt(`it is a copy of file ${header.sequence}`)
@@ -170,7 +168,7 @@ export function advance(end: FileEnd, { throughMs, excerpts }: Block): void {
 
 /** Turns Malformed into CORRUPT. */
 export const errorIn = (storage: Storage, { name }: ListedFile, error: unknown) =>
-  error instanceof Malformed ? corruptFile(storage.pathOf(name), error.message) : error
+  error instanceof Malformed ? storage.corrupt(name, error.message) : error
 
 /** Yields the blocks of a file, and returns its valid length. Throws as `Storage.read` does. */
 export async function* readBlocks(
@@ -192,7 +190,7 @@ export async function* readBlocks(
   } catch (error) {
     throw errorIn(storage, file, error)
   }
-  if (!isComplete) throw corruptFile(storage.pathOf(name), 'it is truncated')
+  if (!isComplete) throw storage.corrupt(name, 'it is truncated')
   return bytes
 }
 

@@ -24,7 +24,7 @@ import {
   readHeader,
   withHeader,
 } from './format.ts'
-import { corruptFile, itemWriter } from './items.ts'
+import { itemWriter } from './items.ts'
 import { allFilesIn, fileName, filesIn, isOpen, type ListedFile } from './names.ts'
 import { readingAhead } from './read-files.ts'
 
@@ -91,7 +91,7 @@ export class Merger {
     for (const name of this.known.keys())
       if (!names.has(name) && name < (files.at(-1)?.name ?? '')) this.known.delete(name)
     const hidden = allFilesIn(listing).filter(({ name }) => !names.has(name))
-    // Storage that refuses deletions must not stop the merging. The newest go first, so an undeletable file delays no later one.
+    // Storage that rejects deletions must not stop the merging. The newest go first, so an undeletable file delays no later one.
     try {
       for (const file of hidden.length === 0 ? [] : files.toReversed()) {
         const replaced = hidden.filter(({ sequence, last }) => sequence >= file.sequence && last <= file.last)
@@ -204,7 +204,7 @@ export class Merger {
   private async opened(file: ListedFile): Promise<ArchiveFile> {
     const { storage, clusterId } = this.options
     const header = await readHeader(storage, file, clusterId)
-    if (header === null) throw corruptFile(storage.pathOf(file.name), 'its header is truncated')
+    if (header === null) throw storage.corrupt(file.name, 'its header is truncated')
     return withHeader(file, header)
   }
 

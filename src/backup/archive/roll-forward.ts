@@ -7,7 +7,7 @@
  * They also split together, at the first file of a doubling's children.
  */
 
-import { RoundhouseError } from '../../base/errors.ts'
+import { notReady } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
 import { emptyBytes } from '../../base/lib/bytes.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
@@ -31,7 +31,6 @@ import type { Entry } from '../../core/raft/types.ts'
 import type { Storage } from '../objects/storage.ts'
 import { Causality, mayDepend } from './causality.ts'
 import { type ArchiveFile, errorIn, type Header, readImage } from './format.ts'
-import { corruptFile } from './items.ts'
 import { imageName, type Logs } from './names.ts'
 import { readFiles } from './read-files.ts'
 import { splitShard } from './split-shard.ts'
@@ -181,7 +180,7 @@ export class RollForward {
       onProgress?.(throughMs)
       if (throughMs >= atMs) return null
     }
-    throw corruptFile(storage.pathOf(files.at(-1)!.name), `it ends before ${new Date(atMs).toISOString()}`)
+    throw storage.corrupt(files.at(-1)!.name, `it ends before ${new Date(atMs).toISOString()}`)
   }
 
   /**
@@ -300,7 +299,7 @@ export class RollForward {
     const { storage, store } = this.options
     const [shard, { images }] = [this.shards[log]!, store]
     const { image } = load
-    if (images === null) throw new RoundhouseError('NOT_READY', { why: 'it has no disk for images' })
+    if (images === null) throw notReady('it has no disk for images')
     const { entries, next } = shard.waiting[0]!
     const { index, term } = entries[next]!
     for await (const { part, position, bytes } of readImage(storage, imageName(logs, log, index), image))

@@ -1,6 +1,5 @@
 /** Turns a moment of an archive into a temporary physical backup, which `restore` and `export` read like any other. */
 
-import { RoundhouseError } from '../../base/errors.ts'
 import { pause } from '../../base/lib/clock.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
 import { installCopy } from '../dump/pull.ts'
@@ -83,13 +82,11 @@ async function findMomentAgain(request: RolledRequest, { atMs, archive }: Moment
 
 async function findMoment(request: RolledRequest, isThorough: boolean): Promise<Moment> {
   const { storage, at, clusterId, signal } = request
-  const directory = storage.path
   const known = await archivedClusters(storage)
   if (clusterId !== undefined && !known.includes(clusterId))
-    throw new RoundhouseError('BACKUP', {
-      directory,
-      why: `it has no archive of the cluster ${clusterId}, only of: ${known.join(', ') || 'none'}`,
-    })
+    throw storage.rejection(
+      `it has no archive of the cluster ${clusterId}, only of: ${known.join(', ') || 'none'}`,
+    )
   const ids = clusterId === undefined ? known : [clusterId]
   const headers = ids.map((): Headers => new Map())
   const catchUpMsMax = paceOf(storage).idleMs + lateMsMax
@@ -104,7 +101,7 @@ async function findMoment(request: RolledRequest, isThorough: boolean): Promise<
       return at !== 'latest' && at > endMs && at < untilMs && Date.now() - endMs < catchUpMsMax
     })
     if (!mayReach || isThorough || Date.now() > untilMs)
-      return chooseMoment(archives, { ...request, directory })
+      return chooseMoment(archives, { ...request, directory: storage.path })
     if (polls++ === 0 && storage.store.isRemote) request.onWait?.(catchUpMsMax)
   }
 }
@@ -115,7 +112,6 @@ async function roll(
   { storage, signal, onProgress, onOutage = () => {}, clusterId }: RolledRequest,
 ): Promise<Manifest> {
   const { manifest } = range.base
-  const directory = storage.path
   const copies = copiesOf(manifest)
   const states = copies.map(({ shard }) => store.open(shard + 1))
   const base = range.base.storage.patient(onOutage)
@@ -134,16 +130,14 @@ async function roll(
   })
   await rolling.apply()
   if (rolling.heldBackMs < atMs - heldBackMsMax)
-    throw new RoundhouseError('BACKUP', {
-      directory,
-      why: `a transaction depends on entries that the archive lacks; the nearest time that can be restored is ${timeText(rolling.heldBackMs - 1)}`,
-    })
+    throw storage.rejection(
+      `a transaction depends on entries that the archive lacks; the nearest time that can be restored is ${timeText(rolling.heldBackMs - 1)}`,
+    )
   const { undoMs = atMs } = rolling.metadata.restore?.rewind ?? {}
   if (undoMs < atMs)
-    throw new RoundhouseError('BACKUP', {
-      directory,
-      why: `a rewind was in progress at ${timeText(atMs)}; the last time before it is ${timeText(undoMs)}`,
-    })
+    throw storage.rejection(
+      `a rewind was in progress at ${timeText(atMs)}; the last time before it is ${timeText(undoMs)}`,
+    )
   await rolling.complete()
   const { streams: catalog, level, databases } = rolling.metadata
   const streams = [...catalog.values()].map(streamEntryOf)
@@ -166,9 +160,8 @@ async function roll(
   // The time may be from after the loss of the cluster that was meant.
   const others = (await archivedClusters(storage)).filter(id => id !== archive.clusterId)
   if (clusterId === undefined && others.length > 0 && isEmpty(rolled))
-    throw new RoundhouseError('BACKUP', {
-      directory,
-      why: `the cluster ${archive.clusterId} had no data at ${time}; --cluster ID selects the archive of ${others.join(' or ')}`,
-    })
+    throw storage.rejection(
+      `the cluster ${archive.clusterId} had no data at ${time}; --cluster ID selects the archive of ${others.join(' or ')}`,
+    )
   return rolled
 }

@@ -19,7 +19,6 @@ import {
   startOf,
   withHeader,
 } from './format.ts'
-import { corruptFile } from './items.ts'
 import { fileName, filesIn, imageName, isOpen, type ListedFile } from './names.ts'
 import { type Base, type Chain, firstNeeded, isBefore } from './ranges.ts'
 import { readingAhead } from './read-files.ts'
@@ -147,7 +146,7 @@ async function surveyOf(
     let { end, problem } = checked.get(file.name)!
     if (problem === null && mayContinue) {
       if (continues(startOf(next).positions, end.positions)) continue
-      problem = corruptFile(storage.pathOf(file.name), 'it does not end where the next file starts')
+      problem = storage.corrupt(file.name, 'it does not end where the next file starts')
     }
     // Release 0.7.0 renamed a file only once the next one had its header.
     if (following !== undefined && !isFollowed ? true : !found && isAppended(header) && !isOpen(file))

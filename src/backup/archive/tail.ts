@@ -1,5 +1,5 @@
 /** The end of an archive, to which its writer adds one file per round. */
-import { isError } from '../../base/errors.ts'
+import { isError, nullIf } from '../../base/errors.ts'
 import { inherited, type LogPosition } from '../../cluster/shard/archive/excerpts.ts'
 import { MissingObject, type Storage } from '../objects/storage.ts'
 import {
@@ -17,7 +17,7 @@ import {
   withHeader,
 } from './format.ts'
 import { itemWriter } from './items.ts'
-import { fileName, filesIn, type ListedFile } from './names.ts'
+import { fileName, filesIn, type ListedFile, type Logs } from './names.ts'
 
 export interface TailOptions {
   readonly storage: Storage
@@ -93,33 +93,25 @@ export class Tail {
 
   async startRun(run: string, positions: readonly LogPosition[], forkMs: number | null): Promise<void> {
     const start = { throughMs: 0, positions: [...positions] }
-    await this.store(
-      run,
-      0,
-      start,
-      { throughMs: 0, excerpts: [] },
-      forkMs === null ? {} : { fork_ms: forkMs },
-    )
+    await this.store({ run, ...(forkMs !== null && { fork_ms: forkMs }) }, start, {
+      throughMs: 0,
+      excerpts: [],
+    })
   }
 
   /** Resolves once the block is durable. Throws Overtaken. */
   append(block: Block): Promise<void> {
-    return this.store(this.run!, this.doublings, this.end, block, {})
+    return this.store({ run: this.run!, doublings: this.doublings }, this.end, block)
   }
 
   /** Like `append`, but the file has the logs of the children. Every shard's position must be its last entry. */
   appendDoubled({ throughMs }: Block): Promise<void> {
     const start = { ...this.end, positions: inherited(this.positions, 2 * this.positions.length - 1) }
-    return this.store(this.run!, this.doublings + 1, start, { throughMs, excerpts: [] }, {})
+    return this.store({ run: this.run!, doublings: this.doublings + 1 }, start, { throughMs, excerpts: [] })
   }
 
-  private async store(
-    run: string,
-    doublings: number,
-    start: FileEnd,
-    block: Block,
-    fork: Pick<Header, 'fork_ms'>,
-  ): Promise<void> {
+  private async store(logs: Logs & Pick<Header, 'fork_ms'>, start: FileEnd, block: Block): Promise<void> {
+    const { run, doublings = 0, ...fork } = logs
     const { storage, compresses, identity, onStored } = this.options
     const sequence = this.sequence + 1
     const header: Header = {
@@ -160,10 +152,7 @@ export class Tail {
 /** The ID under which the archive in `storage` was last written, or null. */
 export async function archiveIdIn(storage: Storage, clusterId: string): Promise<string | null> {
   for (const file of filesIn(await storage.list()).reverse()) {
-    const header = await readHeader(storage, file, clusterId).catch(error => {
-      if (isError(error, 'CORRUPT')) return null
-      throw error
-    })
+    const header = await readHeader(storage, file, clusterId).catch(nullIf('CORRUPT'))
     if (header !== null) return header.archive_id
   }
   return null

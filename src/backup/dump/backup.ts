@@ -1,8 +1,8 @@
-import { createHash } from 'node:crypto'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hasCode, isTransient, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { pause } from '../../base/lib/clock.ts'
+import { sha256Hex } from '../../base/lib/digest.ts'
 import { programVersion } from '../../base/lib/version.ts'
 import { idleMsDefault } from '../../base/transfer/leases.ts'
 import type { Part } from '../../base/transfer/parts.ts'
@@ -101,10 +101,8 @@ interface Attempt extends BackupRun {
   readonly shardCount: number
 }
 
-interface Earlier {
+interface Earlier extends Pick<Manifest, 'streams' | 'shards'> {
   readonly storage: Storage
-  readonly streams: readonly StreamEntry[]
-  readonly shards: ReadonlyMap<number, ShardEntry>
 }
 
 /** An interrupted backup can be resumed for this long after its last progress, so that the shards of a backup are roughly the same age. */
@@ -132,7 +130,7 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
     if (!isOutOfSpace(error) || error instanceof RemoteError) throw error
     const cause = error instanceof StorageError ? error.facts.why : (error as Error).message
     const why = `there is no space for the backup (${cause}); free some and run it again`
-    throw new RoundhouseError('BACKUP', { directory: run.storage.path, why })
+    throw run.storage.rejection(why)
   }
 }
 
@@ -156,7 +154,7 @@ async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Ma
       const why = isLost
         ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when all nodes are running and the write load is lower`
         : 'transactions across shards were still in progress at each barrier; retry when all nodes are reachable'
-      throw new RoundhouseError('BACKUP', { directory: run.storage.path, why })
+      throw run.storage.rejection(why)
     }
 }
 
@@ -208,16 +206,8 @@ async function writeBackup(source: BackupSource, run: Attempt, pass = 1): Promis
     const signal = AbortSignal.any([run.signal, failed.signal])
     const take = async (shard: number, onUploading: ShardRun['onUploading']) => {
       signal.throwIfAborted()
-      const moment = {
-        barrier: barrier?.shards[shard] ?? null,
-        startRevision: start_revisions?.[shard] ?? null,
-      }
-      const entry = await backUpShard(
-        source,
-        { ...run, signal, puller, earlier, mayReuse, tally, onUploading },
-        shard,
-        moment,
-      )
+      const own = { ...run, signal, puller, earlier, mayReuse, tally, onUploading }
+      const entry = await backUpShard(source, own, shard, barrier?.shards[shard], start_revisions?.[shard])
       done.set(shard, entry)
       steps.save(entry).catch((error: unknown) => failed.abort(error))
       passing = passing.then(async () => {
@@ -243,7 +233,7 @@ async function writeBackup(source: BackupSource, run: Attempt, pass = 1): Promis
     await puller?.close()
   }
   const ofMeta = { ...run, puller, earlier: null, mayReuse: false, tally: new Tally(1, () => {}) }
-  const copyMeta = () => backUpShard(source, ofMeta, metaGroup, { barrier: null, startRevision: null })
+  const copyMeta = () => backUpShard(source, ofMeta, metaGroup)
   const archive = run.archiveRun === undefined ? null : { run: run.archiveRun, meta: await copyMeta() }
   const finished = new Date().toISOString()
   // The level never decreases, so no copy has rows of a higher one.
@@ -262,7 +252,7 @@ async function writeBackup(source: BackupSource, run: Attempt, pass = 1): Promis
   if (missed !== undefined) {
     if (pass < passesMax) return await writeBackup(source, run, pass + 1)
     const why = `a restore published the stream ${missed.name} while the shards were copied; retry when it has ended`
-    throw new RoundhouseError('BACKUP', { directory: storage.path, why })
+    throw storage.rejection(why)
   }
   // This fails if another writer has taken over, and may have replaced files.
   await steps.save()
@@ -299,7 +289,7 @@ function requireAll(storage: Storage, names: readonly string[], shards: readonly
   const lost = fileNamesOf(shards).find(name => !present.has(name))
   if (lost === undefined) return
   const why = `${lost} was deleted while the backup was being written; run it again`
-  throw new RoundhouseError('BACKUP', { directory: storage.path, why })
+  throw storage.rejection(why)
 }
 
 /** The shards are installed on the backup's own disk, unless that would leave them there unencrypted. */
@@ -336,22 +326,14 @@ const hasSameForm = ({ format, shard_count }: Manifest, run: Attempt) =>
 async function earlierOf(source: BackupSource, run: Attempt, storage: Storage): Promise<Earlier | null> {
   const manifest = await finishedManifest(storage)
   if (manifest.cluster_id !== source.clusterId)
-    throw new RoundhouseError('BACKUP', {
-      directory: storage.path,
-      why: 'it contains a backup of another cluster',
-    })
-  if (!hasSameForm(manifest, run)) return null
-  return {
-    storage,
-    streams: manifest.streams,
-    shards: new Map(manifest.shards.map(each => [each.shard, each])),
-  }
+    throw storage.rejection('it contains a backup of another cluster')
+  return hasSameForm(manifest, run) ? { ...manifest, storage } : null
 }
 
 /** A node that has gone back to an old volume issues the same revisions again, so only the content identifies a shard's state. */
 function rowsDigestOf(parts: readonly Part[]): string {
   const rows = parts.flatMap(({ name, bytes, crc }) => (isRowsPart(name) ? [bytes, crc] : []))
-  return createHash('sha256').update(rows.join()).digest('hex').slice(0, 16)
+  return sha256Hex(rows.join(), 16)
 }
 
 /** Reuses the shard's files from the earlier backup. Returns false if one of them is damaged. */
@@ -372,18 +354,17 @@ async function start(
   restored: readonly StreamEntry[],
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
   const { storage, hasBarrier, signal } = run
-  const reject = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   if (names.includes(manifestName))
-    throw reject('it already contains a complete backup; choose a new directory')
+    throw storage.rejection('it already contains a complete backup; choose a new directory')
   const unfinished = await readUnfinished(storage, names)
   const fresh = { started: new Date().toISOString(), shards: [] }
   if (unfinished === null) {
     if (names.some(name => name !== workName && !isOurs(name)))
-      throw reject('it contains other files; choose a new directory')
+      throw storage.rejection('it contains other files; choose a new directory')
     return fresh
   }
   if (unfinished.cluster_id !== clusterId)
-    throw reject('it contains an unfinished backup of another cluster; choose a new directory')
+    throw storage.rejection('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.advanced ?? unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
   if (isOld || hasBarrier || start_revisions === undefined || !hasSameForm(unfinished, run)) return fresh
@@ -415,10 +396,8 @@ async function backUpShard(
   source: BackupSource,
   run: ShardRun,
   shard: number,
-  {
-    barrier,
-    startRevision,
-  }: { readonly barrier: ShardBarrier | null; readonly startRevision: number | null },
+  barrier: ShardBarrier | null = null,
+  startRevision: number | null = null,
 ): Promise<ShardEntry> {
   const { storage, signal, pace, puller, earlier, mayReuse, tally } = run
   await pace(0)
@@ -448,7 +427,7 @@ async function backUpShard(
     return bytes
   }
   try {
-    const old = earlier?.shards.get(shard)
+    const old = earlier?.shards.find(each => each.shard === shard)
     const rows_digest = rowsDigestOf(copy.parts)
     // The entry of a barrier changes no data, but it advances the clock and so changes the digest.
     const isUnchanged =

@@ -1,6 +1,5 @@
 /** Compares the files of a backup with its manifest, and copies those that are intact. */
 import { createHash } from 'node:crypto'
-import { RoundhouseError } from '../../base/errors.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
 import { isUnreadable } from '../objects/encryption.ts'
@@ -47,8 +46,6 @@ async function checkFile(
   { signal, onRead }: CheckOptions,
   copyTo?: Storage,
 ) {
-  const corrupt = (what: string) =>
-    new RoundhouseError('CORRUPT', { where: storage.pathOf(entry.file), what })
   const check = async (write?: Write) => {
     const sum = createHash('sha256')
     let bytes = 0
@@ -60,8 +57,9 @@ async function checkFile(
       await write?.(chunk)
       dispose(disposable(chunk))
     }
-    if (bytes !== entry.bytes) throw corrupt(`it has ${bytes} bytes, but ${entry.bytes} were written`)
-    if (sum.digest('hex') !== entry.sha256) throw corrupt('checksum mismatch')
+    if (bytes !== entry.bytes)
+      throw storage.corrupt(entry.file, `it has ${bytes} bytes, but ${entry.bytes} were written`)
+    if (sum.digest('hex') !== entry.sha256) throw storage.corrupt(entry.file, 'checksum mismatch')
   }
   if (copyTo === undefined) await check()
   else if (!(await copyTo.create(entry.file, check))) throw new TakenOver(copyTo)

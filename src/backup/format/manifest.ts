@@ -1,8 +1,9 @@
-import { createHash } from 'node:crypto'
 import { type Compression, compressionField } from '../../base/api/streams/compression.ts'
 import { type Partitioner, partitionerField } from '../../base/api/streams/partitioner.ts'
 import { RoundhouseError } from '../../base/errors.ts'
 import { supportedLevel } from '../../base/feature-levels.ts'
+import { sha256Hex } from '../../base/lib/digest.ts'
+import { tryJsonObject } from '../../base/lib/try-json.ts'
 import type { Part } from '../../base/transfer/parts.ts'
 import type { StreamRecord } from '../../core/metadata/metadata.ts'
 import { compressionOf, type TopicConfigs } from '../../core/metadata/topic-configs.ts'
@@ -214,31 +215,24 @@ export const manifestName = 'manifest.json'
 
 /** Resolves once the manifest is durable. Throws BACKUP if it exists. */
 export async function writeManifest(storage: Storage, name: string, manifest: Manifest): Promise<void> {
-  const text = JSON.stringify({ sha256: sumOf(JSON.stringify(manifest)), backup: manifest }, null, 1)
+  const text = JSON.stringify({ sha256: sha256Hex(JSON.stringify(manifest)), backup: manifest }, null, 1)
   await writeNewFile(storage, name, out => out.write(Buffer.from(`${text}\n`)))
 }
 
 /** Returns null if the file does not exist. Throws CORRUPT, StorageError, and BACKUP for a later format or for want of a key. */
 export async function readManifest(storage: Storage, name = manifestName): Promise<Manifest | null> {
-  const [directory, path] = [storage.path, storage.pathOf(name)]
   const text = (await storage.readWhole(name))?.toString()
   if (text === undefined) return null
-  const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
-  let given: { readonly sha256?: unknown; readonly backup?: Manifest } | null
-  try {
-    given = JSON.parse(text) as typeof given
-  } catch {
-    throw corrupt('it is not valid JSON')
-  }
-  const backup = given?.backup
-  if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
-    throw corrupt('checksum mismatch')
+  const given = tryJsonObject(text)
+  if (given === null) throw storage.corrupt(name, 'it is not valid JSON')
+  const backup = given.backup as Manifest | null | undefined
+  if (typeof backup !== 'object' || backup === null || given.sha256 !== sha256Hex(JSON.stringify(backup)))
+    throw storage.corrupt(name, 'checksum mismatch')
   if (![1, 2, 3, 4, linesFormat, 6, physicalFormat].includes(backup.format))
-    throw new RoundhouseError('BACKUP', {
-      directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to ${physicalFormat}; use a newer release`,
-    })
-  requireKnownLevel(directory, backup.feature_level ?? 0)
+    throw storage.rejection(
+      `it has format ${String(backup.format)}, but this release reads only formats 1 to ${physicalFormat}; use a newer release`,
+    )
+  requireKnownLevel(storage.path, backup.feature_level ?? 0)
   return backup
 }
 
@@ -249,8 +243,4 @@ export function requireKnownLevel(directory: string, level: number): void {
       directory,
       why: `the data has feature level ${level}, but this release supports only up to ${supportedLevel}; use a newer release`,
     })
-}
-
-function sumOf(text: string): string {
-  return createHash('sha256').update(text).digest('hex')
 }

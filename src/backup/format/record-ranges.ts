@@ -3,7 +3,7 @@
  * files and writes only the records appended since. A short remainder stays in the shard's file until it has grown.
  */
 
-import { createHash } from 'node:crypto'
+import { sha256Hex } from '../../base/lib/digest.ts'
 import type { DumpedPartition, DumpedRecord } from '../dump/dump.ts'
 import type { Pace } from '../dump/pace.ts'
 import type { Storage } from '../objects/storage.ts'
@@ -91,4 +91,4 @@ async function writeRange(
   }
 }
 
-const digestOf = (line: string) => createHash('sha256').update(line).digest('hex').slice(0, 16)
+const digestOf = (line: string) => sha256Hex(line, 16)

@@ -5,7 +5,6 @@
  * pieces. They grow at their ends and never change otherwise, so the next backup links the pieces and adds one.
  */
 
-import { RoundhouseError } from '../../base/errors.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import type { Storage } from '../objects/storage.ts'
@@ -26,7 +25,6 @@ export async function* readPart(
   let length = 0
   let crc = 0
   for (const run of runs) {
-    const path = storage.pathOf(run.file)
     const readFrame = frameReader(storage, run.file, run.at, run.end - length)
     for (let { at } = run; length < run.end; ) {
       const frame = await readFrame(at, crc)
@@ -37,7 +35,7 @@ export async function* readPart(
       if (length < run.end || (length === run.end && crc === run.crc)) yield frame.bytes
     }
     if (length !== run.end || crc !== run.crc)
-      throw new RoundhouseError('CORRUPT', { where: path, what: `${part.name} does not match the manifest` })
+      throw storage.corrupt(run.file, `${part.name} does not match the manifest`)
   }
 }
 

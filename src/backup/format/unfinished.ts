@@ -6,7 +6,7 @@
  * complete backup deletes its steps, and its manifest is the fence from then on. A process that starts writes its step and then
  * looks for a manifest, and one that ends writes its manifest and then looks for a step, so at least one of two sees the other.
  */
-import { isError, RoundhouseError } from '../../base/errors.ts'
+import { nullIf } from '../../base/errors.ts'
 import { inParallel } from '../../base/lib/in-parallel.ts'
 import type { Storage } from '../objects/storage.ts'
 import { type Manifest, manifestName, readManifest, type ShardEntry, writeManifest } from './manifest.ts'
@@ -26,10 +26,7 @@ export const stepsAmong = (names: readonly string[]) =>
 /** The latest attempt with all shards that it has finished, or null. A damaged step only loses its shards. */
 export async function readUnfinished(storage: Storage, names: readonly string[]): Promise<Manifest | null> {
   const read = await inParallel(stepsAmong(names), readsAtOnce, step =>
-    readManifest(storage, stepName(step)).catch((error: unknown) => {
-      if (isError(error, 'CORRUPT')) return null
-      throw error
-    }),
+    readManifest(storage, stepName(step)).catch(nullIf('CORRUPT')),
   )
   const steps = read.filter(step => step !== null)
   const last = steps.at(-1)
@@ -52,26 +49,21 @@ export async function finishedManifest(storage: Storage): Promise<Manifest> {
   // After the loss of a cluster, no other command shows what a bucket has.
   const newest = unfinished === null ? await newestAmong(storage, folders) : null
   const hint = newest === null ? '' : `; name one of the backups in it, such as ${storage.pathOf(newest)}`
-  throw new RoundhouseError('BACKUP', {
-    directory: storage.path,
-    why:
-      unfinished === null
-        ? `it has no ${manifestName}${hint}`
-        : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
-  })
+  throw storage.rejection(
+    unfinished === null
+      ? `it has no ${manifestName}${hint}`
+      : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
+  )
 }
 
 /** The last complete backup by name, which for scheduled backups is the newest. */
 async function newestAmong(storage: Storage, folders: readonly string[]): Promise<string | null> {
-  for (const name of folders.toSorted().reverse().slice(0, foldersMax)) {
-    const names = await storage
-      .within(name)
-      .names()
-      .catch((): string[] => [])
-    if (names.includes(manifestName)) return name
-  }
+  for (const name of folders.toSorted().reverse().slice(0, foldersMax))
+    if (await hasManifest(storage.within(name)).catch(() => false)) return name
   return null
 }
+
+export const hasManifest = async (storage: Storage) => (await storage.names()).includes(manifestName)
 
 /** Writes the steps of one attempt, one at a time. */
 export class StepWriter {
@@ -91,7 +83,7 @@ export class StepWriter {
   /** Locks out any other process. Files may be deleted only afterward. Throws TakenOver. */
   async begin(): Promise<void> {
     await this.save()
-    if (!(await this.storage.names()).includes(manifestName)) return
+    if (!(await hasManifest(this.storage))) return
     await this.storage.remove([stepName(this.next - 1)]).catch(() => {})
     throw new TakenOver(this.storage)
   }

@@ -14,6 +14,7 @@ import {
   type ObjectStore,
   type ReadRange,
   StorageError,
+  unless,
 } from './ports.ts'
 
 /** How file systems without hard links reject one: exFAT, many SMB shares, and buckets that are mounted as directories. */
@@ -22,14 +23,6 @@ const statsAtOnce = 16
 
 /** The name that an unfinished file would have had. An interrupted process leaves such files behind. */
 export const finalNameOf = (name: string) => name.replace(/(\.[0-9a-f]+)?\.(new|part)$/, '')
-
-/** Turns the failure of a call into null if it has one of these reasons. */
-const unless =
-  (...reasons: readonly string[]) =>
-  (error: unknown): null => {
-    if (error instanceof StorageError && reasons.includes(error.reason)) return null
-    throw error
-  }
 
 export interface DirectoryOptions {
   readonly files?: FileCalls

@@ -73,3 +73,11 @@ export class StorageError extends RoundhouseError<'BACKUP'> {
 /** A disk that cannot read the file at `path` has lost it. A bucket that fails may still have it. */
 export const isLostFile = (error: unknown, path: string): error is StorageError =>
   error instanceof StorageError && error.facts.directory === path
+
+/** Turns the failure of a call into null if it has one of these reasons. */
+export const unless =
+  (...reasons: readonly string[]) =>
+  (error: unknown): null => {
+    if (error instanceof StorageError && reasons.includes(error.reason)) return null
+    throw error
+  }

@@ -68,6 +68,14 @@ export class Storage {
     return this.within(name).path
   }
 
+  rejection(why: string): RoundhouseError {
+    return new RoundhouseError('BACKUP', { directory: this.path, why })
+  }
+
+  corrupt(name: string, what: string): RoundhouseError {
+    return new RoundhouseError('CORRUPT', { where: this.pathOf(name), what })
+  }
+
   /** See `ObjectStore.create`. */
   create(name: string, content: Fill | Bytes, expectedBytes?: number): Promise<boolean> {
     const fill: Fill = typeof content === 'function' ? content : write => write(content)
@@ -166,7 +174,7 @@ export class Storage {
     return await this.store.link(this.prefix + name, from.pathOf(name))
   }
 
-  /** Throws StorageError unless the store accepts objects, and refuses to replace one. Every fence depends on that. */
+  /** Throws StorageError unless the store accepts objects, and rejects a write that would replace one. Every fence depends on that. */
   async probe(): Promise<void> {
     const name = `probe-${randomBytes(8).toString('hex')}`
     const create = () => this.create(name, Buffer.from(name))

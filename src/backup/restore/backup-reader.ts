@@ -23,7 +23,7 @@ export class BackupReader {
     shard: ShardEntry,
     streams: ReadonlyMap<number, string>,
     choice: DumpChoice,
-    use: (lines: AsyncIterable<string>) => Promise<void>,
+    use: (lines: Iterable<string>) => Promise<void>,
   ): Promise<void> {
     const read = readerOf(this.storage, shard, this.signal)
     let isOpen = false
@@ -32,18 +32,11 @@ export class BackupReader {
       await (await this.puller).with(shard.shard, copyIn(shard), read, rows => {
         isOpen = true
         const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-        return use(this.interruptible(dump(rows, streams, counts, choice)))
+        return use(dump(rows, streams, counts, choice))
       })
     } catch (error) {
       if (isOpen || !isOutOfSpace(error)) throw error
       throw noTemporarySpace(`unpack shard ${shard.shard} (${(error as Error).message})`)
-    }
-  }
-
-  private async *interruptible(lines: Iterable<string>): AsyncGenerator<string> {
-    for (const line of lines) {
-      this.signal.throwIfAborted()
-      yield line
     }
   }
 

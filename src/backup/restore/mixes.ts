@@ -1,8 +1,3 @@
-/**
- * Finds the databases in which a restore would leave keys of the backup beside current ones. Keys refer to each other, so that can
- * break an application. A collection on both sides almost surely does: a queue or an index then lists the keys of only one side.
- */
-import { RoundhouseError } from '../../base/errors.ts'
 import { quote } from '../../base/lib/bytes.ts'
 import { amount } from '../../base/lib/plural.ts'
 import { databasesOf } from '../format/manifest.ts'
@@ -28,8 +23,7 @@ export async function checkMixes(
   target: RestoreTarget,
   options: RestoreOptions,
 ): Promise<Mixes> {
-  const failure = (why: string) =>
-    new RoundhouseError('BACKUP', { directory: source.storage.path, why: `${why}; ${advice}` })
+  const failure = (why: string) => source.storage.rejection(`${why}; ${advice}`)
   // The first run has checked this, and the keys that it has written would pass for current ones.
   if (isOf(parseNote(await target.readNote()), source.manifest, options)) return { notices: [], confirm() {} }
   const filter = new Filter(options)

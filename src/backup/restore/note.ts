@@ -1,4 +1,5 @@
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
+import { sha256Hex } from '../../base/lib/digest.ts'
 import type { Manifest } from '../format/manifest.ts'
 import type { Choice } from './filter.ts'
 import type { Report } from './report.ts'
@@ -36,8 +37,7 @@ export interface ImageProgress {
   areStreamsPublished: boolean
 }
 
-export const digestOf = (value: unknown) =>
-  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
+export const digestOf = (value: unknown) => sha256Hex(JSON.stringify(value), 16)
 
 interface NoteChoice extends Choice {
   readonly isRewind?: boolean

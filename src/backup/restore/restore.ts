@@ -1,7 +1,7 @@
 /** Decides whether a restore may start or resume, and runs its stages: keys, streams, fences. */
 
 import { bytesOfJson } from '../../base/api/json/bytes.ts'
-import { hasCode, RoundhouseError } from '../../base/errors.ts'
+import { hasCode } from '../../base/errors.ts'
 import type { FenceLine } from '../format/lines.ts'
 import {
   bytesOf,
@@ -101,14 +101,14 @@ export async function restore(
   const hold = rewind === 'preview' ? undefined : rewind
   const level = await target.featureLevel()
   const auditStream = await target.auditStream()
-  const rejection = (why: string) => new RoundhouseError('BACKUP', { directory: storage.path, why })
   // An image has the rows as the backup has them, so every member must be able to read those.
   if ((manifest.feature_level ?? 0) > level)
-    throw rejection(
+    throw storage.rejection(
       `it needs feature level ${manifest.feature_level}, and the cluster has ${level}; finish the cluster's upgrade, or use export --from and import`,
     )
   for (const name of rewind === undefined ? options.streams : [])
-    if (!manifest.streams.some(each => each.name === name)) throw rejection(`it has no stream ${name}`)
+    if (!manifest.streams.some(each => each.name === name))
+      throw storage.rejection(`it has no stream ${name}`)
   const choice = { ...options, auditStream }
   // A held shard evicts nothing, and a cache must not keep entries from the state that a rewind discards.
   const skippedDatabases =
@@ -126,7 +126,7 @@ export async function restore(
   const earlier = parseNote(await target.readNote())
   const isResumed = isOf(earlier, manifest, options)
   if (earlier !== null && !isResumed && rule !== 'overwrite')
-    throw rejection(
+    throw storage.rejection(
       `a restore of another backup or selection (${earlier.backup ?? 'unknown'}) is unfinished on this cluster; --overwrite starts this one instead, and --give-up abandons that one`,
     )
   const note: Note = hold?.note ?? { ...fresh, ...(isResumed ? earlier : {}) }
@@ -134,7 +134,7 @@ export async function restore(
   const hasRemains = note.hasStreams === true
   const conflict =
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
-  if (conflict !== null) throw rejection(`not restored because ${conflict}`)
+  if (conflict !== null) throw storage.rejection(`not restored because ${conflict}`)
 
   const forgetKeys = () => {
     note.evictions = {}
@@ -170,7 +170,7 @@ export async function restore(
   // The earlier attempt may still hold off all clients.
   const explainDenial = (error: unknown) => {
     if (!isResumed || !hasCode(error, 'DENIED')) throw error
-    throw rejection(
+    throw storage.rejection(
       `${error.message}; the restore is unfinished: --keep-existing completes it, and --give-up abandons it`,
     )
   }
@@ -338,10 +338,7 @@ async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): 
       if (rule === 'overwrite') report.skipped.push({ what: `stream ${name}`, why })
       continue
     } else if (exists && !isUnwritten && !mayBeOwn)
-      throw new RoundhouseError('BACKUP', {
-        directory: storage.path,
-        why: `a client has just written to the stream ${name}; ${advice}`,
-      })
+      throw storage.rejection(`a client has just written to the stream ${name}; ${advice}`)
     chosen.push({ entry, name, isReplacing })
   }
   return chosen

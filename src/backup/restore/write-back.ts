@@ -242,16 +242,7 @@ export class WriteBack {
   // --- Records --------------------------------------------------------------------------------------------------------
 
   private async open(line: PartitionLine): Promise<void> {
-    const {
-      stream,
-      stream_id,
-      partition,
-      start,
-      end,
-      last_ms,
-      compacted: hasGaps = false,
-      aborted = false,
-    } = line
+    const { stream, stream_id, partition, start, end, last_ms } = line
     if (this.partition !== null) requireChecked(this.partition)
     await this.close()
     const name = this.selection.stream(stream, stream_id)
@@ -269,8 +260,8 @@ export class WriteBack {
       next,
       unchecked,
       latestMs: 0,
-      hasGaps,
-      areGapsAborted: aborted,
+      hasGaps: line.compacted === true,
+      areGapsAborted: line.aborted === true,
       ...batch,
     }
     if (start < end || existing.start >= end) return
@@ -411,8 +402,5 @@ const argumentsOf = {
   stream: (element: Element) => [pack((element as readonly JsonBytes[]).map(bytesOf)).bytes],
 } as const
 
-function bytesOf(given: JsonBytes): Buffer {
-  const bytes = bytesOfJson(given)
-  if (bytes !== null) return bytes
-  throw invalid(`value ${JSON.stringify(given)?.slice(0, 100)}`, 'a string or {"base64": "…"}')
-}
+/** `lineOf` has checked the value. */
+const bytesOf = (given: JsonBytes) => bytesOfJson(given)!

@@ -10,3 +10,8 @@ export function sha256(text: string): string {
 export function sha1Hex(bytes: Bytes): string {
   return createHash('sha1').update(bytes).digest('hex')
 }
+
+/** Returns the first `digits` lowercase hexadecimal digits of the SHA-256 of a text in UTF-8. */
+export function sha256Hex(text: string, digits = 64): string {
+  return createHash('sha256').update(text).digest('hex').slice(0, digits)
+}

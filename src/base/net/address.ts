@@ -10,3 +10,8 @@ export function splitAddress(address: string): { host: string; port: number } {
 export function isBareNumber(host: string): boolean {
   return !isIPv4(host) && host.split('.').every(part => /^(\d*|0x[\da-f]+)$/i.test(part))
 }
+
+/** The inverse of `splitAddress`. */
+export function joinAddress({ host, port }: { readonly host: string; readonly port: number }): string {
+  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+}

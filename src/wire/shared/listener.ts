@@ -13,6 +13,7 @@ import { createServer as createTlsServer, type SecureContextOptions, type TLSSoc
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
+import { joinAddress } from '../../base/net/address.ts'
 import { departureOf } from '../../base/net/departure.ts'
 import { addressesOf } from '../../base/net/names.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
@@ -119,7 +120,7 @@ export class Listener {
    * PORT_IN_USE, or with CONFIG if no address belongs to this machine or the port needs privileges.
    */
   async listen(host: string, port: number, protocols: readonly Protocol[]): Promise<number> {
-    const hostAndPort = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+    const hostAndPort = joinAddress({ host, port })
     const addresses = isIP(host) !== 0 ? [host] : await addressesOf(host)
     let bound = 0
     let reason = 'the name has no address'

@@ -2,7 +2,7 @@
 import { slotOfDatabase } from '../../../base/api/databases.ts'
 import { shardOfSlot } from '../../../base/api/slot.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import { decodeBytes } from '../../../client/commands/reply.ts'
 import { CallError } from '../../../client/core/call-error.ts'
 import { CompactedError, Watcher } from '../../../client/watch/watch.ts'
@@ -87,7 +87,7 @@ export class Feed {
       } catch (error) {
         // The next subscription finds out whether the source has gone back behind the cursor.
         if (error instanceof CallError && error.code === 'INVALID_ARGUMENT')
-          throw new RoundhouseError('NOT_READY', { why: `the source rejects a watch: ${error.message}` })
+          throw notReady(`the source rejects a watch: ${error.message}`)
         if (!(error instanceof CompactedError)) throw error
         from = error.cursor
         options.onGap()

@@ -10,7 +10,7 @@ import { randomUUID } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { bytesOfJson } from '../../../base/api/json/bytes.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
 import { quote, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
@@ -83,7 +83,7 @@ export class GeoCopy {
     const namespaces = await namespacesOf(source, target)
     if (namespaces.size > geoLimits.namespacesMax) {
       const why = `more than ${geoLimits.namespacesMax} geo namespaces cannot be followed; use backup and restore`
-      throw new RoundhouseError('IMPORT', { source: `${source.address}`, why })
+      throw importError(`${source.address}`, why)
     }
     for (const [name, { feed }] of this.followed)
       if (!namespaces.has(name) && this.followed.delete(name)) feed.close()

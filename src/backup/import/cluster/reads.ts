@@ -1,6 +1,6 @@
 /** Reads what a cluster has besides keys and streams. Geo objects and fences have forms that are equal for a cluster and its copy. */
 import { jsonOf } from '../../../base/api/json/bytes.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, importError, nullIf } from '../../../base/errors.ts'
 import { AdminClient } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { areaWords } from '../../../client/geo/geo.ts'
@@ -12,14 +12,14 @@ import { callsMax, describe, type Pairs, run } from '../streams/reads.ts'
 /** A cluster omits from its lists and watches what the user may not read. A request for `*` needs the right for all names. */
 export async function requireVisible(cluster: Cluster, databases: readonly number[]): Promise<void> {
   try {
-    await describe(cluster, '*').catch(error => hasCode(error, 'NO_SUCH_STREAM') || Promise.reject(error))
+    await describe(cluster, '*').catch(nullIf('NO_SUCH_STREAM'))
     await cluster.run('GEO.GET', ['*', '*'])
     // Each database has its own connection, and many handshakes at once can time out.
     for (const database of databases) await (await cluster.inDatabase(database)).run('DBSIZE', [])
   } catch (error) {
     if (!hasCode(error, 'DENIED')) throw error
     const why = `its user must be able to read all keys, geo objects and streams; grant that, or select what to copy (${error.message})`
-    throw new RoundhouseError('IMPORT', { source: `${cluster.address}`, why })
+    throw importError(`${cluster.address}`, why)
   }
 }
 

@@ -5,7 +5,7 @@
 import { setMaxListeners } from 'node:events'
 import { singleShardDatabases } from '../../../base/api/databases.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError, notReady } from '../../../base/errors.ts'
 import { AdminClient, type StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -186,8 +186,7 @@ export class ClusterSource implements Source {
 
     const sync = async (isDraining: boolean) => {
       const milestone = await this.positionNow(signal)
-      if (!(await isContinued(milestone, from, this.options.uptimesMs)))
-        throw new RoundhouseError('NOT_READY', { why: mayBeRolledBack })
+      if (!(await isContinued(milestone, from, this.options.uptimesMs))) throw notReady(mayBeRolledBack)
       this.latest = milestone
       flushes = await lastFlushOf(source)
       failures.expire(isDraining ? 0 : undefined)
@@ -231,7 +230,7 @@ export class ClusterSource implements Source {
     if (vanished === 'delete' || (vanished === 'keep' && !this.hasStarted)) return
     const why =
       'it has gone back to an earlier state, and lacks writes that this import has copied. To continue, run the import again with --vanished keep or --vanished delete'
-    throw new RoundhouseError('IMPORT', { source: this.name, why })
+    throw importError(this.name, why)
   }
 
   private async checkBoth(): Promise<void> {
@@ -244,10 +243,7 @@ export class ClusterSource implements Source {
     const { source } = this.options
     const status = await statusOf(source)
     if (status.clusterId !== this.clusterId)
-      throw new RoundhouseError('IMPORT', {
-        source: this.name,
-        why: `${source.address} now serves another cluster`,
-      })
+      throw importError(this.name, `${source.address} now serves another cluster`)
     return status
   }
 
@@ -273,8 +269,7 @@ async function reached(
 ): Promise<void> {
   const untilMs = performance.now() + source.timeoutMs
   while (!feeds.every(feed => feed.hasReached(milestone))) {
-    if (performance.now() > untilMs)
-      throw new RoundhouseError('NOT_READY', { why: 'the watches of the source do not advance' })
+    if (performance.now() > untilMs) throw notReady('the watches of the source do not advance')
     await pause(reachedPollMs, signal)
     signal.throwIfAborted()
   }

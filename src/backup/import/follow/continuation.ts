@@ -3,7 +3,7 @@
  * lacks, so this needs proof or the operator's word. An address is no proof, since a tunnel can lead anywhere. Nor is a
  * replication ID, since a promoted replica shares it with a master that may still be in use.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError, type RoundhouseError } from '../../../base/errors.ts'
 import type { Source } from '../source.ts'
 import type { Ledger } from './ledger.ts'
 
@@ -54,5 +54,5 @@ export function otherServerError({ name }: Identified, ledger: Ledger): Roundhou
   const why =
     'an unfinished import through this address has read another server process. If this one has replaced it, as after a restart ' +
     `or a failover, use --continue ${urlOf(ledger)}. Otherwise finish that import first, or use --vanished keep to take it over and keep its keys`
-  return new RoundhouseError('IMPORT', { source: name, why })
+  return importError(name, why)
 }

@@ -12,9 +12,10 @@
  * only while it has the mark that shows that no client has written it (core/commands/keys/marks.ts).
  * The ID comes from the source's address, which proves nothing about the server behind it: see continuation.ts.
  */
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { databaseCount, isDatabase } from '../../../base/api/databases.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError } from '../../../base/errors.ts'
+import { sha256Hex } from '../../../base/lib/digest.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
 import type { Client } from '../../../client/client.ts'
 import type { Retry } from '../source.ts'
@@ -45,7 +46,7 @@ export class Ledger {
     this.client = client
     this.source = source
     // The key is also a pattern for SCAN, so it must have no special characters.
-    this.key = prefix + createHash('sha256').update(source).digest('hex').slice(0, 16)
+    this.key = prefix + sha256Hex(source, 16)
   }
 
   /** Returns the ledgers of all other imports. */
@@ -95,7 +96,7 @@ export class Ledger {
       owner === null
         ? `the import's state was deleted from database ${ledgerDatabase} of the destination; start the import again`
         : 'another process has taken over this import'
-    throw new RoundhouseError('IMPORT', { source: this.source, why })
+    throw importError(this.source, why)
   }
 
   /** The databases that any run has copied keys into. */

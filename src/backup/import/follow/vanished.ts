@@ -3,7 +3,7 @@
  * one behind the same address looks like a source that has deleted its keys. The application may already use their copies. So after
  * a flush, and unless a server descends from the one that was copied, it must have every copied key before anything is deleted.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import type { Subscription } from '../source.ts'
 import type { Destination } from './copy-keys.ts'
@@ -56,7 +56,7 @@ export class VanishedKeys {
         // A key that has expired on both sides is not lost.
         else if ((await keys.missing(database, gone)).length < gone.length) {
           const why = `it ${isRelated ? 'was flushed' : 'has restarted or is another server'}, and lacks keys that this import has copied, such as ${quote(gone[0]!)}. To continue, run the import again with --vanished keep or --vanished delete`
-          throw new RoundhouseError('IMPORT', { source: 'the source', why })
+          throw importError('the source', why)
         }
       }
     if (this.rule === 'keep') this.rule = 'stop'

@@ -1,4 +1,5 @@
-import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, importError, RemoteError } from '../../../base/errors.ts'
+import { joinAddress } from '../../../base/net/address.ts'
 import type { ApiSchema } from '../../../wire/kafka/codec/message.ts'
 import type { Decoded, Encodable } from '../../../wire/kafka/codec/schema.ts'
 import { metadataSchema } from '../../../wire/kafka/topics/metadata.ts'
@@ -27,7 +28,9 @@ export class Brokers {
   async refresh(): Promise<Metadata> {
     const { brokers, clusterId } = this.metadata
     const failures: unknown[] = []
-    for (const address of new Set([this.informant ?? [], this.seeds, brokers.map(addressOf)].flat())) {
+    for (const address of new Set(
+      [this.informant ?? [], this.seeds, brokers.map(each => joinAddress(each))].flat(),
+    )) {
       const metadata = await this.callAt(address, metadataSchema, {
         topics: null,
         allowAutoTopicCreation: false,
@@ -39,10 +42,7 @@ export class Brokers {
       if (metadata === null) continue
       // Every copy that the other cluster lacks would be deleted.
       if (this.informant !== null && metadata.clusterId !== clusterId)
-        throw new RoundhouseError('IMPORT', {
-          source: address,
-          why: `it now serves another cluster than ${clusterId}`,
-        })
+        throw importError(address, `it now serves another cluster than ${clusterId}`)
       // A broker that is starting knows no topics yet either.
       if (metadata.brokers.length === 0) {
         failures.push(new RemoteError('NOT_READY', `the Kafka broker ${address} is starting`))
@@ -62,11 +62,8 @@ export class Brokers {
 
   /** `nodeId` must be in the metadata. */
   call<Schema extends ApiSchema>(nodeId: number, schema: Schema, request: Encodable<Schema['request']>) {
-    return this.callAt(
-      addressOf(this.metadata.brokers.find(each => each.nodeId === nodeId)!),
-      schema,
-      request,
-    )
+    const broker = this.metadata.brokers.find(each => each.nodeId === nodeId)!
+    return this.callAt(joinAddress(broker), schema, request)
   }
 
   /** Returns the node ID. Throws NOT_READY if the partition has no leader that is up. */
@@ -97,6 +94,3 @@ export class Brokers {
     return await this.callAt(address, schema, request)
   }
 }
-
-const addressOf = ({ host, port }: Metadata['brokers'][number]) =>
-  `${host.includes(':') ? `[${host}]` : host}:${port}`

@@ -1,4 +1,4 @@
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { splitAddress } from '../../../base/net/address.ts'
 import { apiVersionsSchema } from '../../../wire/kafka/api-versions.ts'
@@ -98,10 +98,7 @@ export class KafkaConnection extends SourceConnection<Pending> {
     const why = `it supports none of the versions ${min} to ${max} of ${name}`
     // The other requests only show what cannot be copied, so the rest can continue without them.
     if (!(name in versionsUsed)) throw new RemoteError('MIRROR', `${this.address} cannot be checked: ${why}`)
-    throw new RoundhouseError('IMPORT', {
-      source: this.address,
-      why: `${why}; the import needs Kafka 1.1 or later`,
-    })
+    throw importError(this.address, `${why}; the import needs Kafka 1.1 or later`)
   }
 
   private async logIn(login: Login): Promise<void> {
@@ -136,7 +133,7 @@ export class KafkaConnection extends SourceConnection<Pending> {
     } catch (error) {
       if (!(error instanceof Malformed)) throw error
       const why = `its response is invalid: ${error.message}${this.hint()}`
-      this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
+      this.fail(importError(this.address, why))
     }
   }
 

@@ -1,4 +1,5 @@
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
+import { joinAddress } from '../../../base/net/address.ts'
 import { SourceConnection, type SourceTls } from '../connection.ts'
 import { ErrorReply, isTooLarge, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
 
@@ -19,9 +20,9 @@ export type RedisCommand = readonly (Buffer | string)[]
 /** A TLS server responds to plaintext with an alert. */
 const tlsAlert = '"\\u0015\\u0003'
 
-/** The temporary errors of a Roundhouse node, most of which have no code over this protocol, and Redis's client limit. */
+/** The temporary errors of Redis and of a Roundhouse node. Most of the latter have no code over this protocol. */
 const temporaryText =
-  /^(OVERLOADED|NOT_LEADER|ERR (max number of clients|this node is shutting down|cannot reach|deadline exceeded|outcome unknown))/
+  /^((LOADING|BUSY|OOM|MISCONF|NOREPLICAS|MASTERDOWN|CLUSTERDOWN)\b|OVERLOADED|NOT_LEADER|ERR (max number of clients|this node is shutting down|cannot reach|deadline exceeded|outcome unknown))/
 
 interface Pipeline {
   readonly replies: RedisReply[]
@@ -37,9 +38,7 @@ interface Listener {
 }
 
 /** host:port, or the name of a local server. */
-export function addressOf({ host, port, local }: RedisEndpoint): string {
-  return local?.name ?? `${host.includes(':') ? `[${host}]` : host}:${port}`
-}
+export const addressOf = (endpoint: RedisEndpoint) => endpoint.local?.name ?? joinAddress(endpoint)
 
 /** A connection to the source Redis. A caller sends one pipeline at a time, so the server can serve others in between. */
 export class RedisConnection extends SourceConnection<Pipeline> {
@@ -109,16 +108,8 @@ export class RedisConnection extends SourceConnection<Pipeline> {
           'NOT_READY',
           `${at}: its cluster is migrating slots; try again afterward (${text})`,
         )
-      case 'LOADING':
-      case 'BUSY':
-      case 'OOM':
-      case 'MISCONF':
-      case 'NOREPLICAS':
-      case 'MASTERDOWN':
-      case 'CLUSTERDOWN':
-        return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
       default:
-        return new RoundhouseError('IMPORT', { source: at, why: text })
+        return importError(at, text)
     }
   }
 
@@ -146,7 +137,7 @@ export class RedisConnection extends SourceConnection<Pipeline> {
       const why = error.message.includes(tlsAlert)
         ? 'it requires TLS; use rediss:// instead of redis://'
         : error.message
-      this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
+      this.fail(importError(this.address, why))
     }
   }
 

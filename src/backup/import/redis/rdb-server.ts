@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError } from '../../../base/errors.ts'
 import { isOutOfSpace } from '../../format/new-file.ts'
 import { createTemporaryDirectory } from '../../temporary-directory.ts'
 import type { RedisEndpoint } from './connection.ts'
@@ -42,7 +42,7 @@ export async function withRdbServer<T>(
 ): Promise<T> {
   const directory = await createTemporaryDirectory('rdb')
   const socket = join(directory, 'socket')
-  const rejection = (why: string) => new RoundhouseError('IMPORT', { source: file.name, why })
+  const rejection = (why: string) => importError(file.name, why)
   const watchdog = startWatchdog(directory)
   let server: ChildProcess | undefined
   const cleanUp = () => {

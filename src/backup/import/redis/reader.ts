@@ -1,7 +1,7 @@
 import { slotOf } from '../../../base/api/slot.ts'
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import { groupBy } from '../../../base/lib/lists.ts'
+import { batchesOf, groupBy } from '../../../base/lib/lists.ts'
 import { packedLength, packInto } from '../../../base/lib/packed.ts'
 import { largeLimits, limits } from '../../../core/keyspace/limits.ts'
 import { parseItem, type StreamItem } from '../../../core/keyspace/redis-streams/items.ts'
@@ -142,8 +142,7 @@ export class RedisReader {
 
     const changed: Buffer[] = []
     const long: Found[] = []
-    let short: Found[] = []
-    let bytes = 0
+    const short: (Found & { readonly bytes: number })[] = []
     const sizes = await this.send(found.map(({ name, type }) => [types[type].size, name]))
     for (const [i, each] of found.entries()) {
       const size = sizes[i]
@@ -151,18 +150,10 @@ export class RedisReader {
       else if (each.type !== 'string' && size > wholeElementsMax) long.push(each)
       else if (each.type === 'string' && size > valueBytesMax) this.sink.leaveOut(each.name, tooLong)
       else if (size > partBytesMax && this.sink.defer) this.sink.defer(each.name)
-      else {
-        const expected = each.type === 'string' ? size : size * elementBytes
-        if (short.length > 0 && (bytes + expected > pipelineBytesMax || short.length === pipelineKeysMax)) {
-          changed.push(...(await this.readShort(short, long)))
-          short = []
-          bytes = 0
-        }
-        short.push(each)
-        bytes += expected
-      }
+      else short.push({ ...each, bytes: each.type === 'string' ? size : size * elementBytes })
     }
-    changed.push(...(await this.readShort(short, long)))
+    for (const some of batchesOf(short, pipelineKeysMax, pipelineBytesMax, each => each.bytes))
+      changed.push(...(await this.readShort(some, long)))
     for (const each of long)
       if (this.sink.defer) this.sink.defer(each.name)
       else if (!(await this.readLong(each))) changed.push(each.name)

@@ -2,7 +2,7 @@
  * One database of Redis as a source that names each key once and then ends. It needs no tracking. Its positions are the
  * cursors that `import` prints.
  */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { importError } from '../../../base/errors.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import type { ChangeSource, Changes, Subscription } from '../source.ts'
 import type { RedisEndpoint } from './connection.ts'
@@ -55,14 +55,14 @@ export class ScanOnce implements ChangeSource {
     const [, id, cursor = '0'] = /^(\w+):(\d+)$/.exec(from ?? '') ?? []
     const first = from === null ? 0 : servers.findIndex(each => each.id === id)
     const why = `${from} is not a cursor of this server, or the server has restarted; omit --from-cursor to start over`
-    if (first < 0) throw new RoundhouseError('IMPORT', { source, why })
+    if (first < 0) throw importError(source, why)
     const keys = new RedisKeys(servers, () => seed.database, signal)
     const requireStable = async () => {
       if (textOf(owners) === 'all' || fieldOf(servers[0]!.info, 'server_name') === 'roundhouse') return
       for (const server of servers) await requireClosedSlots(await keys.connectionTo(server, 0), server)
       if (textOf(await ownersOf(seed, signal)) === textOf(owners)) return
       const why = 'slots have moved between its nodes during the import; run it again to copy any missed keys'
-      throw new RoundhouseError('IMPORT', { source, why })
+      throw importError(source, why)
     }
     await requireStable()
     let position = from

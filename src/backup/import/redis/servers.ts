@@ -1,7 +1,7 @@
 /** Finds the masters of a Redis Cluster, or the one standalone server, and what each supports. */
-import { createHash } from 'node:crypto'
 import { slotCount, tagOfSlot } from '../../../base/api/slot.ts'
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
+import { sha256Hex } from '../../../base/lib/digest.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { RedisConnection, type RedisEndpoint } from './connection.ts'
 import type { Master } from './keys.ts'
@@ -76,7 +76,9 @@ export async function mastersOf(owners: readonly Owner[], signal: AbortSignal): 
   const servers: Server[] = []
   for (const name of [...new Set(owners.map(({ endpoint }) => nameOf(endpoint)))].sort()) {
     const { endpoint } = owners.find(({ endpoint }) => nameOf(endpoint) === name)!
-    servers.push({ ...(await serverAt(endpoint, textOf(owners), signal)), slots: slotsOf(endpoint, owners) })
+    const connection = await RedisConnection.open(endpoint, signal)
+    const server = await serverAt(connection, textOf(owners)).finally(() => connection.close())
+    servers.push({ ...server, slots: slotsOf(endpoint, owners) })
   }
   return servers
 }
@@ -134,48 +136,40 @@ export function keyCountsIn(info: string): Map<number, number> {
   return new Map(Array.from(lines, ([, number, keys]) => [Number(number), Number(keys)]))
 }
 
-async function serverAt(
-  endpoint: RedisEndpoint,
-  slots: string,
-  signal: AbortSignal,
-): Promise<Omit<Server, 'slots'>> {
-  const connection = await RedisConnection.open(endpoint, signal)
-  try {
-    const [info, expiry, fieldExpiry] = await connection.send([
-      ['INFO'],
-      ['PEXPIRETIME', 'roundhouse'],
-      ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
-    ])
-    if (info instanceof ErrorReply && info.code !== 'NOPERM') throw connection.rejection(info)
-    const text = info instanceof ErrorReply ? '' : String(info)
-    if (/^(redis|server)_mode:sentinel/m.test(text))
-      throw new RoundhouseError('IMPORT', {
-        source: connection.address,
-        why: 'it is a Sentinel, which has no keys; use the address of the server that it monitors',
-      })
-    const databases = keyCountsIn(text)
-    const keys = databases.get(endpoint.database) ?? 0
-    databases.delete(endpoint.database)
-    const runId = fieldOf(text, 'run_id')
-    const id = runId && createHash('sha256').update(`${runId} ${slots}`).digest('hex').slice(0, 12)
-    // Redis 7.4 and Valkey 9 count the hashes that have field expiries, but `+@read` does not include INFO. The count matters
-    // only if the probe is denied: the import then fails at the first hash, unless INFO shows that no expiry would be lost.
-    const isDenied = fieldExpiry instanceof ErrorReply && fieldExpiry.code === 'NOPERM'
-    const hasNone = text !== '' && !/(subexpiry|keys_with_volatile_items)=[1-9]/.test(text)
-    return {
-      endpoint,
-      info: text,
-      keys,
-      others: databases,
-      id: id ?? null,
-      runId,
-      hasExpiryTimes:
-        !(expiry instanceof ErrorReply) ||
-        !(isUnknownCommand(expiry) || (expiry.code === 'NOPERM' && !isKeyDenied(expiry))),
-      hasFieldExpiries: !isUnknownCommand(fieldExpiry) && !(isDenied && hasNone),
-    }
-  } finally {
-    connection.close()
+async function serverAt(connection: RedisConnection, slots: string): Promise<Omit<Server, 'slots'>> {
+  const { endpoint } = connection
+  const [info, expiry, fieldExpiry] = await connection.send([
+    ['INFO'],
+    ['PEXPIRETIME', 'roundhouse'],
+    ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
+  ])
+  if (info instanceof ErrorReply && info.code !== 'NOPERM') throw connection.rejection(info)
+  const text = info instanceof ErrorReply ? '' : String(info)
+  if (/^(redis|server)_mode:sentinel/m.test(text))
+    throw importError(
+      connection.address,
+      'it is a Sentinel, which has no keys; use the address of the server that it monitors',
+    )
+  const databases = keyCountsIn(text)
+  const keys = databases.get(endpoint.database) ?? 0
+  databases.delete(endpoint.database)
+  const runId = fieldOf(text, 'run_id')
+  const id = runId && sha256Hex(`${runId} ${slots}`, 12)
+  // Redis 7.4 and Valkey 9 count the hashes that have field expiries, but `+@read` does not include INFO. The count matters
+  // only if the probe is denied: the import then fails at the first hash, unless INFO shows that no expiry would be lost.
+  const isDenied = fieldExpiry instanceof ErrorReply && fieldExpiry.code === 'NOPERM'
+  const hasNone = text !== '' && !/(subexpiry|keys_with_volatile_items)=[1-9]/.test(text)
+  return {
+    endpoint,
+    info: text,
+    keys,
+    others: databases,
+    id: id ?? null,
+    runId,
+    hasExpiryTimes:
+      !(expiry instanceof ErrorReply) ||
+      !(isUnknownCommand(expiry) || (expiry.code === 'NOPERM' && !isKeyDenied(expiry))),
+    hasFieldExpiries: !isUnknownCommand(fieldExpiry) && !(isDenied && hasNone),
   }
 }
 

@@ -9,7 +9,8 @@
  * An expiry needs no message, because the destination has the same time.
  */
 import { databaseCount } from '../../../base/api/databases.ts'
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import type { Changes, KeyReader, KeySink, Retry, Source, Subscription } from '../source.ts'
 import { addressOf, type RedisEndpoint } from './connection.ts'
 import { RedisKeys } from './keys.ts'
@@ -118,15 +119,14 @@ export class RedisSource implements Source {
   }
 
   whyEmpty(): string | null {
-    const used = new Set(this.infos.flatMap(info => [...keyCountsIn(info).keys()]))
+    const used = databasesIn(this.infos)
     if (this.isAll || used.size === 0 || used.has(this.seed.database)) return null
     return `database ${this.seed.database} of the URL has no keys: the source has keys in database ${[...used].join(', ')}`
   }
 
   remarks(isAllSelected: boolean) {
     const { notes, failures: others } = remarksOn(this.infos, isAllSelected)
-    const beyond = new Set(this.infos.flatMap(info => [...keyCountsIn(info).keys()]))
-    const failures = [...beyond]
+    const failures = [...databasesIn(this.infos)]
       .filter(
         number =>
           !this.isExcluded(number) && (this.isAll ? number >= databaseCount : number !== this.seed.database),
@@ -145,8 +145,7 @@ export class RedisSource implements Source {
 
   private usedIn(infos: readonly string[]): Set<number> {
     if (!this.isAll) return new Set(this.databases)
-    const numbers = infos.flatMap(info => [...keyCountsIn(info).keys()])
-    return new Set(numbers.filter(number => this.databases.includes(number)))
+    return new Set([...databasesIn(infos)].filter(number => this.databases.includes(number)))
   }
 
   private async discover(signal: AbortSignal): Promise<Server[]> {
@@ -158,7 +157,8 @@ export class RedisSource implements Source {
     if (this.infos.includes(''))
       throw new RemoteError('DENIED', `${this.name} denied INFO, which --follow and --compare need`)
     if (this.infos.some(info => fieldOf(info, 'server_name') === 'roundhouse'))
-      throw this.rejection(
+      throw importError(
+        this.name,
         'it is a Roundhouse node; to copy from another cluster, use roundhouse://HOST:PORT',
       )
     return masters
@@ -262,11 +262,10 @@ export class RedisSource implements Source {
     this.infos = infos
     return infos
   }
-
-  private rejection(why: string): RoundhouseError {
-    return new RoundhouseError('IMPORT', { source: this.name, why })
-  }
 }
+
+const databasesIn = (infos: readonly string[]) =>
+  new Set(infos.flatMap(info => [...keyCountsIn(info).keys()]))
 
 /** A master keeps its data for as long as it runs, but a replica has whatever its master has. */
 const idsIn = (info: string) =>
@@ -313,14 +312,13 @@ class KnownStreams {
   take(database: number, isAll: boolean): Buffer[][] | null {
     if (this.isIncomplete) return null
     const streams = this.byDatabase.get(database)
-    const pages: Buffer[][] = []
+    const names: Buffer[] = []
     for (const [name, mayHaveGroups] of streams ?? []) {
       if (!isAll && !mayHaveGroups) continue
       streams!.delete(name)
       this.bytes -= streamBytes + name.length
-      if ((pages.at(-1)?.length ?? pageStreams) === pageStreams) pages.push([])
-      pages.at(-1)!.push(Buffer.from(name, 'latin1'))
+      names.push(Buffer.from(name, 'latin1'))
     }
-    return pages
+    return [...partsOf(names, pageStreams)]
   }
 }

@@ -1,5 +1,5 @@
 /** The connection on which one master names its changed keys. */
-import { isError, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, isError, RemoteError } from '../../../base/errors.ts'
 import { RedisConnection } from './connection.ts'
 import type { Master } from './keys.ts'
 import { ErrorReply } from './replies.ts'
@@ -28,7 +28,7 @@ export async function track(
   } catch (error) {
     if (!isError(error, 'IMPORT')) throw error
     const why = `--follow needs CLIENT TRACKING, which Redis has since 6.0 (${error.message})`
-    throw new RoundhouseError('IMPORT', { source: connection.address, why })
+    throw importError(connection.address, why)
   }
   // In RESP3 this is optional. It protects the source, which limits its output buffers only for subscribers.
   const [subscribed] = await connection.send([['SUBSCRIBE', channel]])

@@ -1,5 +1,5 @@
 /** The source of `mirror`: selected streams, and no keys. It never deletes a stream, so one that is recreated fails. */
-import { hasCode, isTransient } from '../../../base/errors.ts'
+import { isTransient, nullIf } from '../../../base/errors.ts'
 import { Stream, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { Failures } from '../failures.ts'
@@ -119,7 +119,7 @@ export class Mirror implements ChangeSource {
     const listed = await source
       .call('read', StreamsClient, streams => streams.list, {})
       // The request has no arguments, so this error means that the source does not know the method.
-      .catch(error => (hasCode(error, 'INVALID_ARGUMENT') ? null : Promise.reject(error)))
+      .catch(nullIf('INVALID_ARGUMENT'))
     const streams = (listed?.streams ?? [plainLog]).filter(({ name }) => isWanted(name))
     this.available = (listed?.streams ?? [plainLog]).map(({ name }) => name)
     const isPlainLog = listed === null

@@ -1,4 +1,4 @@
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, nullIf, RoundhouseError } from '../../../base/errors.ts'
 import { Record } from '../../../base/gen/log/v1/log.ts'
 import {
   type CopyStreamRequest,
@@ -6,7 +6,7 @@ import {
   type StreamPartition,
   StreamsClient,
 } from '../../../base/gen/roundhouse/v1/streams.ts'
-import { sum } from '../../../base/lib/lists.ts'
+import { batchesOf, sum } from '../../../base/lib/lists.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import { clocksApartMs } from '../follow/copied-keys.ts'
 import type { Changes } from '../source.ts'
@@ -178,7 +178,7 @@ export class PartitionMirror {
         if (hasCode(error, 'STREAM_REMADE')) throw this.rejection(recreatedText)
         // The source has deleted records, a response was lost, or another mirror or producer has written to the copy.
         if (!isRange(error)) throw error
-        if (failedAt === this.progress.next) throw new RoundhouseError('NOT_READY', { why: error.message })
+        if (failedAt === this.progress.next) throw notReady(error.message)
         failedAt = this.progress.next
       }
     }
@@ -330,10 +330,8 @@ export class PartitionMirror {
     // The source has no records, but the next one here must get the same offset. Only an append can move the end.
     if (copy.logEnd < start) {
       const records = [Record.fromPartial({ timestampMs })]
-      await this.copy(start - 1, { records }).catch(error => {
-        // A response was lost, and the retry has found the record.
-        if (!isRange(error)) throw error
-      })
+      // If a response was lost, the retry finds the record.
+      await this.copy(start - 1, { records }).catch(nullIf('OFFSET_OUT_OF_RANGE'))
       this.ownEnd = start
       await this.truncate(start)
     }
@@ -387,7 +385,13 @@ export class PartitionMirror {
     const { progress } = this
     const fills = (page.areGapsAborted ?? this.areGapsAborted) && from - progress.next <= filledGapMax
     if (fills && page.batches !== undefined && (await this.appendBatches(page.batches, page.next))) return
-    for (const some of inAppends(page.records(progress.next), page.recordsMax)) await this.append(some, fills)
+    for (const some of batchesOf(
+      page.records(progress.next),
+      page.recordsMax ?? recordsMax,
+      appendBytesMax,
+      bytesOf,
+    ))
+      await this.append(some, fills)
   }
 
   /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that only its single records can replace. */
@@ -405,7 +409,7 @@ export class PartitionMirror {
       }
       const response = await target
         .call('write', StreamsClient, streams => streams.copyBatches, request)
-        .catch(error => (hasCode(error, 'TOO_LARGE', 'INVALID_ARGUMENT') ? null : Promise.reject(error)))
+        .catch(nullIf('TOO_LARGE', 'INVALID_ARGUMENT'))
       if (response === null) return false
       this.onAppended(Number(response.endOffset))
       for (const { from, to, bytes } of left.filter(({ to }) => to <= progress.next)) {
@@ -443,9 +447,7 @@ export class PartitionMirror {
     const fitting = Math.floor(readBytes / Math.max(1, ...previous.map(bytesOf)))
     const length = Math.max(1, Math.min(8 * previous.length, fitting, plainCallsMax))
     const found = await Promise.all(
-      Array.from({ length }, (_, i) =>
-        this.one(source, from + i).catch(error => (isRange(error) ? null : Promise.reject(error))),
-      ),
+      Array.from({ length }, (_, i) => this.one(source, from + i).catch(nullIf('OFFSET_OUT_OF_RANGE'))),
     )
     const records = found.slice(0, [...found, null].indexOf(null)) as Record[]
     return records.length === 0 ? null : pageOf(records)
@@ -482,20 +484,3 @@ export const countsOf = (parts: readonly PartitionMirror[]) => ({
 })
 
 const isRange = (error: unknown) => hasCode(error, 'OFFSET_OUT_OF_RANGE')
-
-/** Splits records into the largest batches that one append accepts, in order. */
-function* inAppends(records: Iterable<Record>, countMax = recordsMax): Generator<readonly Record[]> {
-  let some: Record[] = []
-  let bytes = 0
-  for (const record of records) {
-    const more = bytesOf(record)
-    if (some.length > 0 && (some.length >= countMax || bytes + more > appendBytesMax)) {
-      yield some
-      some = []
-      bytes = 0
-    }
-    some.push(record)
-    bytes += more
-  }
-  if (some.length > 0) yield some
-}

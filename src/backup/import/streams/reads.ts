@@ -1,6 +1,6 @@
 /** Reads the streams and groups of a cluster. */
 import { setTimeout as pause } from 'node:timers/promises'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { notReady, nullIf } from '../../../base/errors.ts'
 import { ConsumeRequest, LogClient, type Record } from '../../../base/gen/log/v1/log.ts'
 import {
   type ListStreamsResponse,
@@ -53,7 +53,7 @@ export interface Range {
 /** Throws NOT_READY if the partition could not be read. */
 export function rangeOf(partition: StreamPartition): Range {
   const { startOffset, endOffset, stableOffset = endOffset, logEndOffset = endOffset, error: why } = partition
-  if (why !== '') throw new RoundhouseError('NOT_READY', { why })
+  if (why !== '') throw notReady(why)
   return {
     start: Number(startOffset),
     end: Number(endOffset),
@@ -87,9 +87,7 @@ export async function catalogOf(cluster: Cluster): Promise<ListStreamsResponse> 
     const catalog = await cluster.call('read', StreamsClient, streams => streams.list, {})
     if (catalog.isStale !== true) return catalog
   }
-  throw new RoundhouseError('NOT_READY', {
-    why: `${cluster.address} cannot read the current list of streams`,
-  })
+  throw notReady(`${cluster.address} cannot read the current list of streams`)
 }
 
 /** Each value starts with the number of members. With several streams, the groups of all others are listed too. */
@@ -105,10 +103,8 @@ export async function activeGroupsOf(cluster: Cluster, streams: readonly Stream[
     ([, text]) => Number.parseInt(String(text), 10) > 0,
   )
   const names = await inParallel(listed, callsMax.narrow, async ([group]) => {
-    const json = await run(cluster, 'GROUP.DESCRIBE', [group]).catch(error =>
-      hasCode(error, 'NO_SUCH_GROUP') ? '{}' : Promise.reject(error),
-    )
-    const { members = [] }: Partial<DescribedGroup> = JSON.parse(String(json))
+    const json = await run(cluster, 'GROUP.DESCRIBE', [group]).catch(nullIf('NO_SUCH_GROUP'))
+    const { members = [] }: Partial<DescribedGroup> = JSON.parse(String(json ?? '{}'))
     return members.some(({ reads }) => reads.some(({ stream }) => ids.has(stream)))
       ? [group.toString('latin1')]
       : []
@@ -161,8 +157,7 @@ export function readerOf(cluster: Cluster): StreamReader {
         linearizable: true,
       })
       const { record, records } = await cluster.call('read', LogClient, log => log.consume, request)
-      if (record === undefined && records.length === 0)
-        throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
+      if (record === undefined && records.length === 0) throw notReady('the response contained no record')
       return pageOf(record === undefined ? records : [record])
     },
   }

@@ -1,5 +1,5 @@
 /** Finds out whether the source has removed a tombstone that the copy of a partition needs. */
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady } from '../../../base/errors.ts'
 import { Fingerprints } from '../follow/fingerprints.ts'
 import type { Search, StreamReader } from './ports.ts'
 import { isTombstone, type Range, readerOf, recordsOf } from './reads.ts'
@@ -46,10 +46,7 @@ export async function lacksTombstone(
       else next = offset
     }
     for (let round = 1, offset = copy.end; keys.size > 0; round++) {
-      if (round > rounds.countMax)
-        throw new RoundhouseError('NOT_READY', {
-          why: `${stream}/${partition} grows faster than it can be read`,
-        })
+      if (round > rounds.countMax) throw notReady(`${stream}/${partition} grows faster than it can be read`)
       const { end } = await describeSource()
       const startedMs = performance.now()
       for await (const { key } of read(from, offset, end)) {

@@ -1,7 +1,7 @@
 /** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
+import { notReady, RoundhouseError } from '../../../base/errors.ts'
 import {
   type ChangeStreamRequest,
   type Stream,
@@ -129,7 +129,7 @@ export class StreamMirror {
     const sourceId = source?.stream?.id ?? id
     if (sourceId > id) throw this.rejection(recreatedText)
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
-      throw new RoundhouseError('NOT_READY', { why: `a node has an outdated ${name}` })
+      throw notReady(`a node has an outdated ${name}`)
     const tombstoneMs = source?.stream ? sides.from.tombstoneMsOf(source.stream) : Number.POSITIVE_INFINITY
     const isCompacted = source?.stream?.compactAfterMs !== undefined
     return parts.map(({ progress }, i) => {

@@ -5,7 +5,7 @@
  * have changed meanwhile, and no later wave could put them back. It follows the start of the source's partitions instead.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { hasCode, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, nullIf, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -212,9 +212,9 @@ export class StreamsCopy {
   private async isRetention({ name, retentionMs, retentionBytes }: Stream, range: StreamPartition) {
     const last = { stream: name, partition: range.partition, offset: Number(range.startOffset) - 1 }
     const record = await firstRecord(readerOf(this.context.target), last, Number.POSITIVE_INFINITY).catch(
-      error => (hasCode(error, 'OFFSET_OUT_OF_RANGE') ? undefined : Promise.reject(error)),
+      nullIf('OFFSET_OUT_OF_RANGE'),
     )
-    if (record === undefined) return false
+    if (!record) return false
     return (
       retentionBytes !== undefined ||
       (retentionMs !== undefined && record.timestampMs + retentionMs <= Date.now())

@@ -6,7 +6,7 @@
  */
 import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { nullIf, RoundhouseError } from '../../../base/errors.ts'
 import { firstWhere } from '../../../base/lib/bisect.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -149,7 +149,7 @@ class Job {
         const outcome = await uploads
           .get(image)!
           .install(image.shard, image.revision, 'keys')
-          .catch((error: unknown) => (hasCode(error, 'DENIED') ? null : Promise.reject(error)))
+          .catch(nullIf('DENIED'))
         if (outcome === 'installed') loaded.push(image)
       })
     } finally {
@@ -276,9 +276,7 @@ class Job {
         if (kind === 'headers') await onKeys?.(image, batch, countExisting)
         // A key that appears after this, or that the user may write but not read, is counted without its name.
         if (kind === 'headers' && !overwrite)
-          await keptKeys
-            ?.addExisting(batch, countExisting)
-            .catch((error: unknown) => hasCode(error, 'DENIED') || Promise.reject(error))
+          await keptKeys?.addExisting(batch, countExisting).catch(nullIf('DENIED'))
         // A shard stops early once its fences have emitted many events.
         for (let left = isDryRun ? 0 : batch.length; left > 0; )
           left = Number(await this.call('IMAGE.MERGE', shard, String(revision), rule, batch.subarray(-left)))

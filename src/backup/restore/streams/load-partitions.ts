@@ -1,8 +1,9 @@
 /** Moves partitions from a backup into the shards of their staged streams, and checks what the shards hold afterward. */
 
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { pack } from '../../../base/lib/packed.ts'
 import { loadedItemsMax } from '../../../core/commands/streams/stream-load.ts'
 import { imageParts } from '../../../core/keyspace/rows/image.ts'
@@ -71,10 +72,9 @@ export async function loadRows(
       await run.target.run('STREAM.LOAD', [...argsOf(transfer.to), ...lists.map(items => pack(items).bytes)])
   }
   await inParallel(transfers, callsAtOnce / shardsAtOnce, async transfer => {
-    for (let at = 0; at < transfer.times.length; at += loadedItemsMax)
-      await send(transfer, [], transfer.times.slice(at, at + loadedItemsMax))
-    for (let at = 0; at < transfer.aborted.length; at += loadedItemsMax)
-      await send(transfer, [], [], transfer.aborted.slice(at, at + loadedItemsMax).map(abortedItemOf))
+    for (const times of partsOf(transfer.times, loadedItemsMax)) await send(transfer, [], times)
+    for (const aborted of partsOf(transfer.aborted, loadedItemsMax))
+      await send(transfer, [], [], aborted.map(abortedItemOf))
   })
   let open = null as { readonly transfer: Transfer; readonly items: Bytes[]; bytes: number } | null
   for await (const found of compactedOf(run, shard, transfers))
@@ -120,7 +120,7 @@ async function install(run: Loading, shard: number, transfers: readonly Transfer
     })
   }).catch((error: unknown) => {
     if (!hasCode(error, 'NO_SPACE')) throw error
-    throw failure(run, `shard ${shard}: ${error.message}: free some and repeat the command`)
+    throw run.storage.rejection(`shard ${shard}: ${error.message}: free some and repeat the command`)
   })
 }
 
@@ -164,11 +164,7 @@ export async function check(run: Loading, transfer: Transfer): Promise<void> {
     ([from, until, records, sum]) => `${records} records at offsets ${from} to ${until} with checksum ${sum}`,
   )
   if (saved === found) return
-  throw failure(
-    run,
+  throw run.storage.rejection(
     `${to.stream}/${to.partition} has ${found} in the cluster, but ${saved} in the backup; the stream was not published: run restore with --give-up, and then again`,
   )
 }
-
-const failure = ({ storage }: Loading, why: string) =>
-  new RoundhouseError('BACKUP', { directory: storage.path, why })

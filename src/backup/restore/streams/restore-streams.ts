@@ -3,7 +3,7 @@
  * offsets of their groups, and only then publishes them. Every step can be repeated, and the cluster says which are done.
  */
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
-import { hasCode } from '../../../base/errors.ts'
+import { hasCode, nullIf } from '../../../base/errors.ts'
 import { fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { groupBy, partsOf, sum } from '../../../base/lib/lists.ts'
@@ -132,10 +132,8 @@ export async function isOwnStream(
   stream: Omit<ChosenStream, 'isReplacing'>,
 ): Promise<boolean> {
   const streams = [{ ...stream, isReplacing: false }]
-  return await stage(manifest, target, { ...options, streams, isDryRun: false }).then(
-    () => true,
-    (error: unknown) => (hasCode(error, 'STREAM_EXISTS') ? false : Promise.reject(error)),
-  )
+  const staging = stage(manifest, target, { ...options, streams, isDryRun: false })
+  return (await staging.catch(nullIf('STREAM_EXISTS'))) !== null
 }
 
 async function stage(
@@ -227,10 +225,8 @@ async function readersOf(target: StreamsTarget, streams: Streams, offsets: reado
   const replaced = [...streams.values()].flatMap(({ replacedId }) => replacedId || [])
   await inParallel(replaced, shardsAtOnce, async id => {
     // Without this right, the caller could not remove the members either.
-    const listed = await target
-      .run('GROUP.LIST', [String(id)])
-      .catch((error: unknown) => (hasCode(error, 'DENIED') ? [] : Promise.reject(error)))
-    for (const [group] of listed as Buffer[][]) add(group!.toString('latin1'), id)
+    const listed = await target.run('GROUP.LIST', [String(id)]).catch(nullIf('DENIED'))
+    for (const [group] of (listed ?? []) as Buffer[][]) add(group!.toString('latin1'), id)
   })
   return readers
 }

@@ -19,7 +19,7 @@ import { BackupReader } from '../../../backup/restore/backup-reader.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { createTemporaryDirectory } from '../../../backup/temporary-directory.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
-import { hasCode, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode } from '../../../base/errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
 import { exitCodes, type Input, type Output, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
@@ -134,10 +134,9 @@ function commonStartOf(prefixes: readonly Buffer[]): string {
 
 async function exportFrom({ storage, manifest }: StreamsSource, input: Input, shell: Shell): Promise<number> {
   if (!isPhysical(manifest.format))
-    throw new RoundhouseError('BACKUP', {
-      directory: storage.path,
-      why: 'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
-    })
+    throw storage.rejection(
+      'it is already in JSON lines; read its files with zcat, or restore it if it is encrypted',
+    )
   const reader = new BackupReader(storage, shell.signal)
   let file: ExportFile | null = null
   let exitCode: number = exitCodes.done

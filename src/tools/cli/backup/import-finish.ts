@@ -4,7 +4,7 @@
  */
 
 import type { Ledger } from '../../../backup/import/follow/ledger.ts'
-import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { importError, RemoteError } from '../../../base/errors.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { formatDuration } from '../../../base/lib/units.ts'
 import { interrupted } from '../core/shell.ts'
@@ -33,7 +33,7 @@ export async function requestFinish(
   signal: AbortSignal,
   log: (line: string) => void,
 ): Promise<string> {
-  const reject = (why: string) => new RoundhouseError('IMPORT', { source, why })
+  const reject = (why: string) => importError(source, why)
   const [owner, drained] = [await ledger.get('owner'), await ledger.get('drained')]
   if (owner === null)
     throw reject('no import of it is running; pass the same URL, --database and selection as to --follow')

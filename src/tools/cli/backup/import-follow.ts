@@ -20,7 +20,7 @@ import { type Choice, Filter } from '../../../backup/restore/filter.ts'
 import type { Existing } from '../../../backup/restore/key-writer.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { slotCount } from '../../../base/api/slot.ts'
-import { hasCode, isTransient, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, importError, isTransient, RemoteError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { amount, listText } from '../../../base/lib/plural.ts'
 import { splitAddress } from '../../../base/net/address.ts'
@@ -100,10 +100,7 @@ export async function followOrCompare(
     const ledgerOf = (name: string) => new Ledger(client, name + suffixOf(choice))
     const source = await sourceOf({ nodes, signal, filter, ledgerOf, log })
     if (source.clusterId !== null && source.clusterId === (await fetchStatus(nodes)).clusterId)
-      throw new RoundhouseError('IMPORT', {
-        source: source.name,
-        why: 'the source is the destination; select the destination with --node',
-      })
+      throw importError(source.name, 'the source is the destination; select the destination with --node')
     const unmatched = async (): Promise<Unmatched[]> => {
       // The result of the copy does not depend on these calls.
       const names =
@@ -116,7 +113,7 @@ export async function followOrCompare(
     }
     const selection = { filter, unmatched, skipKeys: () => choice.matches.skipKeys() }
     if (isComparing) return await compare(source, selection, nodes, input, shell)
-    const reject = (why: string) => new RoundhouseError('IMPORT', { source: source.name, why })
+    const reject = (why: string) => importError(source.name, why)
     const own = ledgerOf(continued ?? source.name)
     const isStarted = await own.get('owner').then(Boolean, error => {
       if (!isDenied(error)) throw error
@@ -219,7 +216,7 @@ async function requireUnused(source: Source, filter: Filter, ledger: Ledger, nod
     state === 'drained'
       ? 'this import was completed, and clients may have written to the destination since; to resume it and replace their changes, use --overwrite'
       : `the destination has ${listText(data)}; empty it, or use --overwrite to replace what has the same name and keep the rest${await unfinishedText(ledger)}`
-  throw new RoundhouseError('IMPORT', { source: source.name, why })
+  throw importError(source.name, why)
 }
 
 async function follow(

@@ -7,7 +7,6 @@ import { Filter } from '../../../backup/restore/filter.ts'
 import { checkMixes } from '../../../backup/restore/mixes.ts'
 import { type Restored, type RestoreOptions, restore } from '../../../backup/restore/restore.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
-import { RoundhouseError } from '../../../base/errors.ts'
 import { fetchStatus } from '../core/calls.ts'
 import {
   connectionOptions,
@@ -160,10 +159,7 @@ async function restoreFrom(
     const isRewind = input.options.rewind === true
     const missing = isRewind ? undefined : choice.streams.find(name => !names.includes(name))
     if (missing !== undefined)
-      throw new RoundhouseError('BACKUP', {
-        directory: storage.path,
-        why: `it has no stream ${missing}: ${streamsHint(missing, names)}`,
-      })
+      throw storage.rejection(`it has no stream ${missing}: ${streamsHint(missing, names)}`)
     for (const name of names) choice.matches.onStream(name)
     const client = await nodes.connected()
     if (!isRewind) await rejectDuringRewind(nodes)
@@ -176,10 +172,9 @@ async function restoreFrom(
     if (damaged.size > 0) {
       const reason = [...damaged.values()].join('; ')
       if (input.options['skip-damaged'] !== true)
-        throw new RoundhouseError('BACKUP', {
-          directory: storage.path,
-          why: `${reason}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
-        })
+        throw storage.rejection(
+          `${reason}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
+        )
       shell.stderr.write(`skipped: ${reason}\n`)
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }

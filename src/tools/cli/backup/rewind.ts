@@ -186,10 +186,9 @@ function rejectEmpty(
 ): void {
   const unknown = options.streams.find(name => !streams.some(each => each.name === name))
   if (unknown === undefined && (databases.length + streams.length > 0 || geoObjects !== null)) return
-  throw new RoundhouseError('BACKUP', {
-    directory: source.storage.path,
-    why: `neither it nor the cluster has ${unknown === undefined ? 'a selected key' : `a stream ${unknown}`}`,
-  })
+  throw source.storage.rejection(
+    `neither it nor the cluster has ${unknown === undefined ? 'a selected key' : `a stream ${unknown}`}`,
+  )
 }
 
 /** The cluster enforces this too. */

@@ -107,10 +107,9 @@ export async function withSource<Result>(
 
 async function sourceIn(storage: Storage, shell: Shell): Promise<StreamsSource> {
   if (await hasArchive(storage))
-    throw new RoundhouseError('BACKUP', {
-      directory: storage.path,
-      why: 'it has continuous backups; add --at with a time or latest, or name one of its backups',
-    })
+    throw storage.rejection(
+      'it has continuous backups; add --at with a time or latest, or name one of its backups',
+    )
   return { manifest: await finishedManifest(storage), storage: storage.patient(outageNotice(shell)) }
 }
 
