@@ -97,6 +97,26 @@ describe('a backup of a cluster with transactions across shards', () => {
   /** A read waits until the transactions that have committed are applied everywhere. */
   const quiesce = () => client.dbsize()
 
+  // These come first, because the later removal of a transaction's outcome changes its shard.
+  for (const format of ['physical', 'jsonl'])
+    it(`reuses the unchanged shards of a ${format} backup, across any number of barriers`, async () => {
+      const inodesAfter = async (number: number, ...flags: string[]) => {
+        const since = number === 0 ? [] : ['--since', join(baseDir, `${format}-${number - 1}`)]
+        const directory = join(baseDir, `${format}-${number}`)
+        await backUp(`${format}-${number}`, '--format', format, ...since, ...flags)
+        const { shards } = await manifestIn(directory)
+        return await Promise.all(shards.map(async ({ file }) => (await stat(join(directory, file))).ino))
+      }
+      await quiesce()
+      let earlier = await inodesAfter(0)
+      for (const [i, flags] of [['--barrier'], ['--barrier'], []].entries()) {
+        await client.set('changed', i)
+        const inodes = await inodesAfter(i + 1, ...flags)
+        assert.equal(inodes.filter(each => !earlier.includes(each)).length, 1)
+        earlier = inodes
+      }
+    })
+
   it('needs no barrier for transactions that ended before it', async () => {
     await Promise.all(Array.from({ length: 10 }, transfer))
     await quiesce()
@@ -123,25 +143,6 @@ describe('a backup of a cluster with transactions across shards', () => {
       await run(cluster, ['verify'])
     })
   })
-
-  for (const format of ['physical', 'jsonl'])
-    it(`reuses the unchanged shards of a ${format} backup, across any number of barriers`, async () => {
-      const inodesAfter = async (number: number, ...flags: string[]) => {
-        const since = number === 0 ? [] : ['--since', join(baseDir, `${format}-${number - 1}`)]
-        const directory = join(baseDir, `${format}-${number}`)
-        await backUp(`${format}-${number}`, '--format', format, ...since, ...flags)
-        const { shards } = await manifestIn(directory)
-        return await Promise.all(shards.map(async ({ file }) => (await stat(join(directory, file))).ino))
-      }
-      await quiesce()
-      let earlier = await inodesAfter(0)
-      for (const [i, flags] of [['--barrier'], ['--barrier'], []].entries()) {
-        await client.set('changed', i)
-        const inodes = await inodesAfter(i + 1, ...flags)
-        assert.equal(inodes.filter(each => !earlier.includes(each)).length, 1)
-        earlier = inodes
-      }
-    })
 
   it('gives an export only whole transactions under load', async () => {
     const min = acknowledged

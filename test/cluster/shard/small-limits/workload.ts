@@ -99,7 +99,7 @@ const listedForms = `
   OBJECT ENCODING {k}s1|{k}h1|{k}l1|{k}S1|{k}z1 ; MEMORY USAGE {k}s1|{k}h1|{k}l1 ; DELEX {k}s1 IFEQ a ; KEY.TAIL {k}x1
   GEORADIUS_RO {k}g1 0 0 5000 km ASC ; GEORADIUSBYMEMBER_RO {k}g1 a 5000 km ASC ; SPOP pool1|pool2 #
   SORT_RO {k}l1|{k}S1 ALPHA ; BITFIELD_RO {k}s1 GET u8 ##
-  GEO.SAVE n o## # # ; GEO.SAVE n o# # # EX 50 ; GEO.GET|GEO.DELETE n o# ; GEO.WITHIN n CIRCLE 0 0 900000
+  GEO.SAVE n o## # # ; GEO.SAVE n o# # # EX 50 ; GEO.GET|GEO.DELETE|GEO.DELETE.PART n o# ; GEO.WITHIN n CIRCLE 0 0 900000
   GEO.NEAREST n # # COUNT 5 ; GEO.COUNT|GEO.COUNT|GEO.DROP n ; GEO.LIST ; FENCE.SET 1# FENCES
   STREAM.APPEND s/0 1|2 0 RECORD ; STREAM.BATCH|STREAM.PRODUCE s/0 1|2 0 RECORDS ; STREAM.PRODUCE.ONCE s/0 1 0 RECORDS 1# 0 0|3
   STREAM.READ|STREAM.FETCH s/0 1|2 0 # 1 ; STREAM.SEEK|STREAM.TRIM s/0 1|2 0 # ; STREAM.SEARCH s/0 1 0 1 0 ; STREAM.DROP 1|1|3 1
@@ -163,6 +163,7 @@ export const omitted: readonly (readonly [names: string, reason: string])[] = [
     'SHARD.HOLD SHARD.RELEASE IMAGE.MERGE IMAGE.PRUNE IMAGE.CLOSE IMAGE.EXISTING STREAM.LOAD',
     'It belongs to a restore, and takes the rows of a backup or the revision of its image.',
   ],
+  ['SHARD.CLOSE SHARD.OPEN SHARD.SPLIT', 'It is a step of a doubling, and writes one row.'],
 ]
 
 /** Their replies have a revision or the log clock, which batching changes, or depend on chance or on files. Only their success is compared. */
