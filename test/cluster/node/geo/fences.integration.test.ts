@@ -36,7 +36,8 @@ class Bench {
     const replicaOf = (group: number) => ({
       group,
       isLeader: true,
-      peek: () => ({ kind: 'count', count: this.reported.get(group)?.[0] ?? 0 }),
+      peek: ({ run }: { run: (keyspace: object) => unknown }) =>
+        run({ fences: { version: this.reported.get(group)?.[0] ?? 0 } }),
     })
     this.fences = new Fences({
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
