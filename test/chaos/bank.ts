@@ -54,7 +54,12 @@ export class Bank {
   static async start({ addresses, secured }: Target, random: Random, lockMsMax = 5_000): Promise<Bank> {
     const client = await connect({ addresses, timeout: callMsMax, ...secured?.login })
     const bank = new Bank(random, client, lockMsMax)
-    await bank.client.mset(Object.fromEntries(accounts.map(account => [account, openingBalance])))
+    try {
+      await client.mset(Object.fromEntries(accounts.map(account => [account, openingBalance])))
+    } catch (error) {
+      await bank.close()
+      throw error
+    }
     bank.running = Promise.all([
       ...bank.tellers.map(teller => bank.repeat(transferPauseMs, () => bank.transfer(teller))),
       bank.repeat(auditPauseMs, () => bank.audit()),

@@ -60,7 +60,10 @@ export const underFullLoad: typeof underLoad = (cluster, steps) =>
     const { nodes, anyNode, secured } = cluster
     const target = { addresses: nodes.map(node => node.address), pick: anyNode, secured }
     const bank = await Bank.start(target, new Prng(2))
-    const pipelines = await PipelineLoad.start(target, new Prng(3))
+    const pipelines = await PipelineLoad.start(target, new Prng(3)).catch(async error => {
+      await bank.close()
+      throw error
+    })
     const allDoMore = async () => {
       const [{ transfers }, { done }] = [{ ...bank.counts }, { ...pipelines.counts }]
       await writesMore()
