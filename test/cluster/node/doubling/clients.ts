@@ -287,11 +287,10 @@ const workloads: Record<string, () => Promise<() => Promise<void>>> = {
       const round = async (i: number) => {
         const counts = keys.map(key => own.incr(key))
         const calls = [own.mset({ [left]: 2 * i, [right]: 2 * i }), own.incr(left), own.get(right)]
-        assert.deepEqual((await Promise.all([...calls, ...counts])).slice(1), [
-          2 * i + 1,
-          `${2 * i}`,
-          ...keys.map(() => i + 1),
-        ])
+        const [, incremented, read, ...counted] = await Promise.all([...calls, ...counts])
+        assert.deepEqual([incremented, ...counted], [2 * i + 1, ...keys.map(() => i + 1)])
+        // A read that is sent again can see later writes (docs/concepts/guarantees.md).
+        assert.ok(Number(read) >= 2 * i, `round ${i} has read ${read}`)
       }
       // Several rounds are pending whenever the client learns of a new count.
       const rounds: Promise<unknown>[] = []
@@ -361,7 +360,15 @@ const workloads: Record<string, () => Promise<() => Promise<void>>> = {
   async 'Kafka clients keep their group, their sequences and an open transaction'() {
     const topic = 'payments'
     await client.streams.create(topic, { partitions: 4 })
-    const kafka = new kafkajs.Kafka({ brokers: [cluster.addresses[0]!], logLevel: kafkajs.logLevel.NOTHING })
+    const errors = new Set<string>()
+    const kafka = new kafkajs.Kafka({
+      brokers: [cluster.addresses[0]!],
+      logLevel: kafkajs.logLevel.WARN,
+      logCreator:
+        () =>
+        ({ log }) =>
+          void errors.add(`${log.message}: ${log.error}`),
+    })
     const consumer = kafka.consumer({ groupId: 'billing', maxWaitTimeInMs: 500 })
     const [plain, transactional] = [{}, { transactionalId: 'biller', transactionTimeout: 4 * waitMs }].map(
       options => kafka.producer({ ...options, idempotent: true, maxInFlightRequests: 1 }),
@@ -384,7 +391,8 @@ const workloads: Record<string, () => Promise<() => Promise<void>>> = {
       assert.ok(!values.includes('0'))
       await transaction.commit()
       await until('all records', () => values.length >= count, waitMs)
-      assert.deepEqual([sorted(values), joins], [range(count), 1])
+      assert.deepEqual(sorted(values), range(count))
+      assert.equal(joins, 1, `${joins} joins after: ${[...errors].join('; ')}`)
     }
   },
 }
