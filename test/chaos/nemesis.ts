@@ -357,7 +357,7 @@ export class Nemesis {
         }
       case 'double':
         return async () => {
-          await this.setShardCount(victim, 2)
+          for (const member of [victim, ...others]) if (await this.setShardCount(member, 2)) break
           if (how < 0.25) {
             // The next doubling must not use what a canceled one has left.
             await this.sleep(much * 1_000)
@@ -369,16 +369,18 @@ export class Nemesis {
     }
   }
 
-  /** The node may be unable to respond, or may not know the current count yet. */
-  private async setShardCount({ id, process }: Member, factor: number): Promise<void> {
+  /** The node may be unable to respond, or may not know the current count yet. Returns whether it has responded. */
+  private async setShardCount({ id, process }: Member, factor: number): Promise<boolean> {
     const { members, shardCountMax } = this.options
     try {
       const { shards } = await members.client.status(process.address)
       const count = Math.min(shardCountMax, factor * shards.length)
       await members.client.setShardCount(process.address, count)
       this.report('double', { node: id, from: shards.length, to: count })
+      return true
     } catch (error) {
       this.report('double has failed', { node: id, why: (error as Error).message })
+      return false
     }
   }
 
@@ -505,7 +507,10 @@ export class Nemesis {
         )
         return
       }
-      await Promise.all(waiting.map(shard => this.options.probe(shard)))
+      // Each shard has several ranges. Probing all of them throughout an outage would slow the proxies, which run in this process.
+      const [first, ...others] = waiting as [number, ...number[]]
+      await this.options.probe(first)
+      if (acknowledgedMs()[first]! > fromMs) await Promise.all(others.map(shard => this.options.probe(shard)))
       await new Promise(resolve => setTimeout(resolve, checkMs))
     }
     this.recoveriesMs.push(now() - fromMs)
