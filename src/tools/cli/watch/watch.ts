@@ -40,7 +40,7 @@ export const watchSubcommand: Subcommand = {
   examples: [
     ['watch user:1', 'prints changes to one key until Ctrl-C'],
     ['watch --prefix user: -o json', 'prints one JSON object per line'],
-    ['watch --prefix user: --from 0:12,1:9', 'resumes an earlier watch'],
+    ['watch --prefix user: --from CURSOR', 'resumes an earlier watch from the cursor that it printed'],
   ],
   notes:
     'Changes are ordered within a shard, but not across shards. On Ctrl-C, the watch prints a cursor to resume from (as the ' +

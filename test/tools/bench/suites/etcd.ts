@@ -3,7 +3,7 @@ import { runAgainst } from '../../../../src/tools/bench/against/against.ts'
 import type { AgainstPlan, AgainstRun, Ratio } from '../../../../src/tools/bench/against/ports.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
-import type { Cell, Context, Suite } from './suite.ts'
+import { type Cell, type Context, defaultShardCount, type Suite } from './suite.ts'
 
 function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPlan {
   const { durationMs, rounds, inFlight } = options
@@ -21,7 +21,7 @@ function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPla
     kills: 0,
     mayUseH2load: true,
     nodes: 3,
-    shardCount: 64,
+    shardCount: defaultShardCount,
     ...changed,
   }
 }
@@ -48,6 +48,10 @@ export const etcd: Suite = {
   spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { calls: ['set', 'get'] }))
+    const inFlight = context.options.inFlight.slice(0, 1)
+    const single = await run(context, planOf(context, { calls: ['set'], inFlight, shardCount: 1 }))
+    const nameOf = (each: (typeof result.cases)[number]) =>
+      single.cases.includes(each) ? 'SET, one shard' : each.call
     const byName = (caller: string) => (caller === 'own' ? 'own client' : caller)
     const cpu = (runs: readonly AgainstRun[], side: string) =>
       mean(
@@ -75,8 +79,8 @@ export const etcd: Suite = {
             ...['call', 'by', 'in flight', 'ours/s', 'etcd/s', 'ratio', 'our mean ms', 'etcd', 'ratio'],
             ...['our nodes’ CPU µs/op', 'etcd’s', 'our fsyncs/op', 'etcd’s', 'failed'],
           ],
-          rows: result.cases.map(each => [
-            ...[each.call, byName(each.caller), each.inFlight],
+          rows: [...result.cases, ...single.cases].map(each => [
+            ...[nameOf(each), byName(each.caller), each.inFlight],
             ...ratioCells(each.operationsRatio),
             ...ratioCells(each.latencyRatio),
             ...[cpu(each.runs, 'roundhouse'), cpu(each.runs, 'etcd')],

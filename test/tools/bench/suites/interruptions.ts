@@ -9,7 +9,7 @@ import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import type { OwnProcess } from '../../../../src/tools/bench/own-process.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { type Call, callEveryMs, observe, observeAt, type Run, withPipelines } from './small-client.ts'
-import { type Cell, type Context, eachOf, type Suite, withCluster } from './suite.ts'
+import { type Cell, type Context, defaultShardCount, eachOf, type Suite, withCluster } from './suite.ts'
 
 const storedKeys = 20_000
 /** Longer than any election timeout of either store. */
@@ -172,7 +172,11 @@ export const interruptions: Suite = {
       const [clusters, rounds] = nodes === 3 ? [kills, 1] : [1, kills]
       const ours: Map<string, Run[]>[] = []
       while (ours.length < clusters)
-        ours.push(await withCluster(context, { nodes }, cluster => measureOurs(context, cluster, rounds)))
+        ours.push(
+          await withCluster(context, { nodes, shardCount: defaultShardCount }, cluster =>
+            measureOurs(context, cluster, rounds),
+          ),
+        )
       for (const name of ours[0]?.keys() ?? []) {
         const runs = ours.flatMap(each => each.get(name)!)
         const etcd = waitCells(nodes === 3 ? theirs.get(name) : [])

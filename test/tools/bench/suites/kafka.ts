@@ -5,7 +5,15 @@ import { promisify } from 'node:util'
 import { BenchStream } from '../../../../src/tools/bench/bench-stream.ts'
 import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import { spaceForStreams } from './disk-space.ts'
-import { type Context, failedOf, measure, nodesCpuOf, type Suite, withCluster } from './suite.ts'
+import {
+  type Context,
+  defaultShardCount,
+  failedOf,
+  measure,
+  nodesCpuOf,
+  type Suite,
+  withCluster,
+} from './suite.ts'
 
 export const shape = { valueBytes: 1_024, partitions: 8 }
 const batchRecords = 100
@@ -42,7 +50,7 @@ export const kafka: Suite = {
     const context = { ...given, options: { ...given.options, warmUpMs, durationMs } }
     const python = await findPython()
     const rounds = Math.min(given.options.rounds, limits.rounds)
-    const data = await withCluster(context, {}, async cluster => {
+    const data = await withCluster(context, { shardCount: defaultShardCount }, async cluster => {
       const results: Measured[] = []
       const byKafka = async (...workloads: Workload[]) => {
         const { name } = await BenchStream.create(cluster.bench, shape.partitions)
@@ -74,7 +82,7 @@ export const kafka: Suite = {
     return {
       tables: [
         {
-          caption: `3 nodes, 64 shards, 8 partitions, 1 KiB records; end-to-end at ${endToEndRate} records per second`,
+          caption: `3 nodes, ${defaultShardCount} shards, 8 partitions, 1 KiB records; end-to-end at ${endToEndRate} records per second`,
           head: ['workload', 'client', 'records/s', 'nodes’ CPU µs/record', 'client’s', 'p50 ms', 'p99'],
           rows: rows.map(each => [
             each.workload,

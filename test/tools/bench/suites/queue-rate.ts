@@ -5,7 +5,7 @@ import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import { portOfAddress } from '../../../support/redis-failover.ts'
 import { cellText } from './markdown.ts'
 import { durableRedis, leaderOfQueue } from './queue-stores.ts'
-import { type Context, type SuiteResult, withCluster } from './suite.ts'
+import { type Context, defaultShardCount, type SuiteResult, withCluster } from './suite.ts'
 
 export const rateParts = ['rate', 'rate-sharded']
 
@@ -31,7 +31,7 @@ export async function measureRates(context: Context): Promise<SuiteResult> {
   const { options, print } = context
   const redis = await durableRedis()
   const theirs: Side = { name: 'Redis, `appendfsync always`, no replica', port: redis.port, db: 0, rates: [] }
-  const sides = await withCluster(context, {}, async cluster => {
+  const sides = await withCluster(context, { shardCount: defaultShardCount }, async cluster => {
     const all = [theirs, ...(await sidesOf(cluster, options.queueParts))]
     for (let round = 1; round <= options.rounds; round++)
       for (const side of all) {

@@ -4,8 +4,8 @@ import { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
 import { RealRedis } from '../../../core/commands/redis/real-redis.ts'
 import { freePort } from '../../../support/cluster-node.ts'
 import { spaceNeeded } from './disk-space.ts'
-import { type Calls, loadText, SpreadLoad, shardCount, type Target } from './spread-load.ts'
-import type { Cell, Context, Suite } from './suite.ts'
+import { type Calls, loadText, SpreadLoad, type Target } from './spread-load.ts'
+import { type Cell, type Context, defaultShardCount, type Suite } from './suite.ts'
 
 const cases: readonly Calls[] = [
   { command: 'SET', pipeline: 16 },
@@ -27,7 +27,13 @@ export const redis: Suite = {
     const theirs = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
     const clusters: OwnCluster[] = []
     const mainPortOf = async (flagsOf: (id: string) => string[]) => {
-      const cluster = await OwnCluster.start({ program, nodes: 3, shardCount, flagsOf, signal })
+      const cluster = await OwnCluster.start({
+        program,
+        nodes: 3,
+        shardCount: defaultShardCount,
+        flagsOf,
+        signal,
+      })
       clusters.push(cluster)
       return Number(cluster.nodes[0]!.address.split(':')[1])
     }

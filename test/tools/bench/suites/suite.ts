@@ -120,6 +120,9 @@ export interface Table {
   readonly rows: readonly (readonly Cell[])[]
 }
 
+/** The count of a new cluster. The suites that have a published table use it, except for `large`. */
+export const defaultShardCount = 8
+
 /** Starts a cluster, runs `work`, and removes the cluster. */
 export async function withCluster<T>(
   { program, signal, print }: Context,
