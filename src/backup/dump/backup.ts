@@ -419,7 +419,7 @@ async function backUpShard(
     if (readHold(rows).isHeld) throw new RoundhouseError('RESTORING', {})
     if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
   }
-  const current_at = { index: copy.index, term: copy.term }
+  const current_at = { index: copy.index, process_id: copy.processId ?? '' }
   const entryOf = (rows: RowStore) => ({ shard, index: copy.index, current_at, ...positionOf(rows) })
   const read: ReadCopy = async (...range) => {
     const bytes = await source.read(...range)
@@ -429,10 +429,12 @@ async function backUpShard(
   try {
     const old = earlier?.shards.find(each => each.shard === shard)
     const rows_digest = rowsDigestOf(copy.parts)
-    // The entry of a barrier changes no data, but it advances the clock and so changes the digest.
+    // The entry of a barrier changes no data, but it advances the clock and so changes the digest. An index identifies the data
+    // only within one process: a node that returns to an old volume reaches the same index and term with other writes.
     const isUnchanged =
       rows_digest === (old?.snapshot ? rowsDigestOf(old.snapshot.parts) : old?.rows_digest) ||
-      (old?.current_at?.term === copy.term &&
+      (current_at.process_id !== '' &&
+        old?.current_at?.process_id === current_at.process_id &&
         old.current_at.index === copy.index - (barrier === null ? 0 : 1))
     if (mayReuse && isUnchanged && (await reuse(earlier!.storage, old!, run))) {
       tally.skip(old!)

@@ -11,6 +11,8 @@ import type { ReplicaState, StateStore } from '../../cluster/shard/ports.ts'
 export interface CopyOfShard {
   readonly node: string
   readonly id: string
+  /** The same until the node restarts. Absent or empty in earlier releases. */
+  readonly processId?: string
   readonly index: number
   readonly term: number
   readonly parts: readonly Part[]

@@ -183,8 +183,8 @@ export interface ShardEntry extends FileEntry {
   readonly has_aborted?: true
   /** Identifies the rows of the copy from which JSON lines were written. Absent in earlier releases. */
   readonly rows_digest?: string
-  /** The latest entry at which the shard is known to have had this data. Absent in earlier releases. */
-  readonly current_at?: { readonly index: number; readonly term: number }
+  /** The latest entry at which the shard is known to have had this data, and the process that had it. Absent in earlier releases. */
+  readonly current_at?: { readonly index: number; readonly process_id: string }
   /** The databases other than 0 that have keys in the file. Absent if there are none. */
   readonly databases?: readonly number[]
 }

@@ -50,6 +50,7 @@ export const backupCalls = {
       const {
         node: nodeId,
         id: copyId,
+        processId = '',
         index,
         term,
         parts,
@@ -65,7 +66,7 @@ export const backupCalls = {
         throw error
       }
       const files = parts.map(({ name, bytes, crc }) => ({ name, bytes: BigInt(bytes), crc32: crc }))
-      return { nodeId, copyId, index: BigInt(index), term: BigInt(term), parts: files }
+      return { nodeId, copyId, processId, index: BigInt(index), term: BigInt(term), parts: files }
     },
   },
   readCopy: {

@@ -7,6 +7,8 @@ import type { SnapshotManifest } from '../../shard/ports.ts'
 /** A snapshot of a shard at one committed entry, held at `node` for a reader. */
 export interface ShardCopy extends Omit<SnapshotManifest, 'configuration'> {
   readonly node: string
+  /** Random, and the same until the node restarts. Absent in earlier releases. */
+  readonly processId?: string
 }
 
 /** A shard's checkpoint at a backup barrier. The node retains it for a limited time. */

@@ -57,6 +57,7 @@ export class ShardCopies {
   private readonly transactions: Admission
   private readonly marked: BarrierCopies
   private making = 0
+  private processId: string | undefined
   private isStopped = false
 
   constructor(options: NodeContext, transactions: Admission) {
@@ -253,9 +254,10 @@ export class ShardCopies {
         snapshot.release()
         throw new RoundhouseError('SHUTTING_DOWN', {})
       }
-      const { id, term, parts } = snapshot.manifest
+      const { id, index, term, parts } = snapshot.manifest
       this.held.set(id, snapshot)
-      return { node: nodeId, id, index: snapshot.manifest.index, term, parts }
+      this.processId ??= Buffer.from(this.options.random.bytes(8)).toString('hex')
+      return { node: nodeId, processId: this.processId, id, index, term, parts }
     } catch (error) {
       if (!isError(error, 'NO_SPACE')) throw error
       const why = `it has no disk space for a checkpoint of shard ${shard} (${error.facts.why}); free some and run the command again`

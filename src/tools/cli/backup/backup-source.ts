@@ -49,6 +49,7 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
         return {
           node: found.nodeId,
           id: found.copyId,
+          processId: found.processId,
           index: Number(found.index),
           term: Number(found.term),
           parts: found.parts.map(({ name, bytes, crc32 }) => ({ name, bytes: Number(bytes), crc: crc32 })),

@@ -767,6 +767,8 @@ export interface CopyShardResponse {
   term: bigint;
   /** The files of the copy, in this release's snapshot format. */
   parts: CopyPart[];
+  /** Random, and the same for all copies that a node makes until it restarts. Empty before release 0.15. */
+  processId: string;
 }
 
 export interface CopyPart {
@@ -7643,7 +7645,7 @@ export const CopyShardRequest: MessageFns<CopyShardRequest> = {
 };
 
 function createBaseCopyShardResponse(): CopyShardResponse {
-  return { nodeId: "", copyId: "", index: 0n, term: 0n, parts: [] };
+  return { nodeId: "", copyId: "", index: 0n, term: 0n, parts: [], processId: "" };
 }
 
 export const CopyShardResponse: MessageFns<CopyShardResponse> = {
@@ -7668,6 +7670,9 @@ export const CopyShardResponse: MessageFns<CopyShardResponse> = {
     }
     for (const v of message.parts) {
       CopyPart.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.processId !== "") {
+      writer.uint32(50).string(message.processId);
     }
     return writer;
   },
@@ -7725,6 +7730,14 @@ export const CopyShardResponse: MessageFns<CopyShardResponse> = {
             message.parts.push(CopyPart.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.processId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7747,6 +7760,7 @@ export const CopyShardResponse: MessageFns<CopyShardResponse> = {
     message.index = (object.index !== undefined && object.index !== null) ? BigInt(object.index) : 0n;
     message.term = (object.term !== undefined && object.term !== null) ? BigInt(object.term) : 0n;
     message.parts = object.parts?.map((e) => CopyPart.fromPartial(e)) || [];
+    message.processId = object.processId ?? "";
     return message;
   },
 };
