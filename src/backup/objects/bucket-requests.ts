@@ -74,7 +74,7 @@ export class BucketRequests {
           continue
         }
         if (attempts < attemptsMax && isTemporary(error)) {
-          await pause(retryMs * 2 ** (attempts - 2) * (1 + Math.random()), null, { signal })
+          await pause(retryMs * 2 ** (attempts - 2) * (1 + Math.random()), null, { signal }).catch(() => {})
           continue
         }
         const failure = this.failure(what, error as Error)

@@ -79,12 +79,12 @@ it('leaves no timer when it is canceled in the pause before a retry', async () =
   const [before, canceling] = [timers(), new AbortController()]
   responses.push((request, response) => {
     unavailable(request, response)
-    setTimeout(() => canceling.abort(), 200).unref()
+    setTimeout(() => canceling.abort(new Error('canceled')), 200).unref()
   })
   const requests = new BucketRequests('s3://backups', { retryMs: 20_000, signal: canceling.signal })
   await assert.rejects(
     requests.send('read a', (s3, limit) => s3.headObject({ Bucket: 'backups', Key: 'a' }, limit)),
-    { name: 'AbortError' },
+    { message: 'canceled' },
   )
   assert.ok(timers() <= before)
 })
