@@ -23,8 +23,8 @@ const retryMs = 10_000
 export class Failures {
   /** By item, such as "stream orders". */
   readonly current = new Map<string, { readonly error: Error; readonly atMs: number }>()
-  /** What is not copied although the copy is complete, by subject. Each completes "not imported: ". */
-  readonly notes = new Map<string, string>()
+  /** What is not copied although the copy is complete. Each completes "not imported: ". */
+  readonly notes = new Set<string>()
   private readonly logged = new Map<string, string>()
   private readonly log: (line: string) => void
 
@@ -57,14 +57,13 @@ export class Failures {
     this.logged.set(item, error.code)
   }
 
-  note(text: string, subject = text): void {
-    if (this.notes.size < this.notes.set(subject, this.notes.get(subject) ?? text).size)
-      this.log(`will not copy ${text}`)
+  note(text: string): void {
+    if (this.notes.size < this.notes.add(text).size) this.log(`will not copy ${text}`)
   }
 
   /** See `ChangeSource.remarks`. */
   get remarks() {
     const failures = Array.from(this.current, ([item, { error }]) => `${item}: ${error.message}`)
-    return { notes: [...this.notes.values()], failures }
+    return { notes: [...this.notes], failures }
   }
 }

@@ -61,7 +61,7 @@ export class ClusterSource implements Source {
   constructor(options: ClusterSourceOptions) {
     this.options = options
     this.failures = new Failures(options.log)
-    this.failures.notes.set('scripts', 'cached scripts, which clients load again after NOSCRIPT')
+    this.failures.notes.add('cached scripts, which clients load again after NOSCRIPT')
     this.databases = options.filter.hasKeys ? [0, ...singleShardDatabases] : []
     this.clusterId = options.clusterId
     this.name = `cluster ${options.clusterId}`
@@ -182,7 +182,7 @@ export class ClusterSource implements Source {
       await this.noteAuditStream(auditStream)
       return Object.assign(keys, { confirm, flushes: () => flushes, sync: async () => null })
     }
-    const streams = await StreamsCopy.open(context, overwrites)
+    const streams = await StreamsCopy.open(context, overwrites && !this.hasCopied)
 
     const sync = async (isDraining: boolean) => {
       const milestone = await this.positionNow(signal)

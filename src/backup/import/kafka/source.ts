@@ -49,6 +49,8 @@ export class KafkaSource implements Source {
   private readonly options: KafkaSourceOptions
   private readonly from: KafkaStreams
   private readonly failures: Failures
+  /** A failure for each topic whose records are copied without some timestamps. No wave reads them again, so it does not expire. */
+  private readonly lostTimes = new Map<string, string>()
   private streams: StreamsCopy | null = null
   private compared = 0
 
@@ -57,11 +59,12 @@ export class KafkaSource implements Source {
     this.clusterId = options.brokers.metadata.clusterId
     this.name = `Kafka cluster ${this.clusterId}`
     this.failures = new Failures(options.log)
-    const onInvalidTime = (topic: string, where: string) =>
-      this.failures.note(
-        `the timestamps in ${topic} that are not milliseconds since 1970, as in ${where}`,
-        topic,
-      )
+    const onInvalidTime = (topic: string, where: string) => {
+      if (this.lostTimes.has(topic)) return
+      const text = `the timestamps in ${topic} that are not milliseconds since 1970, as in ${where}`
+      this.lostTimes.set(topic, `${text}; such a record gets the time of its copy`)
+      options.log(`will not copy ${text}`)
+    }
     this.from = new KafkaStreams({ ...options, failures: this.failures, onInvalidTime })
   }
 
@@ -101,7 +104,7 @@ export class KafkaSource implements Source {
 
   remarks() {
     const { notes, failures } = this.failures.remarks
-    return { notes: [...this.omitted, ...notes], failures }
+    return { notes: [...this.omitted, ...notes], failures: [...failures, ...this.lostTimes.values()] }
   }
 
   private get omitted(): string[] {
@@ -122,7 +125,7 @@ export class KafkaSource implements Source {
       for (const note of changes.isDryRun ? [] : this.omitted) this.options.log(`will not copy ${note}`)
     }
     if (changes.isDryRun) return { ...noKeys, sync: async () => null }
-    const streams = await StreamsCopy.open(context, this.options.overwrites)
+    const streams = await StreamsCopy.open(context, this.options.overwrites && this.streams === null)
     this.streams = streams
     const sync = async (isDraining: boolean) => {
       this.failures.expire(isDraining ? 0 : undefined)

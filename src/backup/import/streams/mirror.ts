@@ -5,7 +5,7 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { Failures } from '../failures.ts'
 import type { ChangeSource, Changes, KeyReader, Preview, Subscription } from '../source.ts'
 import { checkStreams } from './checks.ts'
-import { countsOf } from './partition-mirror.ts'
+import { countsOf, distrust } from './partition-mirror.ts'
 import type { Sides } from './ports.ts'
 import { readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror, type StreamOptions } from './stream-mirror.ts'
@@ -32,6 +32,8 @@ export class Mirror implements ChangeSource {
   preview: Preview | undefined
   private onCopied: Changes['copied'] = () => {}
   private isPlainLog = false
+  /** The last wave has not ended normally. */
+  private isInterrupted = false
   private readonly options: MirrorOptions
 
   constructor(options: MirrorOptions) {
@@ -82,6 +84,8 @@ export class Mirror implements ChangeSource {
   }
 
   private async sync(isDraining: boolean): Promise<null> {
+    if (this.isInterrupted) distrust(this.parts)
+    this.isInterrupted = true
     this.failures.expire()
     const listed = await this.discover()
     // The wave fails only at its end, so that an unavailable partition does not stop the others.
@@ -103,6 +107,7 @@ export class Mirror implements ChangeSource {
       }),
     )
     if (temporary.length > 0) throw temporary[0]
+    this.isInterrupted = false
     const [first] = this.failures.current.values()
     // Nothing is left to copy.
     if (

@@ -324,7 +324,9 @@ export class PartitionMirror {
   async startAt(start: number, timestampMs: bigint): Promise<void> {
     if (start <= this.start) return
     const { target, stream: name, partition } = this.options
-    const copy = rangeOf((await describe(target, name)).partitions[partition]!)
+    const { stream, partitions } = await describe(target, name)
+    requireSame(this.options.copy, stream!)
+    const copy = rangeOf(partitions[partition]!)
     // This comes first, so that a destination which denies truncations is not left with the placeholder below.
     if (copy.start < start) await this.truncate(Math.min(start, copy.logEnd))
     // The source has no records, but the next one here must get the same offset. Only an append can move the end.
@@ -475,6 +477,16 @@ export class PartitionMirror {
     progress.copied += records.length
     for (const { value } of records) progress.bytes += value.length
   }
+}
+
+/** Calls go by name, so an import checks before it deletes records that a client has not replaced the copy. Throws NOT_READY. */
+export function requireSame(copy: Stream, found: Stream): void {
+  if (found.id !== copy.id) throw notReady(`${copy.name} was recreated in the destination`)
+}
+
+/** After an outage, the source may have other records at the last copied offsets, as after an unclean leader election. */
+export function distrust(parts: readonly PartitionMirror[]): void {
+  for (const part of parts) part.isTrusted = false
 }
 
 /** See `RecordCounts`. */

@@ -8,7 +8,13 @@ import {
   StreamsClient,
 } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
-import { PartitionMirror, type PartitionOptions, type Ranges, recreatedText } from './partition-mirror.ts'
+import {
+  PartitionMirror,
+  type PartitionOptions,
+  type Ranges,
+  recreatedText,
+  requireSame,
+} from './partition-mirror.ts'
 import type { StreamSides } from './ports.ts'
 import { describe } from './reads.ts'
 
@@ -114,17 +120,17 @@ export class StreamMirror {
     return (await this.describe()).map((ranges, i) => ({ part: parts[i]!, ranges }))
   }
 
-  /** Throws MIRROR unless its partitions are copies. */
-  async verify(): Promise<void> {
-    await inParallel(await this.plan(this.copy.partitions), partitionsAtOnce, each =>
-      each.part.run(each.ranges, 0),
-    )
+  /** Throws MIRROR unless its partitions are copies. It checks at most `countMax` of them. */
+  async verify(countMax = Number.POSITIVE_INFINITY): Promise<void> {
+    const plans = await this.plan(Math.min(countMax, this.copy.partitions))
+    await inParallel(plans, partitionsAtOnce, each => each.part.run(each.ranges, 0))
   }
 
   private async describe(): Promise<Ranges[]> {
     const { name, id, parts, sides } = this
     const atMs = Date.now()
     const copy = parts.every(({ isTrusted }) => isTrusted) ? null : await describe(sides.target, name)
+    if (copy !== null && this.options.ownEndOf) requireSame(this.copy, copy.stream!)
     const source = this.options.isPlainLog ? null : await sides.from.describe(name)
     const sourceId = source?.stream?.id ?? id
     if (sourceId > id) throw this.rejection(recreatedText)

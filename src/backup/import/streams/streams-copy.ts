@@ -13,7 +13,7 @@ import type { Ledger } from '../follow/ledger.ts'
 import type { StreamsContext } from './context.ts'
 import { GroupsCopy } from './groups-copy.ts'
 import { keyOf, OwnWrites, type Values } from './own-writes.ts'
-import type { PartitionMirror } from './partition-mirror.ts'
+import { distrust, type PartitionMirror } from './partition-mirror.ts'
 import type { StreamReader } from './ports.ts'
 import { callsMax, catalogOf, describe, firstRecord, groupsOf, isWritten, readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
@@ -38,6 +38,8 @@ function settingsOf(stream: Partial<Stream>): Settings {
   return Object.fromEntries(all.flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])))
 }
 
+const settingsKeyOf = ({ copyId }: StreamMirror) => `${copyId}/settings`
+
 const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 
 const rejection = (partition: string, why: string) => new RoundhouseError('MIRROR', { partition, why })
@@ -55,7 +57,8 @@ export async function releaseStreams(from: StreamReader, ledger: Ledger): Promis
 
 export class StreamsCopy {
   private readonly context: StreamsContext
-  private readonly overwrites: boolean
+  /** `--overwrite` covers only the streams that the first wave creates. */
+  private overwrites: boolean
   private readonly own: OwnWrites
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
@@ -63,6 +66,8 @@ export class StreamsCopy {
   /** The starts that the destination has denied, and that are left to its retention. */
   private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
+  /** The last wave has not ended normally. */
+  private isInterrupted = false
 
   private constructor(context: StreamsContext, overwrites: boolean, own: OwnWrites) {
     this.context = context
@@ -84,10 +89,13 @@ export class StreamsCopy {
   /** Copies everything that the source had when it was called, and returns the streams that have not failed. */
   async sync(isDraining: boolean): Promise<readonly Stream[]> {
     const { from, target, isCopied, failures } = this.context
-    // A copy that was deleted in the destination goes unnoticed while its source receives no records.
-    const ids = isDraining ? new Set((await catalogOf(target)).streams.map(({ id }) => id)) : null
+    if (this.isInterrupted) distrust(this.parts)
+    this.isInterrupted = true
+    // What a mirror knows does not apply to another stream of the same name. A deleted copy is created again only by a drain.
+    const ids = new Map((await catalogOf(target)).streams.map(({ name, id }) => [name, id]))
     for (const [entry, mirror] of this.mirrors)
-      if (mirror !== null && ids?.has(mirror.copyId) === false) this.mirrors.set(entry, null)
+      if (mirror !== null && ids.get(mirror.name) !== mirror.copyId && (isDraining || ids.has(mirror.name)))
+        this.mirrors.set(entry, null)
     const streams = (await from.list()).filter(({ name }) => isCopied(name))
     const entries = new Set(streams.map(streamEntry))
     const gone = [...this.mirrors.keys()].filter(entry => !entries.has(entry))
@@ -105,6 +113,7 @@ export class StreamsCopy {
     const plans = await inParallel(streams, callsMax.wide, async stream =>
       ((await this.attempt(stream, () => this.plan(stream))) ?? []).map(each => ({ ...each, stream })),
     )
+    this.overwrites = false
     await inParallel(
       plans.flat(),
       this.context.partitionsAtOnce ?? partitionsAtOnce,
@@ -121,6 +130,7 @@ export class StreamsCopy {
     await this.restartOutdated(copied)
     const mirrors = copied.flatMap(stream => this.mirrors.get(streamEntry(stream)) ?? [])
     await this.groups.write(groups, mirrors)
+    this.isInterrupted = false
     return copied
   }
 
@@ -178,7 +188,7 @@ export class StreamsCopy {
 
   /** Gives the copy these settings, except for each that a client has changed. */
   private async configure(mirror: StreamMirror, stream: Partial<Stream>): Promise<void> {
-    const [key, wanted] = [`${mirror.copyId}/settings`, settingsOf(stream)]
+    const [key, wanted] = [settingsKeyOf(mirror), settingsOf(stream)]
     const store = (...all: Settings[]) => this.own.set([[key, all.map(each => JSON.stringify(each))]])
     if (this.own.of(key).length === 0) await store(settingsOf(mirror.copy))
     const own: Settings[] = this.own.of(key).map(each => JSON.parse(each))
@@ -238,7 +248,8 @@ export class StreamsCopy {
     const { target, ledger, signal, onCopied } = this.context
     const { name } = stream
     const entry = streamEntry(stream)
-    if (!this.mirrors.has(entry)) {
+    const isResumed = this.mirrors.has(entry)
+    if (!isResumed) {
       const existing = await this.existing(name)
       if (existing !== undefined) {
         // As in a restore, a stream that a client has only created is replaced. The flag does not cover what clients have added to a copy.
@@ -257,6 +268,8 @@ export class StreamsCopy {
     const ownEndOf = (id: bigint, partition: number) => this.own.endOf(id, partition)
     const options = { skipGaps: true, isPlainLog: false, signal, ownEndOf, onCopied }
     const mirror = await StreamMirror.open(held, this.context, options)
+    // A client may have replaced the copy with its own stream, whose settings must stay.
+    if (isResumed && this.own.of(settingsKeyOf(mirror)).length === 0) await mirror.verify(stream.partitions)
     this.mirrors.set(entry, mirror)
     return mirror
   }

@@ -71,6 +71,16 @@ it('an import resumes after producers have moved, and keeps their records if the
   }
 })
 
+it('--overwrite keeps a stream that clients have written if its topic appears after the start', async t => {
+  const { source, target, run, exits } = await pairOf(t)
+  await run('--follow', '--overwrite').prints(/^following/m)
+  await target.create('orders')
+  await target.send('orders', batchOf(['new']))
+  await source.create('orders')
+  assert.match(await exits(1, '--finish'), /^not imported: stream orders: .*a client has used/m)
+  assert.deepEqual(await valuesAt(target, 'orders'), ['new'])
+})
+
 it('an import follows the offsets of a group until its consumers commit here, and fails if both sides do', async t => {
   const { source, target, run, exits } = await pairOf(t)
   await source.create('orders')

@@ -5,6 +5,7 @@ import { Brokers } from '../../../../src/backup/import/kafka/brokers.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { batchOf } from '../../../wire/kafka/records/batches.ts'
+import type { start } from '../cluster/pair.ts'
 import { batchAtOffset, withTimes } from './logs.ts'
 import { pairOf } from './pair.ts'
 
@@ -33,6 +34,19 @@ function interceptFetches(t: TestContext, recordsAt: (offset: number) => Buffer 
   })
 }
 
+/** Runs `work` after the first copy, while no wave of the import gets past its first request. */
+async function duringOutage(t: TestContext, following: ReturnType<typeof start>, work: () => Promise<void>) {
+  await following.prints(/^following/m)
+  let isDown = true
+  intercept(t, 'DescribeConfigs', () => {
+    if (isDown) throw new RoundhouseError('UNREACHABLE', { address: 'broker', why: 'closed' })
+    return undefined
+  })
+  await following.prints(/^retrying/m)
+  await work()
+  isDown = false
+}
+
 async function threeRecords(t: TestContext, configs = {}) {
   const pair = await pairOf(t)
   await pair.source.create('t', configs)
@@ -55,14 +69,39 @@ it('a compacted topic fails if its responses stay empty', async t => {
   assert.match(await exits(1, '--dry-run'), /^not imported: stream t: .*from offset 0 .*have no batch/m)
 })
 
-it('a record is copied without a timestamp that cannot be stored, and that is reported', async t => {
+it('a record is copied without a timestamp that cannot be stored, and the status is 1', async t => {
   const { target, exits } = await threeRecords(t)
   interceptFetches(t, () => withTimes(0, [5_000n, -7n, 2n ** 60n]))
-  const note = /^not imported: the timestamps in t that .* record 1 of partition 0$/m
-  for (const flags of [['--dry-run'], []]) assert.match(await exits(0, ...flags), note)
+  const note = /^not imported: the timestamps in t that .* record 1 of partition 0;/m
+  for (const flags of [['--dry-run'], []]) assert.match(await exits(1, ...flags), note)
   const { records } = await target.fetch('t')
   assert.deepEqual([records[0]!.timestampMs, records[2]!.offset], [5_000, 2])
-  assert.match(await exits(0, '--compare'), /compared 3 records/)
+  assert.match(
+    await exits(1, '--compare'),
+    /compared 3 records: no differences.*\nnot compared: the timestamps/s,
+  )
+})
+
+it('an import notices that the source has other records at the copied offsets after an outage', async t => {
+  const { run, exits } = await threeRecords(t)
+  await duringOutage(t, run('--follow'), async () =>
+    interceptFetches(t, offset => batchAtOffset(offset, ['of the new leader'])),
+  )
+  assert.match(await exits(1, '--finish'), /^not imported: stream t: .*record 2 differs/m)
+})
+
+it('an import keeps the records and settings of a stream with which a client has replaced a copy', async t => {
+  const { source, target, run, exits } = await threeRecords(t)
+  await duringOutage(t, run('--follow'), async () => {
+    await target.client.streams.delete('t')
+    await target.create('t', { 'retention.ms': '3600000' })
+    await target.send('t', batchOf(['own']))
+    await source.client.streams.truncate('t', { partition: 0, before: 2 })
+  })
+  const output = await exits(1, '--finish')
+  const [{ records }, { retentionMs }] = [await target.fetch('t'), await target.client.streams.describe('t')]
+  assert.deepEqual([records.map(({ value }) => value), retentionMs], [['own'], 3_600_000])
+  assert.match(output, /^not imported: stream t: .*is not a copy/m)
 })
 
 it('a dry run finds a record that cannot be stored anywhere in a partition', async t => {
