@@ -3,6 +3,7 @@
  * cursors that `import` prints.
  */
 import { importError } from '../../../base/errors.ts'
+import { sha256Hex } from '../../../base/lib/digest.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import type { ChangeSource, Changes, Subscription } from '../source.ts'
 import type { RedisEndpoint } from './connection.ts'
@@ -17,6 +18,12 @@ import {
   textOf,
 } from './servers.ts'
 
+/** What the scans of all databases share, also with a run that resumes them. */
+export interface Start {
+  /** Identifies the source's count of writes before the first key was read. */
+  stamp: string | undefined
+}
+
 export class ScanOnce implements ChangeSource {
   readonly databases: readonly number[]
   /** Aborts once every key is named. */
@@ -29,9 +36,11 @@ export class ScanOnce implements ChangeSource {
   /** Why the source may have changed since the scan started, or null. */
   private unrest: string | null = null
   private readonly seed: RedisEndpoint
+  private readonly start: Start
 
-  constructor(seed: RedisEndpoint, into: number) {
+  constructor(seed: RedisEndpoint, into: number, start: Start) {
     this.seed = seed
+    this.start = start
     this.databases = [into]
   }
 
@@ -52,6 +61,7 @@ export class ScanOnce implements ChangeSource {
     const owners = await ownersOf(seed, signal)
     const servers = await mastersOf(owners, signal)
     this.servers = servers
+    this.start.stamp ??= stampOf(servers)
     const [, id, cursor = '0'] = /^(\w+):(\d+)$/.exec(from ?? '') ?? []
     const first = from === null ? 0 : servers.findIndex(each => each.id === id)
     const why = `${from} is not a cursor of this server, or the server has restarted; omit --from-cursor to start over`
@@ -93,9 +103,17 @@ export class ScanOnce implements ChangeSource {
         if (seed.local !== undefined) return
         for (const [i, { info }] of (await mastersOf(owners, signal)).entries())
           this.unrest ??= unrestBetween(changes.isDryRun ? info : servers[i]!.info, info)
+        if (!changes.isDryRun && stampOf(servers) !== this.start.stamp)
+          this.unrest ??=
+            'the source has changed or saved since the first keys were copied; repeat the import with --overwrite, and without a cursor'
       },
     })
   }
+}
+
+function stampOf(servers: readonly Server[]): string {
+  const fields = ['run_id', 'rdb_last_save_time', 'rdb_changes_since_last_save']
+  return sha256Hex(String(servers.map(({ info }) => fields.map(field => fieldOf(info, field))).sort()), 8)
 }
 
 /** Redis counts the writes to all its databases together, and only since it has last saved them. */

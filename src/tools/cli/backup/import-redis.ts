@@ -1,7 +1,7 @@
 /** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
 
 import type { RedisEndpoint } from '../../../backup/import/redis/connection.ts'
-import { ScanOnce } from '../../../backup/import/redis/scan-once.ts'
+import { ScanOnce, type Start } from '../../../backup/import/redis/scan-once.ts'
 import { RedisSource } from '../../../backup/import/redis/source.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
 import type { KeyOutcome } from '../../../backup/restore/key-writer.ts'
@@ -99,7 +99,7 @@ export function followOrCompareRedis(url: string, input: Input, shell: Shell): P
 
 /**
  * Returns the exit status, which is 1 if some keys could not be imported. The cursors of the databases after 0
- * have the form `DATABASE/CURSOR`.
+ * have the form `DATABASE/CURSOR`. A printed cursor ends with `@` and the stamp of the first run.
  */
 export async function importServer(
   endpoint: RedisEndpoint,
@@ -118,7 +118,8 @@ export async function importServer(
   )
   if (given !== undefined) choice.matches.skipKeys()
   const isFile = endpoint.local !== undefined
-  const from = given === undefined ? null : String(given)
+  const [from = null, stamp] = given === undefined ? [] : String(given).split('@')
+  const origin: Start = { stamp }
   const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
   const copy = (database: number, cursor: string | null) =>
     importDatabase(
@@ -126,6 +127,7 @@ export async function importServer(
       database,
       cursor === 'start' ? null : cursor,
       `${database}/`,
+      origin,
       filter,
       nodes,
       input,
@@ -139,6 +141,7 @@ export async function importServer(
           parseDatabase(String(into ?? 0), '--database'),
           from,
           '',
+          origin,
           filter,
           nodes,
           input,
@@ -190,6 +193,7 @@ async function importDatabase(
   into: number,
   from: string | null,
   cursorPrefix: string,
+  origin: Start,
   filter: Filter,
   nodes: Nodes,
   input: Input,
@@ -197,7 +201,7 @@ async function importDatabase(
 ): Promise<RedisImport> {
   const destination = destinationOf(nodes, null, input.options.overwrite === true ? 'replace' : 'new')
   await destination.targetOf(into)
-  const source = new ScanOnce(endpoint, into)
+  const source = new ScanOnce(endpoint, into, origin)
   const isDryRun = input.options['dry-run'] === true
   const copy = { subcommand: 'import', source, scan: source, filter, destination, isDryRun } as const
   const isQuiet = endpoint.local !== undefined || (cursorPrefix !== '' && from === null)
@@ -205,7 +209,8 @@ async function importDatabase(
   const { follower } = driver
   const omissions = await driver.run(from).catch(error => {
     const next = source.isResumable ? (follower.backlog.complete?.position ?? null) : null
-    const cursor = cursorPrefix === '' ? next : cursorPrefix + (next ?? 'start')
+    const position = cursorPrefix === '' ? next : cursorPrefix + (next ?? 'start')
+    const cursor = position && origin.stamp ? `${position}@${origin.stamp}` : position
     // A cursor is valid only for one process, and the temporary server of an RDB file exits with this command.
     if (cursor !== null && endpoint.local === undefined && !isDryRun)
       shell.stderr.write(

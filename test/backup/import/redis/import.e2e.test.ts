@@ -323,6 +323,10 @@ describe('an import from Redis', () => {
         (await attempt([url(), '--from-cursor', `a${cursor}`])).err,
         /not a cursor of this server, or the server has restarted/,
       )
+
+      await source.call(['SET', names[0]!, 'between the runs'])
+      const late = await attempt([url(), '--overwrite', '--from-cursor', cursor])
+      assert.match(`${late.exit} ${late.err}`, /^1 .*has changed or saved since the first keys were copied/s)
     }),
   )
 
