@@ -1,5 +1,5 @@
 import { jsonOf } from '../../base/api/json/bytes.ts'
-import { readHeaders, recordJson } from '../../base/api/json/record.ts'
+import { nullIndexesOf, storedJson } from '../../base/api/json/record.ts'
 import { type Bytes, fromLatin1 } from '../../base/lib/bytes.ts'
 import { scoreText } from '../../core/commands/shared/score.ts'
 import { damageOf } from '../../core/keyspace/check.ts'
@@ -336,17 +336,15 @@ function* recordLines(
 }
 
 function recordLine(stream: string, partition: number, offset: number, record: StoredRecord): string {
-  const { headers, nullHeaders = [] } = readHeaders(record.headers)
-  const line: Record<string, unknown> = {
-    stream,
-    ...recordJson({ ...record, partition, offset, headers, nullHeaders }),
-  }
+  const line: Record<string, unknown> = { stream, ...storedJson(partition, offset, record) }
   if (line.header_order === undefined) return JSON.stringify(line)
+  const { headers } = record
+  const nullHeaders = nullIndexesOf(headers)
   // Every release reads the order from a list.
   return JSON.stringify({
     ...line,
     header_order: undefined,
-    headers: headers.map(([name, value]) => [name, jsonOf(value)]),
+    headers: headers.map(({ name, value }) => [name, jsonOf(value)]),
     null_headers: nullHeaders.length === 0 ? undefined : nullHeaders,
   })
 }

@@ -99,9 +99,10 @@ function readRecord(reader: BinaryReader, end: number): ProducedRecord {
   }
   if (reader.pos !== end) throw new RangeError('a record ends in the middle of a field')
   const record = crc === undefined ? { value, key, headers, type } : { value, key, headers, type, crc }
+  // With the spread first, each record would have its own shape, which makes encoding many times slower.
   return producerTimestampMs === undefined && isNull === undefined
     ? record
-    : { ...record, producerTimestampMs, isNull }
+    : { producerTimestampMs, isNull, ...record }
 }
 
 /** Converts a record that the generated code has decoded. Throws INVALID_ARGUMENT. */

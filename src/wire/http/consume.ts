@@ -5,7 +5,7 @@
  * A page starts with the partition that its cursor lists first. The link of a full page lists the next one first, so all get a turn.
  */
 import { setMaxListeners } from 'node:events'
-import { readHeaders, recordJson } from '../../base/api/json/record.ts'
+import { storedJson } from '../../base/api/json/record.ts'
 import { parseStartPosition } from '../../base/api/streams/start-position.ts'
 import { cursorText, parseCursor } from '../../base/api/watch-cursor.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
@@ -194,8 +194,7 @@ export function jsonOfStored(
   offset: number,
   stored: Bytes,
 ): Record<string, unknown> {
-  const { headers, ...record } = decodeStored(stored)
-  return recordJson({ ...record, partition, offset, ...readHeaders(headers) })
+  return storedJson(partition, offset, decodeStored(stored))
 }
 
 async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: string): Promise<Start[]> {

@@ -23,7 +23,7 @@ import { isBlank } from '../../base/lib/saved-text.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import type { Session } from '../../cluster/node/ports.ts'
 import { packBatch, produceLimits } from '../../cluster/node/streams/batch.ts'
-import type { Produced, StreamService } from '../../cluster/node/streams/ports.ts'
+import type { Produced, ProducedRecord, StreamService } from '../../cluster/node/streams/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
@@ -94,7 +94,10 @@ export function produceRoute({ messageTimeoutMs, clock }: ProtocolOptions): Rout
   }
 }
 
-const bodyOf = ({ key, ...record }: GivenRecord) => ({ ...record, key: key ?? null })
+/** Lists the fields, because a spread would give each record its own shape, which makes encoding many times slower. */
+function bodyOf({ value, key, headers, type, producerTimestampMs, isNull }: GivenRecord): ProducedRecord {
+  return { value, key: key ?? null, headers, type, producerTimestampMs, isNull }
+}
 
 function* checkEach(groups: Groups): Pausable<void> {
   for (const group of groups.values()) {

@@ -76,9 +76,18 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
   }
 }
 
-function eventOf(shard: number, { index, key, timeMs, ...change }: Change): Event {
+function eventOf(shard: number, { kind, key, type, value, index, number, timeMs }: Change): Event {
   return {
-    data: changeJson({ ...change, shard, revision: index, timestampMs: timeMs, key: fromLatin1(key) }),
+    data: changeJson({
+      kind,
+      key: fromLatin1(key),
+      type,
+      value,
+      revision: index,
+      number,
+      shard,
+      timestampMs: timeMs,
+    }),
   }
 }
 

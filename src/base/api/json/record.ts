@@ -164,18 +164,39 @@ export function headerInputs({ headers }: GivenRecord): (readonly [name: string,
   return headers.map(({ name, value, isNull }) => [name, isNull && value.length === 0 ? null : value])
 }
 
-/** Converts headers as a node stores and sends them. */
-export function readHeaders(
-  headers: readonly {
+/** A record as a node stores it. */
+interface DecodedRecord extends Omit<ReadRecord, 'partition' | 'offset' | 'headers' | 'nullHeaders'> {
+  readonly headers: readonly {
     readonly name: string
     readonly value: Uint8Array
     readonly isNull?: boolean | undefined
-  }[],
-): { headers: [name: string, value: Uint8Array][]; nullHeaders: number[] } {
-  return {
-    headers: headers.map(({ name, value }) => [name, value]),
-    nullHeaders: headers.flatMap(({ isNull }, i) => (isNull === true ? [i] : [])),
-  }
+  }[]
+}
+
+/** Like `recordJson`, for a stored record. */
+export function storedJson(
+  partition: number,
+  offset: number,
+  record: DecodedRecord,
+): Record<string, unknown> {
+  const { value, key, headers, type, timestampMs, producerTimestampMs, isNull } = record
+  // The fields are listed because V8 takes microseconds for an object that starts with a spread and then gains fields.
+  return recordJson({
+    partition,
+    offset,
+    value,
+    key,
+    headers: headers.map(header => [header.name, header.value]),
+    type,
+    timestampMs,
+    producerTimestampMs,
+    isNull,
+    nullHeaders: nullIndexesOf(headers),
+  })
+}
+
+export function nullIndexesOf(headers: DecodedRecord['headers']): number[] {
+  return headers.flatMap(({ isNull }, i) => (isNull === true ? [i] : []))
 }
 
 /** The inverse of `recordOfJson`. A null is an empty string and a further field, because readers expect strings. */

@@ -147,11 +147,14 @@ export function decodeRecord(bytes: Bytes): RecordBody {
     headers.push(at.isNullHeader(bytes, i) ? { ...header, isNull: true } : header)
   }
   const key = at.key < 0 ? null : new ByteReader(bytes, at.key).raw(at.keyEnd - at.key)
-  const record = { type: at.type, key, headers, value: reader.raw(reader.remaining) }
-  if (!at.hasExtensions) return record
-  const { producerTimestampMs, isNull } = at
+  const value = reader.raw(reader.remaining)
+  if (!at.hasExtensions) return { type: at.type, key, headers, value }
+  const { type, producerTimestampMs, isNull } = at
   return {
-    ...record,
+    type,
+    key,
+    headers,
+    value,
     ...(producerTimestampMs < 0 ? {} : { producerTimestampMs }),
     ...(isNull === undefined ? {} : { isNull }),
   }
