@@ -34,6 +34,8 @@ export interface ClusterPart {
   /** The cluster time in ms since 1970, or 0 if it is not known yet. */
   readonly timeMs: number
   readonly level: number
+  /** How often the shards have doubled. */
+  readonly doublings: number
   readonly nodes: readonly PageNode[]
   readonly metaLeader: string | null
   readonly rebalance: {

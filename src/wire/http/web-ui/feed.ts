@@ -222,7 +222,7 @@ export class Feed {
 
   private cluster(status: ClusterStatus, message: StatusResponse, nowMs: number): ClusterPart {
     const down = downNodes(message)
-    const { clusterId, timeMs, level, nodes, meta, backups } = status
+    const { clusterId, timeMs, level, doublings = 0, nodes, meta, backups } = status
     const scheduledMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
     const { movesBlocked: _, ...rebalance } = status.rebalance
     return {
@@ -230,6 +230,7 @@ export class Feed {
       nodeId: this.service.nodeId,
       timeMs,
       level,
+      doublings,
       metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance,
