@@ -14,6 +14,7 @@ import { isTransfer } from '../../base/transfer/parts.ts'
 import type { ReplicaLag } from '../../core/gossip/member.ts'
 import { type Image, isImageKind } from '../../core/keyspace/rows/image.ts'
 import type { JoinRequest } from '../../core/metadata/commands.ts'
+import type { TimedHold } from '../../core/metadata/doubling.ts'
 import { metaGroup, type NodeRecord } from '../../core/metadata/metadata.ts'
 import { optional } from '../../core/metadata/rows.ts'
 import type { RowsDigest } from '../shard/ports.ts'
@@ -24,7 +25,7 @@ import type { DatabaseReport } from './eviction/ports.ts'
 import type { Peers } from './ports.ts'
 import type { Announcement, ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import { unknownAddress } from './require.ts'
-import type { LongCallsState } from './routing/long-calls.ts'
+import type { LongCallsWait } from './routing/long-calls.ts'
 import type { SlowCall } from './slow-log/ports.ts'
 import type { Sample, TopQuery } from './top/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
@@ -261,9 +262,9 @@ const peerMethods = {
 
   // Doubling
   doubling: method<Empty, DoublingReport>({}),
-  'await-long-calls': method<Empty, { readonly state: LongCallsState }>({}),
+  'await-long-calls': method<Empty, LongCallsWait>({}),
   /** Returns once the callee has no call in flight, and starts none until this hold has ended. */
-  'pause-calls': method<{ hold: number }>({ hold: isCount }),
+  'pause-calls': method<TimedHold>({ hold: isCount, extraMs: optional(isCount) }),
   // Transactions
   /** The caller is still coordinating these transactions. */
   'renew-leases': method<{ ids: readonly string[] }>({ ids: listOf(isName) }),

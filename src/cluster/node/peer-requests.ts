@@ -69,8 +69,8 @@ export class PeerRequests {
       }),
 
       doubling: () => parts.splits.report(),
-      'await-long-calls': async () => ({ state: await parts.router.longCalls.wait() }),
-      'pause-calls': ({ hold }) => parts.callPause.start(hold),
+      'await-long-calls': () => parts.router.longCalls.wait(),
+      'pause-calls': request => parts.callPause.start(request),
       'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 
       'kill-scripts': () => ({ killed: parts.options.scriptThreads?.killScripts() ?? 0 }),

@@ -57,6 +57,11 @@ export interface HoldStep {
   readonly hold: number
 }
 
+export interface TimedHold extends HoldStep {
+  /** What the hold may take beyond `holdMsMax`. */
+  readonly extraMs?: number
+}
+
 /** Clients stop waiting for a hold soon after this time, so a later decision would fail their calls. */
 export const holdMsMax = 700
 
@@ -182,24 +187,28 @@ const release = define<HoldStep & { waitsFor: string }>(
 )
 
 /** Changes the count. The sender has found every shard under this hold and without a piece. */
-const decide = define<HoldStep>('META.DOUBLING.DECIDE', { hold: id }, (keyspace, { hold }) => {
-  const cluster = loadCluster(keyspace)
-  const doubling = heldBy(cluster, hold)
-  if (doubling === null || keyspace.nowMs > hold + holdMsMax) return json({ isDecided: false })
-  const children = load<ChildIds>(keyspace, childrenKey)!
-  for (const [shard, parent] of loadShards(keyspace, cluster).entries())
-    for (const half of [0, 1])
-      store(keyspace, shardKey(2 * shard + half), childRecord(parent, children, half))
-  doublePlacement(keyspace)
-  storeCluster(keyspace, {
-    ...cluster,
-    settings: { ...cluster.settings, shardCount: 2 * cluster.settings.shardCount },
-    doublings: (cluster.doublings ?? 0) + 1,
-    doubling: { ...doubling, phase: 'splitting' },
-  })
-  spreadFenceStreams(keyspace, 2 * cluster.settings.shardCount)
-  return json({ isDecided: true })
-})
+const decide = define<TimedHold>(
+  'META.DOUBLING.DECIDE',
+  { hold: id, extraMs: optional(id) },
+  (keyspace, { hold, extraMs = 0 }) => {
+    const cluster = loadCluster(keyspace)
+    const doubling = heldBy(cluster, hold)
+    if (doubling === null || keyspace.nowMs > hold + holdMsMax + extraMs) return json({ isDecided: false })
+    const children = load<ChildIds>(keyspace, childrenKey)!
+    for (const [shard, parent] of loadShards(keyspace, cluster).entries())
+      for (const half of [0, 1])
+        store(keyspace, shardKey(2 * shard + half), childRecord(parent, children, half))
+    doublePlacement(keyspace)
+    storeCluster(keyspace, {
+      ...cluster,
+      settings: { ...cluster.settings, shardCount: 2 * cluster.settings.shardCount },
+      doublings: (cluster.doublings ?? 0) + 1,
+      doubling: { ...doubling, phase: 'splitting' },
+    })
+    spreadFenceStreams(keyspace, 2 * cluster.settings.shardCount)
+    return json({ isDecided: true })
+  },
+)
 
 function childRecord(parent: ShardRecord, children: ChildIds, half: number): ShardRecord {
   const childOf = ({ node, replica }: Member): Member => ({ node, replica: children[replica]! + half })

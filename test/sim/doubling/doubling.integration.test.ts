@@ -174,6 +174,13 @@ describe('a doubling', () => {
     }
   })
 
+  it('ends although the nodes are too far apart for a short hold', async () => {
+    const cluster = await boot()
+    cluster.network.faults.delayMinMs = 120
+    await doubleShards(cluster)
+    await assertIntact(cluster, cluster.machines[0]!)
+  })
+
   it('leaves nothing behind if it is canceled', async () => {
     const cluster = await boot()
     const { node } = cluster.machines[0]!

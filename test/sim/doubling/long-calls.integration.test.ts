@@ -53,17 +53,27 @@ describe('a doubling beside long calls', () => {
       assert.equal(scene.pauses, 1)
     })
 
-  it('pauses no client while they overlap, and says what it waits for', async () => {
+  it('pauses once, but for longer, after they have overlapped for half a minute', async () => {
+    const { scene, start } = await boot()
+    const { cluster } = scene
+    for (const machine of cluster.machines) start(machine, 900, true)
+    await doubleShards(cluster)
+    scene.isOver = true
+    await finish(cluster, Promise.all(scene.clients))
+    assert.equal(scene.pauses, 1)
+  })
+
+  it('pauses no client while those of several seconds overlap, and says what it waits for', async () => {
     const { scene, start } = await boot()
     const { cluster } = scene
     const busy = cluster.machines[1]!
-    start(busy, 900, true)
+    start(busy, 3_000, true)
     await requestShards(cluster, 4)
-    await wait(cluster, 10_000)
+    await wait(cluster, 90_000)
     assert.equal(busy.node!.controller.metadata!.doubling!.waitsFor, `long calls at ${busy.nodeId} to finish`)
     assert.equal(scene.pauses, 0)
     scene.isOver = true
-    assert.ok(await wait(cluster, 10_000, () => hasShards(cluster, 4)))
+    assert.ok(await wait(cluster, 70_000, () => hasShards(cluster, 4)))
     assert.equal(scene.pauses, 1)
   })
 })

@@ -4,7 +4,7 @@
  */
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import { holdMsMax } from '../../../core/metadata/doubling.ts'
+import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -36,15 +36,15 @@ export class CallPause {
   }
 
   /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */
-  async start(hold: number): Promise<void> {
+  async start({ hold, extraMs = 0 }: TimedHold): Promise<void> {
     const { clients, gate, longCalls, clock } = this.options
     if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
     this.hold = hold
     this.endPause ??= clients.pause()
     gate.hold()
     longCalls.release()
-    void this.endAfter(hold)
-    const untilMs = clock.now() + drainMsMax
+    void this.endAfter(hold, pauseMsMax + extraMs)
+    const untilMs = clock.now() + drainMsMax + extraMs
     // A request of several steps has no call in flight between them, so one quiet moment proves little.
     for (let quietPolls = 0; quietPolls < 2; quietPolls = gate.calls === 0 ? quietPolls + 1 : 0) {
       await sleep(clock, pollMs)
@@ -72,7 +72,7 @@ export class CallPause {
     endPause()
   }
 
-  private async endAfter(hold: number): Promise<void> {
+  private async endAfter(hold: number, msMax: number): Promise<void> {
     const { clock, host, log, metadata, doublings, splits } = this.options
     const [startedMs, before] = [clock.now(), doublings()]
     const isOver = () => {
@@ -80,7 +80,7 @@ export class CallPause {
       const { lastHold = 0, doubling } = metadata() ?? {}
       return lastHold > hold || (lastHold === hold && doubling?.phase !== 'holding')
     }
-    while (!isOver() && !host.isStopped && clock.now() < startedMs + pauseMsMax) await sleep(clock, pollMs)
+    while (!isOver() && !host.isStopped && clock.now() < startedMs + msMax) await sleep(clock, pollMs)
     const ms = Math.round(clock.now() - startedMs)
     if (this.end(hold))
       log.info('calls were paused for a doubling', { ms, hasDoubled: doublings() !== before })

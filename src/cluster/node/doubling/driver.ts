@@ -7,7 +7,7 @@ import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import { shardClose } from '../../../core/commands/doubling/steps.ts'
-import { type HoldStep, holdMsMax } from '../../../core/metadata/doubling.ts'
+import { type HoldStep, holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import {
   type ClusterMetadata,
   membersOf,
@@ -45,6 +45,11 @@ const stragglersMsMax = 10_000
 const closePollMs = 5
 /** A long call can start while the nodes wait for another one, so the next round waits again. */
 const longCallWaitsMax = 3
+/**
+ * An overloaded cluster, or one whose nodes are far apart, never has a moment for a short hold. Once the delay between the attempts has
+ * grown this far, which takes half a minute, the hold may take longer. The pause then stays below the clients' default timeout.
+ */
+const patience = { delayMsMin: 16_000, extraMs: 1_500 }
 
 /** The reports by node. A node that has not responded under the current count has none. */
 type Reports = ReadonlyMap<string, DoublingReport>
@@ -157,28 +162,30 @@ export class Driver {
     const { nodeId, longCalls } = this.options
     const nodes = this.running(metadata)
     const timeoutMs = longCallLimits.waitMsMax + reportMsMax
-    const waitAt = async (node: string) =>
-      node === nodeId
-        ? await longCalls.wait()
-        : (await callNode(this.options, node, 'await-long-calls', {}, timeoutMs)).state
-    const states = await Promise.all(nodes.map(waitAt))
-    const busy = nodes.find((_, i) => states[i] !== 'none')
-    if (busy !== undefined && !states.includes('running') && ++this.longCallWaits < longCallWaitsMax) return
+    const waitAt = (node: string) =>
+      node === nodeId ? longCalls.wait() : callNode(this.options, node, 'await-long-calls', {}, timeoutMs)
+    const waits = await Promise.all(nodes.map(waitAt))
+    const extraMs = (this.failure?.delayMs ?? 0) < patience.delayMsMin ? 0 : patience.extraMs
+    const busy = nodes.find((_, i) => waits[i]!.state !== 'none' && waits[i]!.waitedMs >= extraMs)
+    const haveEnded = waits.every(({ state }) => state !== 'running')
+    if (busy !== undefined && haveEnded && ++this.longCallWaits < longCallWaitsMax) return
     this.longCallWaits = 0
-    if (busy === undefined) await this.hold(metadata)
+    if (busy === undefined) await this.hold(metadata, extraMs)
     else this.postpone(longCallsAt(busy))
   }
 
-  private async hold(metadata: ClusterMetadata): Promise<void> {
+  private async hold(metadata: ClusterMetadata, extraMs: number): Promise<void> {
     const { clock, execute } = this.options
-    const untilMs = clock.now() + holdMsMax
+    const untilMs = clock.now() + holdMsMax + extraMs
     const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', { doublings: metadata.doublings ?? 0 })
     if (hold === 0) return
     // The nodes come first, so that their transactions finish instead of meeting a closed shard.
-    const why = (await this.pauseNodes(metadata, hold)) ?? (await this.closeShards(metadata, hold, untilMs))
+    const why =
+      (await this.pauseNodes(metadata, { hold, extraMs })) ??
+      (await this.closeShards(metadata, hold, untilMs))
     if (
       why === undefined &&
-      (await execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold })).isDecided
+      (await execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold, extraMs })).isDecided
     )
       this.failure = this.quorumsSinceMs = null
     else await this.release(hold, why ?? 'a moment in which the cluster responds quickly')
@@ -195,14 +202,17 @@ export class Driver {
   }
 
   /** Returns what the doubling waits for, unless every running node has paused. */
-  private async pauseNodes(metadata: ClusterMetadata, hold: number): Promise<string | undefined> {
+  private async pauseNodes(
+    metadata: ClusterMetadata,
+    hold: Required<TimedHold>,
+  ): Promise<string | undefined> {
     const { nodeId, pause } = this.options
     const nodes = this.running(metadata)
     const results = await Promise.allSettled(
       nodes.map(node =>
         node === nodeId
           ? pause.start(hold)
-          : callNode(this.options, node, 'pause-calls', { hold }, holdMsMax),
+          : callNode(this.options, node, 'pause-calls', hold, holdMsMax + hold.extraMs),
       ),
     )
     const at = results.findIndex(each => each.status === 'rejected')

@@ -17,8 +17,11 @@ export const longCallLimits = {
 } as const
 const pollMs = 5
 
-/** `running`: a call has outlasted the wait. `ended`: there was a long call, and another one may have started meanwhile. */
-export type LongCallsState = 'none' | 'ended' | 'running'
+export interface LongCallsWait {
+  /** `running`: a call has outlasted the wait. `ended`: there was a long call, and another one may have started meanwhile. */
+  readonly state: 'none' | 'ended' | 'running'
+  readonly waitedMs: number
+}
 
 export class LongCalls {
   private readonly clock: Clock
@@ -34,7 +37,7 @@ export class LongCalls {
   }
 
   /** Waits for the calls that are in flight now. New ones start as usual. */
-  async wait(): Promise<LongCallsState> {
+  async wait(): Promise<LongCallsWait> {
     const { clock, gate } = this
     const { msMin, replyDelayMsMax, waitMsMax } = longCallLimits
     const startedMs = clock.now()
@@ -42,8 +45,9 @@ export class LongCalls {
     for (; ; await sleep(clock, pollMs)) {
       const waitedMs = clock.now() - startedMs
       this.delayUntilMs = clock.now() + replyDelayMsMax
-      if (gate.markedCalls === 0) return this.lastEndMs >= startedMs || waitedMs >= msMin ? 'ended' : 'none'
-      if (waitedMs >= waitMsMax) return 'running'
+      if (gate.markedCalls === 0)
+        return { state: this.lastEndMs >= startedMs || waitedMs >= msMin ? 'ended' : 'none', waitedMs }
+      if (waitedMs >= waitMsMax) return { state: 'running', waitedMs }
     }
   }
 
