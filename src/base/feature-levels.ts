@@ -182,7 +182,7 @@ export const featureLevels = {
   exactCounts: 15,
   /** A group records when its Kafka members subscribed to each stream. */
   subscriptionTimes: 15,
-  /** KEY.MARK, KEY.MARKED, and the loads that replace only marked keys. */
+  /** KEY.MARK, KEY.MARKED, GEO.MATCH, and the loads that replace only marked keys. */
   markedCopies: 15,
   /** Each call of a batch has a revision of its own, also a script or MULTI, and precedes later writes in the log (TXN.PLACED). */
   stepRevisions: 15,

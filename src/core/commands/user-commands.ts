@@ -17,6 +17,7 @@ const buildingBlocks = new Set([
   'KEY.RAISE',
   'KEY.STEPWISE',
   'KEY.TAIL',
+  'GEO.MATCH',
   'FENCE.SET',
   'SHARD.CHECK',
   'GROUP.LOAD',

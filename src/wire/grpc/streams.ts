@@ -112,7 +112,7 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
     }),
     change: unary<ChangeStreamRequest>(
       async (
-        { name, compression, partitions, force, kafkaConfigs, ...retention },
+        { name, compression, partitions, force, kafkaConfigs, ifId, ifRevision, ...retention },
         { streams },
         _,
         session,
@@ -129,6 +129,8 @@ export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handl
             ...(compression === undefined ? {} : { compression }),
             ...(partitions === undefined ? {} : { partitions }),
             ...(force === true ? { force } : {}),
+            ...(ifId === undefined ? {} : { ifId: toSafeInteger(ifId, 'if_id') }),
+            ...(ifRevision === undefined ? {} : { ifRevision: toSafeInteger(ifRevision, 'if_revision') }),
             ...(kafkaConfigs === undefined ? {} : { configs: kafkaConfigs.configs }),
           },
           session,
@@ -202,6 +204,7 @@ function writeStream({
   partitioner,
   restoreId,
   growths,
+  revision,
   nonce,
   origin = { id, nonce },
   ...retention
@@ -219,6 +222,7 @@ function writeStream({
     ...partitionerField(partitioner),
     ...compressionField(compressionOf(retention)),
     ...(restoreId === undefined ? {} : { restored: true }),
+    ...(revision === undefined ? {} : { revision: BigInt(revision) }),
     ...(growths && { firstPartitions: growths[0]!.from }),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),
     ...(retentionBytes === null ? {} : { retentionBytes: BigInt(retentionBytes) }),

@@ -1,6 +1,7 @@
 /** Operations on streams and consumer groups, through the subcommands and through Kafka's admin API. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { StreamsClient } from '../../../src/base/gen/roundhouse/v1/streams.ts'
 import type { Dice } from '../dice.ts'
 import { Fault } from '../fault.ts'
 import { newStream } from '../model.ts'
@@ -81,11 +82,24 @@ async function remove(world: World, dice: Dice, name: string): Promise<void> {
   world.model.deleteStream(name)
 }
 
+/** Kafka's protocol cannot force the compaction of a stream that has gained partitions. */
+async function compactIfGrown(world: World, name: string, compactAfterMs: number): Promise<void> {
+  const { site, model } = world
+  const node = site.node(site.members.find(each => each.isRunning)!.address)
+  const { stream } = await node.call('read', StreamsClient, each => each.describe, { name })
+  if (stream!.firstPartitions === undefined) return
+  world.note(`force the compaction of ${name}`)
+  const request = { name, compactAfterMs: BigInt(compactAfterMs), force: true }
+  await node.call('write', StreamsClient, each => each.change, request)
+  model.alter(name, { compactAfterMs })
+}
+
 async function alterConfigs(
   world: World,
   name: string,
   settings: Omit<Settings, 'partitioner'>,
 ): Promise<void> {
+  if (settings.compactAfterMs !== null) await compactIfGrown(world, name, settings.compactAfterMs)
   const resources = [{ type: topicResource, name, configEntries: configEntriesOf(settings) }]
   await world.kafka('alterConfigs', { validateOnly: false, resources })
   world.model.alter(name, settings)

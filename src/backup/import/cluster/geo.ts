@@ -10,7 +10,7 @@ import { randomUUID } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { bytesOfJson } from '../../../base/api/json/bytes.ts'
 import type { WatchCursor } from '../../../base/api/watch-cursor.ts'
-import { importError, RemoteError } from '../../../base/errors.ts'
+import { importError, nullIf, RemoteError } from '../../../base/errors.ts'
 import { quote, toLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
@@ -132,11 +132,12 @@ export class GeoCopy {
 
   private async copyChanged(namespace: Buffer, changed: Followed['changed'], overwrites: boolean) {
     let kept: Buffer | undefined
-    const copy = async (ids: readonly Buffer[]) => {
-      kept = (await this.copyObjects(namespace, ids, overwrites)) ?? kept
+    const copy = async (ids: readonly Buffer[], mayOverwrite = overwrites) => {
+      kept = (await this.copyObjects(namespace, ids, mayOverwrite)) ?? kept
     }
     for (const side of changed === null ? [this.context.source, this.context.target] : [])
-      for await (const ids of idsOf(side, namespace)) await copy(ids)
+      for await (const ids of idsOf(side, namespace))
+        await copy(ids, overwrites && side !== this.context.target)
     for (const some of partsOf(changed ?? [], geoLimits.idsAtOnce))
       await copy(some.map(id => Buffer.from(id, 'latin1')))
     if (kept === undefined) return
@@ -145,7 +146,11 @@ export class GeoCopy {
   }
 
   /** Returns the ID of an object that it has not copied, because a client has changed it. */
-  private async copyObjects(namespace: Buffer, ids: readonly Buffer[], overwrites: boolean) {
+  private async copyObjects(
+    namespace: Buffer,
+    ids: readonly Buffer[],
+    overwrites: boolean,
+  ): Promise<Buffer | undefined> {
     const { source, target, ledger, signal } = this.context
     const [theirs, ours] = await Promise.all([source, target].map(side => objectsOf(side, namespace, ids)))
     signal.throwIfAborted()
@@ -163,24 +168,28 @@ export class GeoCopy {
       'objects',
       changing.map(({ entry, here, wanted }) => [entry, `${here},${wanted}`]),
     )
-    // These calls have no condition, so a client's write can still fall between them and the read.
-    await inParallel(changing, callsMax.narrow, ({ id, wanted }) => {
+    const replies = await inParallel(changing, callsMax.narrow, ({ id, here, wanted }) => {
       const words = wanted ? wanted.split(' ') : []
       if (words.length === 3) words.splice(2, 0, 'PXAT')
-      return run(target, wanted ? 'GEO.SAVE' : 'GEO.DELETE', [namespace, id, ...words])
+      const write = [wanted ? 'GEO.SAVE' : 'GEO.DELETE', `${2 + words.length}`, namespace, id, ...words]
+      const args = [id, 'GEO.MATCH', '3', namespace, id, here, ...write]
+      return target.run('ATOMIC', args).catch(nullIf('CONDITION_NOT_MET'))
     })
     // An object that is gone on both sides is forgotten, and one whose earlier write was interrupted is complete.
     const equal = objects.filter(
       each =>
         each.wanted === each.here && each.copied.join() !== each.here && (!each.here || mayChange(each)),
     )
-    const own = [...changing, ...equal]
+    const own = [...changing.filter((_, i) => replies[i] !== null), ...equal]
     await ledger.put(
       'objects',
       own.map(({ entry, wanted }) => [entry, wanted || null]),
     )
     if (changing.length > 0) this.changes.copied(`geo namespace ${quote(namespace)}`)
-    return differing.find(each => each.wanted && !mayChange(each))?.id
+    // These have expired since the read, or a client has changed them.
+    const outdated = changing.filter((_, i) => replies[i] === null).map(({ id }) => id)
+    const kept = outdated.length > 0 ? await this.copyObjects(namespace, outdated, false) : undefined
+    return kept ?? differing.find(each => each.wanted && !mayChange(each))?.id
   }
 
   /** Adds the namespaces that the destination's user may not write to the failures. */

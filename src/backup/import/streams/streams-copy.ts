@@ -5,7 +5,7 @@
  * have changed meanwhile, and no later wave could put them back. It follows the start of the source's partitions instead.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { hasCode, nullIf, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, nullIf, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -29,12 +29,8 @@ export const streamEntry = ({ id, name }: { readonly id: bigint | number; readon
 type Settings = Record<string, string>
 
 function settingsOf(stream: Partial<Stream>): Settings {
-  const {
-    retentionMs: retention_ms,
-    retentionBytes: retention_bytes,
-    compactAfterMs: compact_after_ms,
-  } = stream
-  const all = Object.entries({ ...stream.kafkaConfigs, retention_ms, retention_bytes, compact_after_ms })
+  const limits = { retention_ms: stream.retentionMs, retention_bytes: stream.retentionBytes }
+  const all = Object.entries({ ...stream.kafkaConfigs, ...limits, compact_after_ms: stream.compactAfterMs })
   return Object.fromEntries(all.flatMap(([name, value]) => (value === undefined ? [] : [[name, `${value}`]])))
 }
 
@@ -193,9 +189,8 @@ export class StreamsCopy {
     if (this.own.of(key).length === 0) await store(settingsOf(mirror.copy))
     const own: Settings[] = this.own.of(key).map(each => JSON.parse(each))
     if (isDeepStrictEqual(own, [wanted])) return
-    // A change has no condition, so a client's can still fall between this read and the write.
-    const here = settingsOf((await describe(this.context.target, mirror.name)).stream!)
-    const next = { ...wanted }
+    const { partitions, revision = 0n, ...copy } = (await describe(this.context.target, mirror.name)).stream!
+    const [here, next] = [settingsOf(copy), { ...wanted }]
     for (const name of Object.keys(Object.assign({}, here, wanted, ...own))) {
       if (here[name] === wanted[name] || own.some(each => each[name] === here[name])) continue
       this.context.failures.note(`the setting ${name} of ${mirror.name}, which a client has changed here`)
@@ -205,7 +200,12 @@ export class StreamsCopy {
     await store(...own, wanted)
     const { retention_ms: ms = 0, retention_bytes: bytes = 0, compact_after_ms: after = 0, ...configs } = next
     const deletion = { retentionMs: BigInt(ms), retentionBytes: BigInt(bytes), compactAfterMs: BigInt(after) }
-    if (!isDeepStrictEqual(next, here)) await mirror.change({ ...deletion, kafkaConfigs: { configs } })
+    // Partitions that a client has added here must not be compacted, unlike those that the source has added.
+    const rules = { force: partitions === stream.partitions, ifId: mirror.copyId, ifRevision: revision }
+    if (!isDeepStrictEqual(next, here))
+      await mirror.change({ ...deletion, ...rules, kafkaConfigs: { configs } }).catch(error => {
+        throw hasCode(error, 'STREAM_CHANGED') ? notReady(`a client has just changed ${mirror.name}`) : error
+      })
     await store(wanted)
   }
 

@@ -44,16 +44,23 @@ import type { StreamChanges, StreamOptions } from './ports.ts'
 type Options = OwnCalls &
   Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random'>
 
-/** Compaction works within a partition, so a key that maps to another one would keep its old value despite its tombstone. */
-export function checkKeysStay(
-  stream: Pick<StreamRecord, 'name' | 'partitions'> & Pick<StreamChanges, 'compactAfterMs'>,
-  wanted: number,
-): void {
-  if (wanted <= stream.partitions || (stream.compactAfterMs ?? null) === null) return
-  throw invalid(
-    `partitions ${wanted} for the compacted stream ${stream.name}, whose keys would be separated from their tombstones`,
-    `${stream.partitions}; copy the records to a new stream, or use the option force of stream change`,
-  )
+/**
+ * Rejects a change that combines compaction with added partitions, in either order. Compaction works within a partition, so a key
+ * that maps to another one would keep its old value despite its tombstone.
+ */
+export function checkKeysStay(stream: StreamRecord, changes: StreamChanges): void {
+  const { partitions = stream.partitions, compactAfterMs = stream.compactAfterMs ?? null } = changes
+  if (compactAfterMs === null || changes.force === true) return
+  if (partitions > stream.partitions)
+    throw invalid(
+      `partitions ${partitions} for the compacted stream ${stream.name}, whose keys would be separated from their tombstones`,
+      `${stream.partitions}; copy the records to a new stream, or use the option force of stream change`,
+    )
+  if (stream.compactAfterMs === undefined && stream.growths !== undefined)
+    throw invalid(
+      `compaction for the stream ${stream.name}, whose added partitions have separated keys from their tombstones`,
+      'none; copy the records to a new compacted stream, or set force in the gRPC call Streams.Change',
+    )
 }
 
 export class CatalogChanges {
@@ -152,11 +159,8 @@ export class CatalogChanges {
     return chooseSlots(name, partitions, around, existing)
   }
 
-  async change(
-    given: string,
-    { partitions, force, ifId, compression, ...settings }: StreamChanges,
-    session: Session | null,
-  ): Promise<StreamRecord> {
+  async change(given: string, changes: StreamChanges, session: Session | null): Promise<StreamRecord> {
+    const { partitions, force: _, ifId, compression, ...settings } = changes
     checkRetention(settings)
     checkCompactAfter(settings.compactAfterMs)
     checkConfigs(settings.configs)
@@ -168,7 +172,7 @@ export class CatalogChanges {
       const stream = await this.names.lookUp(name)
       if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
       if (partitions !== undefined) this.checkExtension(stream, partitions)
-      if (partitions !== undefined && force !== true) checkKeysStay({ ...stream, ...settings }, partitions)
+      checkKeysStay(stream, changes)
       this.checkReplicas(name, settings.configs, stream)
       // The revision turns a concurrent change of the other configs into STREAM_CHANGED, instead of overwriting it.
       const compressed =

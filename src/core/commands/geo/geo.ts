@@ -8,7 +8,7 @@ import { read, write } from '../command.ts'
 import { rejectSyntax } from '../shared/errors.ts'
 import { isWord } from '../shared/groups.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { count, nil, ReplyBudget } from '../shared/replies.ts'
+import { count, done, nil, notDone, ReplyBudget } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { checkNamespace, positionText } from './arguments.ts'
 import { catalogCommand, readFenceName, readFenceRequest } from './fence-request.ts'
@@ -30,11 +30,32 @@ const geoGet = read({
     if (option !== undefined && !isWord(option, 'WITHEXPIRY')) rejectSyntax('the only option is WITHEXPIRY')
   },
   run(keyspace, [namespace, id, option]) {
-    const object = keyspace.geoObjects.get(toLatin1(namespace!), toLatin1(id!))
-    if (object === undefined) return nil
-    const expiry = option === undefined || object.expiresAtMs === null ? '' : ` ${object.expiresAtMs}`
-    return { kind: 'value', value: fromLatin1(positionText(object.position) + expiry) }
+    const text = objectText(keyspace, namespace!, id!, option !== undefined)
+    return text === '' ? nil : { kind: 'value', value: fromLatin1(text) }
   },
+})
+
+/** The text of a missing object is empty. */
+function objectText({ geoObjects }: Keyspace, namespace: Bytes, id: Bytes, hasExpiry: boolean): string {
+  const object = geoObjects.get(toLatin1(namespace), toLatin1(id))
+  if (object === undefined) return ''
+  return (
+    positionText(object.position) + (hasExpiry && object.expiresAtMs !== null ? ` ${object.expiresAtMs}` : '')
+  )
+}
+
+/** With this condition, `import` avoids overwriting what a client has written. */
+const geoMatch = write({
+  name: 'GEO.MATCH',
+  summary:
+    'Lets the other commands of its entry be applied only if GEO.GET WITHEXPIRY returns this text, which is empty for a missing object',
+  usage: 'namespace id text',
+  keys: 'second',
+  since: featureLevels.markedCopies,
+  frees: true,
+  check: ([namespace]) => checkNamespace(namespace!),
+  run: (keyspace, [namespace, id, text]) =>
+    objectText(keyspace, namespace!, id!, true) === toLatin1(text!) ? done : notDone,
 })
 
 function deleteObjects({ geoObjects }: Keyspace, [namespace, ...ids]: readonly Bytes[]): number {
@@ -149,6 +170,7 @@ export const geoFenceDelete = write({
 export const geoCommands = [
   geoSave,
   geoGet,
+  geoMatch,
   geoDelete,
   geoDeletePart,
   geoWithin,

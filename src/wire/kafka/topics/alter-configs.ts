@@ -1,5 +1,6 @@
 /** AlterConfigs, which replaces all configs of a topic, and IncrementalAlterConfigs, which changes single ones. */
 import { hasCode } from '../../../base/errors.ts'
+import { checkKeysStay } from '../../../cluster/node/streams/catalog-changes.ts'
 import { revisionOf } from '../../../core/metadata/streams.ts'
 import type { TopicConfigs } from '../../../core/metadata/topic-configs.ts'
 import { defineApi, type RequestContext } from '../api.ts'
@@ -122,7 +123,10 @@ async function alter(
   for (let attempt = 1; ; attempt++) {
     const stream = await currentTopic(name, context)
     const settings = { compactAfterMs: null, ...settingsOf(apply(setConfigsOf(stream))) }
-    if (isDryRun) return requireAdministration(name, context)
+    if (isDryRun) {
+      requireAdministration(name, context)
+      return checkKeysStay(stream, settings)
+    }
     try {
       await context.service.streams.change(name, {
         ...settings,

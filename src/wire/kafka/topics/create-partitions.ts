@@ -71,7 +71,7 @@ async function extend(
   if (assignments !== null && assignments.length > 0) throw noAssignments()
   if (isDryRun) {
     requireAdministration(name, context)
-    checkKeysStay(topic, count)
+    checkKeysStay(topic, { partitions: count })
   } else await context.service.streams.change(name, { partitions: count, ifId: id })
   return {}
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { type Client, connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { eventually } from '../../../support/cluster-harness.ts'
 import { deadlineMs, exported, start } from './pair.ts'
 
@@ -79,6 +80,40 @@ describe('a copy between clusters', () => {
       [5, 2 * 86_400_000],
     )
     await source.run('FLUSHALL')
+  })
+
+  it('keeps what a client writes between its read and its write', async t => {
+    await source.streams.change('orders', { retentionBytes: 2 ** 31 })
+    for (const id of ['van', 'cab']) await source.run('GEO.SAVE', 'fleet', id, 3, 3)
+    await source.run('GEO.DELETE', 'fleet', 'bus')
+    const { run: send, call } = Nodes.prototype
+    const waiting = new Set(['van', 'cab', 'bus', 'orders'])
+    t.mock.method(Nodes.prototype, 'run', async function (this: Nodes, ...args: Parameters<typeof send>) {
+      const words = args.flat().map(String)
+      const id =
+        words.some(each => /^GEO.(SAVE|DELETE)$/.test(each)) && words.find(each => waiting.delete(each))
+      if (id) await target.run('GEO.SAVE', 'fleet', id, 9, 9)
+      return await send.apply(this, args)
+    })
+    t.mock.method(Nodes.prototype, 'call', async function (this: Nodes, ...args: Parameters<typeof call>) {
+      const { retentionBytes } = args[3] as { retentionBytes?: bigint }
+      if (retentionBytes === 2n ** 31n && waiting.delete('orders'))
+        await target.streams.change('orders', { retentionMs: '3d' })
+      return await call.apply(this, args)
+    })
+    const text = await textOf(run(t, '--overwrite', '--vanished', 'delete').ended)
+    const { retentionMs, retentionBytes } = await target.streams.describe('orders')
+    const objects = await Promise.all(['van', 'cab', 'bus'].map(id => target.run('GEO.GET', 'fleet', id)))
+    assert.deepEqual([objects, retentionMs, retentionBytes], [['9 9', '9 9', '9 9'], 3 * 86_400_000, 2 ** 31])
+    assert.match(text, /^1 .*not imported: geo namespace "fleet": .*a client has written/s)
+  })
+
+  it('compacts the copy of a compacted stream that has gained partitions', async t => {
+    await source.streams.create('table', { compactAfterMs: '1m' })
+    await source.streams.change('table', { partitions: 2, force: true })
+    assert.match(await textOf(run(t, '--stream', 'table').ended), /^0 /)
+    const { partitions, compactAfterMs } = await target.streams.describe('table')
+    assert.deepEqual([partitions, compactAfterMs], [2, 60_000])
   })
 
   it('skips a gap of a mirror without deleting the records before it', async t => {

@@ -16,6 +16,7 @@ import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { Nodes } from '../../../../src/tools/cli/core/connection.ts'
 import { mirrorSubcommand } from '../../../../src/tools/cli/streams/mirror.ts'
 import { streamSubcommands } from '../../../../src/tools/cli/streams/streams.ts'
+import { alterConfigsSchema } from '../../../../src/wire/kafka/topics/alter-configs.ts'
 import { createPartitionsSchema } from '../../../../src/wire/kafka/topics/create-partitions.ts'
 import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
 import { describeConfigsSchema, resourceTypes } from '../../../../src/wire/kafka/topics/describe-configs.ts'
@@ -189,6 +190,31 @@ describe('adding partitions', () => {
     await run(to, `mirror --from ${from} --streams table --once`)
     assert.equal((await target.streams.describe('table')).parts.length, 4)
     for (const client of [source, target]) await client.streams.delete('table')
+  })
+
+  it('rules out later compaction in every protocol, unless it is forced', async t => {
+    await source.streams.create('grown')
+    await source.streams.change('grown', { partitions: 2 })
+    const kafka = await RawKafkaClient.connect(from)
+    const nodes = new Nodes([from], waitMs, new AbortController().signal)
+    t.after(() => [kafka.close(), nodes.close()])
+    const configs = [{ name: 'cleanup.policy', value: 'compact' }]
+    const resources = [{ resourceType: resourceTypes.topic, resourceName: 'grown', configs }]
+    const alter = async (validateOnly: boolean) =>
+      (await kafka.call(alterConfigsSchema, { resources, validateOnly })).responses[0]!.errorMessage
+    const compact = (force: boolean) =>
+      nodes.call('write', StreamsClient, each => each.change, {
+        name: 'grown',
+        compactAfterMs: 5_000n,
+        force,
+      })
+    for (const validateOnly of [true, false]) assert.match(`${await alter(validateOnly)}`, /tombstones/)
+    await assert.rejects(compact(false), /tombstones/)
+    assert.equal((await source.streams.describe('grown')).compactAfterMs, null)
+
+    assert.equal((await compact(true)).stream!.compactAfterMs, 5_000n)
+    assert.equal(await alter(false), null)
+    await source.streams.delete('grown')
   })
 
   it('does not double a request that is repeated with its idempotency key', async () => {

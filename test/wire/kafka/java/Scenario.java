@@ -64,9 +64,13 @@ public class Scenario {
         consumer.commitSync();
         var entry = new ConfigEntry("message.timestamp.type", "LogAppendTime");
         admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(entry, AlterConfigOp.OpType.SET)))).all().get();
-        admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(2))).all().get();
         var policy = new ConfigEntry("cleanup.policy", "compact");
-        admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(policy, AlterConfigOp.OpType.SET)))).all().get();
+        var compact = List.of(new AlterConfigOp(policy, AlterConfigOp.OpType.SET));
+        admin.incrementalAlterConfigs(Map.of(resource, compact)).all().get();
+        print("emptied", failureOf(admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(-1))).all()));
+        admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(policy, AlterConfigOp.OpType.DELETE)))).all().get();
+        admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(2))).all().get();
+        print("compacted", failureOf(admin.incrementalAlterConfigs(Map.of(resource, compact)).all()));
         var sent = produce("gzip", 1);
         var record = poll(consumer, 1).get(0);
         print("added", record.partition() + " " + record.timestampType() + " " + (record.timestamp() == sent.timestamp()));
@@ -76,7 +80,6 @@ public class Scenario {
       var configs = admin.describeConfigs(List.of(resource)).all().get().get(resource).entries();
       print("configs", configs.stream().filter(each -> !each.isDefault()).map(ConfigEntry::value).sorted().toList());
       print("newest", admin.listOffsets(Map.of(first, OffsetSpec.maxTimestamp())).all().get().get(first).timestamp());
-      print("emptied", failureOf(admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(-1))).all()));
       admin.deleteConsumerGroupOffsets(topic, Set.of(first)).all().get();
       print("offsets", admin.listConsumerGroupOffsets(topic).partitionsToOffsetAndMetadata().get().keySet());
       print("directories", admin.describeLogDirs(List.of(1)).allDescriptions().get().get(1).size());

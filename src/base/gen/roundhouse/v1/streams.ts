@@ -61,7 +61,11 @@ export interface Stream {
     | undefined;
   /** The two halves of its topic ID in the Kafka protocol. */
   originNonce?: bigint | undefined;
-  originId?: bigint | undefined;
+  originId?:
+    | bigint
+    | undefined;
+  /** Rises with each change of the settings or partitions. Absent before the first. */
+  revision?: bigint | undefined;
 }
 
 export interface Stream_KafkaConfigsEntry {
@@ -233,8 +237,16 @@ export interface ChangeStreamRequest {
   kafkaConfigs?:
     | KafkaConfigs
     | undefined;
-  /** Allows adding partitions to a compacted stream. A key's later records and tombstones then no longer replace its earlier ones. */
-  force?: boolean | undefined;
+  /**
+   * Allows adding partitions to a compacted stream, and compacting a stream that has gained some. A key's later records and
+   * tombstones then no longer replace its earlier ones.
+   */
+  force?:
+    | boolean
+    | undefined;
+  /** The change fails with STREAM_CHANGED unless the stream has this `id` and this `revision`. */
+  ifId?: bigint | undefined;
+  ifRevision?: bigint | undefined;
 }
 
 export interface KafkaConfigs {
@@ -320,6 +332,7 @@ function createBaseStream(): Stream {
     firstPartitions: undefined,
     originNonce: undefined,
     originId: undefined,
+    revision: undefined,
   };
 }
 
@@ -394,6 +407,12 @@ export const Stream: MessageFns<Stream> = {
         throw new globalThis.Error("value provided for field message.originId of type uint64 too large");
       }
       writer.uint32(120).uint64(message.originId);
+    }
+    if (message.revision !== undefined) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(128).uint64(message.revision);
     }
     return writer;
   },
@@ -544,6 +563,14 @@ export const Stream: MessageFns<Stream> = {
             message.originId = reader.uint64() as bigint;
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -593,6 +620,9 @@ export const Stream: MessageFns<Stream> = {
       : undefined;
     message.originId = (object.originId !== undefined && object.originId !== null)
       ? BigInt(object.originId)
+      : undefined;
+    message.revision = (object.revision !== undefined && object.revision !== null)
+      ? BigInt(object.revision)
       : undefined;
     return message;
   },
@@ -1735,6 +1765,8 @@ function createBaseChangeStreamRequest(): ChangeStreamRequest {
     compactAfterMs: undefined,
     kafkaConfigs: undefined,
     force: undefined,
+    ifId: undefined,
+    ifRevision: undefined,
   };
 }
 
@@ -1772,6 +1804,18 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     }
     if (message.force !== undefined) {
       writer.uint32(64).bool(message.force);
+    }
+    if (message.ifId !== undefined) {
+      if (BigInt.asUintN(64, message.ifId) !== message.ifId) {
+        throw new globalThis.Error("value provided for field message.ifId of type uint64 too large");
+      }
+      writer.uint32(72).uint64(message.ifId);
+    }
+    if (message.ifRevision !== undefined) {
+      if (BigInt.asUintN(64, message.ifRevision) !== message.ifRevision) {
+        throw new globalThis.Error("value provided for field message.ifRevision of type uint64 too large");
+      }
+      writer.uint32(80).uint64(message.ifRevision);
     }
     return writer;
   },
@@ -1853,6 +1897,22 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.ifId = reader.uint64() as bigint;
+            continue;
+          }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.ifRevision = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1886,6 +1946,10 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
       ? KafkaConfigs.fromPartial(object.kafkaConfigs)
       : undefined;
     message.force = object.force ?? undefined;
+    message.ifId = (object.ifId !== undefined && object.ifId !== null) ? BigInt(object.ifId) : undefined;
+    message.ifRevision = (object.ifRevision !== undefined && object.ifRevision !== null)
+      ? BigInt(object.ifRevision)
+      : undefined;
     return message;
   },
 };
