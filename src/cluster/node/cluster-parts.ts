@@ -238,6 +238,7 @@ function createHost(parts: BaseParts, hooks: NodeHooks, later: Later): Host {
     tableOf: group => (group === metaGroup ? metaCommands : commands),
     clusterMs: voters => clusterClock.nowMs(voters),
     level: () => levelIn(later().controller.metadata),
+    shardCount: () => later().controller.metadata?.settings.shardCount ?? null,
     fetch: async (node, request) =>
       peers.fetchChunk(requireAddress(node, nodes.addressOf(node)), request, requestTimeoutMs * 3),
     fetchBytesPerSecond: options.rebalanceBytesPerSecond,

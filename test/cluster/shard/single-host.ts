@@ -51,6 +51,7 @@ export class SingleHost {
   limits: Partial<HostLimits> = {}
   raft = defaultRaftSettings
   level: number = supportedLevel
+  shardCount = 64
   /** The level of the entries of `propose`. At level 1, each write has its own entry, and each element its own row. */
   writeLevel: number = supportedLevel
   journalSegments = 8
@@ -123,6 +124,7 @@ export class SingleHost {
       tableOf: () => this.table,
       clusterMs: () => clock.wall(),
       level: () => this.level,
+      shardCount: () => this.shardCount,
       longRunner: this.longRunner,
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,

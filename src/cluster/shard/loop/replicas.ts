@@ -212,6 +212,7 @@ export class Replicas {
       loadImage,
       clusterMs,
       level: host.level,
+      shardCount: host.shardCount,
       ...(freeSpace?.isOfUsers(configuration.group)
         ? { spaceOf: current => spaceOf(current, freeSpace, host.nodeId) }
         : {}),

@@ -11,7 +11,14 @@ import type { ReplicaView } from '../replica/replica-view.ts'
 import type { ColdWritesOptions } from '../writes/cold-writes.ts'
 import { latenessOf, type Read } from '../writes/proposal.ts'
 import { LongReads } from './long-reads.ts'
-import { isLightRead, mayMoveToThread, outlasted, ShortReads, type ShortResult } from './short-reads.ts'
+import {
+  isLightRead,
+  mayMoveToThread,
+  outlasted,
+  ShortReads,
+  type ShortReadsOptions,
+  type ShortResult,
+} from './short-reads.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
 const leaderTicksMax = 2
@@ -21,7 +28,7 @@ const followerTicksMax = 3
 const followerPauseMs = 1_000
 
 /** The private parts of a replica that its reads need. */
-export interface ReadsOptions extends ColdWritesOptions, Omit<LeaderRunsOptions, 'table'> {
+export interface ReadsOptions extends ColdWritesOptions, ShortReadsOptions, Omit<LeaderRunsOptions, 'table'> {
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }

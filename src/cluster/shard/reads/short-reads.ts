@@ -11,10 +11,12 @@ import {
   ReadMeter,
   SupervisedRows,
   type Supervisor,
+  shortRun,
   unsupervisedRows,
 } from '../../../core/commands/scripts/supervision.ts'
 import { readPiece } from '../../../core/commands/transactions/commands.ts'
 import { hasFlag } from '../../../core/commands/transactions/messages.ts'
+import { scaleFor } from '../../../core/keyspace/scale.ts'
 import { runShort } from '../jobs/short-runs.ts'
 import { readBriefly } from '../writes/brief-steps.ts'
 
@@ -26,6 +28,8 @@ export interface ShortReadsOptions {
   readonly machine: StateMachine
   readonly clock: Clock
   readonly log: Logger
+  /** The cluster's number of shards, if this node knows it. */
+  readonly shardCount?: (() => number | null) | undefined
 }
 
 /**
@@ -37,12 +41,21 @@ export function mayMoveToThread(command: Command, args: readonly Bytes[]): boole
   return command === readPiece || (command === keys && args.length === 1) || mayBeLarge(command, args)
 }
 
-/** Ends a read after about 250 rows. */
-const untilFirstCheck: Supervisor = {
-  check() {
-    throw new Outlasted()
-  },
-  reserve() {},
+/**
+ * KEYS reads many shards at once, and the other reads of each would wait for all those short runs. A shard's part therefore ends after
+ * about 250 rows, which is one check. With fewer than 64 shards it gets as many times more, so that the same data needs no thread.
+ */
+function partOfKeys({ clock, shardCount }: ShortReadsOptions): Supervisor {
+  const count = shardCount?.() ?? null
+  const run = shortRun(() => clock.now())
+  let checksLeft = count === null ? 1 : scaleFor(count)
+  return {
+    check(steps) {
+      if (--checksLeft === 0) throw new Outlasted()
+      run.check(steps)
+    },
+    reserve() {},
+  }
 }
 
 const lightArgumentBytes = 256
@@ -76,8 +89,7 @@ export class ShortReads {
     if (command === readPiece && hasFlag(args, 'isOfBatch')) return readBriefly(machine, command, args, given)
     if (mayBeLarge(command, args)) return this.supervise(command, args, given)
     if (!mayMoveToThread(command, args)) given.meter = unsupervisedRows
-    // KEYS reads many shards at once, and the other reads of each would wait for all those short runs.
-    else given.meter = command === keys ? new SupervisedRows(untilFirstCheck) : this.meter.restart()
+    else given.meter = command === keys ? new SupervisedRows(partOfKeys(this.options)) : this.meter.restart()
     try {
       return machine.read(command, args, given)
     } catch (error) {

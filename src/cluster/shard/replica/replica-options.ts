@@ -28,6 +28,8 @@ export interface SharedOptions {
   readonly clusterMs: (voters: readonly string[]) => number
   /** The cluster's feature level as far as this node knows it. */
   readonly level: () => number
+  /** The cluster's number of shards, if this node knows it. */
+  readonly shardCount?: (() => number | null) | undefined
   /** For the scripts that this node runs. The node keeps it up to date. */
   readonly subscribers?: SubscriberCounts | undefined
 }

@@ -165,6 +165,7 @@ export class Replica {
     })
     this.reads = new Reads(this, {
       proposeClock: stampMs => this.proposeClock(stampMs),
+      shardCount: options.shardCount,
       ...common,
     })
     this.sweeps = new Sweeps(this, this.machine, this.writes, options.level)

@@ -39,6 +39,14 @@ it('KEYS lists a shard in one read, which moves to a thread if the shard is larg
   const [few, all] = [readOf('{k}111*'), readOf('*')]
   assert.equal((plain(replica().readStale(few.command, few.args)!.reply) as unknown[]).length, 111)
   assert.equal(replica().readStale(all.command, all.args), null)
+  // With fewer shards, each has more of the same keys.
+  const listed = (pattern: string) => {
+    const result = replica().readStale(all.command, readOf(pattern).args)
+    return result && (plain(result.reply) as unknown[]).length
+  }
+  assert.equal(listed('{k}11*'), null)
+  host.shardCount = 8
+  assert.deepEqual([listed('{k}11*'), listed('{k}1*')], [1_111, null])
   const { reply } = await host.waitFor(replica().readStaleInThread(all))
   assert.deepEqual(
     (plain(reply) as string[][]).map(([name]) => name),
