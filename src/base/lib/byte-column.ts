@@ -60,10 +60,10 @@ export class ByteColumn {
     return this.ranges[2 * slot + 1]!
   }
 
-  /** Returns a view, or null for an empty slot. */
-  bytes(slot: number): Bytes | null {
+  /** Returns a view without the first `skipped` bytes, or null for an empty slot. */
+  bytes(slot: number, skipped = 0): Bytes | null {
     const from = this.ranges[2 * slot]!
-    return this.slabs[slot]?.subarray(from, from + this.length(slot)) ?? null
+    return this.slabs[slot]?.subarray(from + skipped, from + this.length(slot)) ?? null
   }
 
   /** Returns the value as a latin1 string, without its first `skipped` bytes. */

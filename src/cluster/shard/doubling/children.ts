@@ -123,12 +123,9 @@ export class Children {
     // Forced children keep the parent's distance from the terms of the lost voters.
     const { term } = configurations[0]!.forced === undefined ? applied : parent.raft
     const started = await Promise.all(
-      ids.map(async (id, half) => {
-        const child = await replicas.start(id, configurations[half]!, applied, term)
-        if (child.appliedIndex === applied.index) inheritChanges(child, parent, shardCount)
-        return child
-      }),
+      ids.map((id, half) => replicas.start(id, configurations[half]!, applied, term)),
     )
+    inheritChanges(started, parent, shardCount)
     if (parent.isLeader) for (const child of started) void this.campaign(child)
   }
 
@@ -226,16 +223,18 @@ export class Children {
   }
 }
 
-/** Lets watches continue in a child that has yet to apply an entry. `shardCount` is the parent's. */
-function inheritChanges(child: Replica, parent: Replica, shardCount: number): void {
+/** Lets watches continue in each child that has yet to apply an entry. `shardCount` is the parent's. */
+function inheritChanges(children: readonly Replica[], parent: Replica, shardCount: number): void {
   const { ofKey, ofDatabase } = dividerOf(
     { shard: parent.group, shardCount, doublings: parent.doublings },
     () => neither,
   )
-  const isOwn = (key: Bytes, database: number) =>
-    (database === 0 ? ofKey(key) : ofDatabase(database)) === 1 << (child.group % 2)
-  child.changes.inherit(parent.changes, isOwn)
-  child.movements.inherit(parent.movements, isOwn)
+  const halfOf = (key: Bytes, database: number) => (database === 0 ? ofKey(key) : ofDatabase(database)) >> 1
+  for (const ring of ['changes', 'movements'] as const) {
+    const halves = parent[ring].divide(halfOf)
+    for (const [half, child] of children.entries())
+      if (child.appliedIndex === parent.appliedIndex) child[ring].inherit(parent[ring], halves[half]!)
+  }
 }
 
 /** The ID of a node's replica of the first child, or undefined if it has none. */

@@ -281,23 +281,31 @@ export class ChangeRing {
     this.bytesMax = Number.POSITIVE_INFINITY
   }
 
-  /** Replaces the contents with the changes of a parent shard that belong to this child, so that a watch can continue in it. */
-  inherit(parent: ChangeRing, isOwn: (key: Bytes, database: number) => boolean): void {
+  /** Lists the changes of each child of this shard, for `inherit`. `halfOf` returns 0 or 1. */
+  divide(halfOf: (key: Bytes, database: number) => number): readonly [number[], number[]] {
+    const { row, mask } = this.slots
+    const halves: [number[], number[]] = [[], []]
+    for (let at = this.first; at < this.next; at++) {
+      const database = databaseAt(row, at & mask)
+      halves[halfOf(this.placingKey(row.bytes(at & mask, keyOffset(database))!), database)]!.push(at)
+    }
+    return halves
+  }
+
+  /** Replaces the contents with a parent's changes, so that a watch can continue here. The parent must not have changed since `divide`. */
+  inherit(parent: ChangeRing, own: readonly number[]): void {
     this.reset(this.entry.index)
     this.scale = parent.scale
     this.trimmedIndex = parent.trimmedIndex
     this.trimmed = [...parent.trimmed]
     this.lastGapIndex = parent.lastGapIndex
     this.lastGaps = [...parent.lastGaps]
+    this.slots = new Columns(Math.max(slotsMin, 2 ** Math.ceil(Math.log2(own.length))))
     const { slots } = parent
-    for (let at = parent.first; at < parent.next; at++) {
-      const slot = at & slots.mask
-      const database = databaseAt(slots.row, slot)
-      if (!isOwn(this.placingKey(slots.row.bytes(slot)!.subarray(keyOffset(database))), database)) continue
-      if (this.next - this.first > this.slots.mask) this.grow()
+    for (const at of own) {
       this.slots.take(slots, at, this.next++)
-      this.bytes += slots.get(slot, field.bytes)
-      this.valueBytes += slots.header.length(slot)
+      this.bytes += slots.get(at & slots.mask, field.bytes)
+      this.valueBytes += slots.header.length(at & slots.mask)
     }
   }
 
