@@ -110,15 +110,15 @@ type Publisher = { enterPublish(): PublishPosition }
 
 /** Calls `publish`, which must pass its messages on before it returns, when the client's earlier calls have settled. */
 export async function publishInOrder<Result>(
-  { order, signal }: { readonly order?: Publisher | undefined; readonly signal?: AbortSignal | undefined },
+  call: { readonly order?: Publisher | undefined; readonly signal?: AbortSignal | undefined },
   publish: () => Promise<Result>,
 ): Promise<Result> {
-  const publishing = order?.enterPublish()
+  const publishing = call.order?.enterPublish()
   try {
     if (publishing?.previous != null) {
       await publishing.previous
-      // The earlier writes of a caller that has gone may have been dropped.
-      if (signal?.aborted === true) throw notReady('the caller has gone')
+      // The earlier writes of a caller that has gone may have been dropped. HTTP creates its signal on first use, which is costly.
+      if (call.signal?.aborted === true) throw notReady('the caller has gone')
     }
     // The ticket is left here, before the subscribers are counted.
     return publish()
