@@ -287,7 +287,6 @@ export const unbatchedCommands: ReadonlySet<string> = new Set([
   'IMAGE.PRUNE',
   'IMAGE.CLOSE',
   'IMAGE.EXISTING',
-  'DELEX',
   'KEY.LOAD',
   'KEY.MARK',
   'KEY.MARKED',

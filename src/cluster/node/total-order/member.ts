@@ -106,5 +106,9 @@ function findShape(call: Call, host: OrderHost): Shape {
   return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, writtenKeys, readKeys, units, bytes }
 }
 
-/** Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it. */
-export const isIndependent = ({ redis, mayBeAtomic }: Command) => redis !== undefined && mayBeAtomic !== false
+/**
+ * Whether the command has the same result in a transaction as alone. The guard of a WATCH would fail the others with it, and GETREV
+ * could return a revision that is not the key's final one. Geo objects have no locks, so they cannot be in a transaction across shards.
+ */
+export const isIndependent = ({ name, redis, mayBeAtomic }: Command) =>
+  (redis !== undefined || name === 'DELEX') && mayBeAtomic !== false
