@@ -20,7 +20,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { exitNow, limitExit } from './base/system/exit-limit.ts'
-import { runCli } from './tools/cli/core/cli.ts'
+import { impliesPrompt, runCli } from './tools/cli/core/cli.ts'
 import { launchers, whenNpxEnds } from './tools/cli/core/npx.ts'
 import { Interrupted, type Output, type Shell } from './tools/cli/core/shell.ts'
 import { type Parts, subcommandsFor } from './tools/cli/core/subcommands.ts'
@@ -160,7 +160,8 @@ const shell: Shell = {
 }
 
 const args = process.argv.slice(2)
-const code = await runCli(args, shell, await subcommandsFor(args, parts))
+const subcommands = await subcommandsFor(impliesPrompt(args, shell) ? ['prompt'] : args, parts)
+const code = await runCli(args, shell, subcommands)
 await Promise.all([drained(process.stdout), drained(process.stderr)])
 // Exit explicitly, so that an open socket cannot keep a finished command alive.
 exitNow(code)

@@ -69,10 +69,12 @@ function withDefaultSubcommand(
   subcommands: readonly Subcommand[],
 ): readonly string[] {
   if (args.length === 1 && isVersionFlag(args[0])) return ['version']
-  const { stdin, stdout } = shell
-  const hasLines = stdin.isTerminal ? stdout.isTerminal : stdin.isPiped === true
   const hasPrompt = subcommands.some(subcommand => subcommand.path[0] === 'prompt')
-  return args.length === 0 && hasLines && hasPrompt ? ['prompt'] : args
+  return hasPrompt && impliesPrompt(args, shell) ? ['prompt'] : args
+}
+
+export function impliesPrompt(args: readonly string[], { stdin, stdout }: Shell): boolean {
+  return args.length === 0 && (stdin.isTerminal ? stdout.isTerminal : stdin.isPiped === true)
 }
 
 /** Formats an error for display. A usage error also points to the help. */

@@ -3,16 +3,15 @@
  * terminal gets history and completion. Piped input has neither, and the commands that arrive together run as a pipeline.
  */
 import { isUtf8 } from 'node:buffer'
-import { createInterface, type Interface } from 'node:readline'
+import { type Completer, createInterface, type Interface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { linesOf } from '../../../base/lib/saved-text.ts'
 import { systemReason } from '../../../base/lib/system-reason.ts'
 import { splitWords, UnfinishedLine } from '../../../base/lib/words.ts'
-import { commands } from '../../../core/commands/table.ts'
+import { commandFacts } from '../../../client/commands/generated/facts.ts'
 import { withSuggestion } from './calls.ts'
 import { describeError, runCli } from './cli.ts'
 import { type Colors, colorsFor } from './colors.ts'
-import { type CompletionTable, offerOf, tableOf } from './completion.ts'
 import {
   type CommandLine,
   connectionOptions,
@@ -21,6 +20,7 @@ import {
   Nodes,
   parseDatabase,
 } from './connection.ts'
+import { summaries } from './generated/summaries.ts'
 import { HistoryFile, historyLinesMax, historyPath } from './history-file.ts'
 import { printReply } from './print.ts'
 import {
@@ -33,14 +33,15 @@ import {
   type Subcommand,
   UsageError,
 } from './shell.ts'
-import { suggest } from './usage.ts'
+import { endWords, suggest } from './usage.ts'
 
-const endWords = ['exit', 'quit']
 /** Longest line of piped input, enough for a quoted 8 MiB request. */
 const lineBytesMax = 16 * 2 ** 20
 
-/** `subcommands` returns all subcommands, including this one. */
-export function promptSubcommand(subcommands: () => readonly Subcommand[]): Subcommand {
+/** Returns all subcommands, including this one. Loading them takes longer than running thousands of piped commands. */
+type LoadSubcommands = () => readonly Subcommand[] | Promise<readonly Subcommand[]>
+
+export function promptSubcommand(load: LoadSubcommands): Subcommand {
   return {
     path: ['prompt'],
     whenOutputCloses: () => 'fail',
@@ -55,19 +56,15 @@ export function promptSubcommand(subcommands: () => readonly Subcommand[]): Subc
       'SELECT switches the database. Quote words as in a shell. Tab completes, Ctrl-C clears the line or interrupts the running command, and Ctrl-D or exit quits. ' +
       'History is saved in ~/.roundhouse_history, or in $XDG_STATE_HOME/roundhouse/history if that variable is set. Set ' +
       'ROUNDHOUSE_HISTORY to use another file, or set it empty to disable the history. Lines that start with a space are not saved.',
-    run: (input, shell) =>
-      new Prompt(
-        input,
-        shell,
-        subcommands().filter(each => each.path[0] !== 'prompt'),
-      ).run(),
+    run: (input, shell) => new Prompt(input, shell, load).run(),
   }
 }
 
 class Prompt {
   private readonly input: Input
   private readonly shell: Shell
-  private readonly subcommands: readonly Subcommand[]
+  private readonly load: LoadSubcommands
+  private loaded: readonly Subcommand[] | null = null
   private readonly isTerminal: boolean
   private readonly colors: Colors
   private readonly history: HistoryFile | null
@@ -80,10 +77,10 @@ class Prompt {
   private code: number = exitCodes.done
   private finish: () => void = () => {}
 
-  constructor(input: Input, shell: Shell, subcommands: readonly Subcommand[]) {
+  constructor(input: Input, shell: Shell, load: LoadSubcommands) {
     this.input = input
     this.shell = shell
-    this.subcommands = subcommands
+    this.load = load
     this.database = databaseOf(input, shell)
     this.isTerminal = shell.stdin.isTerminal && shell.stdout.stream !== null
     this.colors = colorsFor(shell.stdout, shell.env)
@@ -98,11 +95,24 @@ class Prompt {
     this.connect().close()
     try {
       if (!this.isTerminal) return await this.runAll(stream as Readable)
-      await this.converse(stream)
+      await this.converse(stream, await this.completer())
       return exitCodes.done
     } finally {
       this.nodes?.close()
     }
+  }
+
+  private async subcommands(): Promise<readonly Subcommand[]> {
+    this.loaded ??= (await this.load()).filter(each => each.path[0] !== 'prompt')
+    return this.loaded
+  }
+
+  /** Piped input needs neither the subcommands nor the definitions of the commands, which this loads. */
+  private async completer(): Promise<Completer> {
+    const { tableOf } = await import('./completion.ts')
+    const { completeLine } = await import('./line-completion.ts')
+    const table = tableOf(await this.subcommands())
+    return line => completeLine(table, line)
   }
 
   /** Runs piped input. A line that is not a command on data runs alone. More input is read once the earlier lines have finished. */
@@ -153,7 +163,7 @@ class Prompt {
   }
 
   /** Runs the interactive loop in a terminal. */
-  private async converse(input: NodeJS.ReadableStream): Promise<void> {
+  private async converse(input: NodeJS.ReadableStream, completer: Completer): Promise<void> {
     const { stdout, signal } = this.shell
     const reader = createInterface({
       input,
@@ -163,7 +173,7 @@ class Prompt {
       history: this.loadHistory(),
       historySize: historyLinesMax,
       removeHistoryDuplicates: true,
-      completer: (line: string) => completeLine(tableOf(this.subcommands), line),
+      completer,
     })
     const finished = new Promise<void>(resolve => {
       this.finish = resolve
@@ -248,17 +258,19 @@ class Prompt {
         this.shell.stdout.write('OK\n')
         return exitCodes.done
       }
-      if (!this.subcommands.some(subcommand => subcommand.path[0] === first)) {
+      const subcommands = await this.subcommands()
+      if (controller.signal.aborted) throw interrupted(controller.signal)
+      if (!subcommands.some(subcommand => subcommand.path[0] === first)) {
         const known = [
-          ...this.subcommands.map(subcommand => subcommand.path[0]!),
-          ...commands.keys(),
+          ...subcommands.map(subcommand => subcommand.path[0]!),
+          ...Object.keys(commandFacts),
           ...endWords,
         ]
         throw new UnknownLine(
           `${JSON.stringify(first)} is not a command or a subcommand${suggest(first, known)}`,
         )
       }
-      return await runCli(words, this.shellOf(controller), this.subcommands)
+      return await runCli(words, this.shellOf(controller), subcommands)
     } catch (error) {
       return this.report(error, controller)
     }
@@ -279,9 +291,9 @@ class Prompt {
   /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
   private commandOf([first = '', ...args]: readonly string[]): CommandLine | null {
     const name = first.toUpperCase()
-    if (!commands.has(name)) return null
+    if (!Object.hasOwn(commandFacts, name)) return null
     const hasOption = args.some(word => word.startsWith('--') || word === '-h')
-    return hasOption && this.subcommands.some(({ path }) => path[0] === first) ? null : { name, args }
+    return hasOption && summaries.some(({ path }) => path[0] === first) ? null : { name, args }
   }
 
   /** Prints the reply or the error of each command in turn, and returns the exit status of the last failure. */
@@ -376,44 +388,4 @@ function wordsOrNone(line: string): readonly string[] {
     if (error instanceof UnfinishedLine) return []
     throw error
   }
-}
-
-// --- Completion -----------------------------------------------------------------------------------------------------
-
-/** Returns the completions for the last word of `line`, and that word, as readline expects. */
-export function completeLine(table: CompletionTable, line: string): [string[], string] {
-  const words = line.trimStart().split(/\s+/)
-  const typed = words.pop() ?? ''
-  const hits = [...new Set(offered(table, words, typed))].filter(each => each.startsWith(typed))
-  return [hits.length === 1 ? [`${hits[0]} `] : hits, typed]
-}
-
-function offered(table: CompletionTable, words: readonly string[], typed: string): readonly string[] {
-  // Commands may be typed in uppercase or lowercase.
-  const inCase = (names: readonly string[]) =>
-    /^[a-z]/.test(typed) ? names.map(each => each.toLowerCase()) : names
-  const [first] = words
-  if (first === undefined) return [...table.first, ...inCase(table.commands), ...endWords]
-  const path = table.groups.includes(first) ? words.slice(0, 2) : words.slice(0, 1)
-  const subcommand = table.subcommands.find(each => each.name === path.join(' '))
-  if (subcommand === undefined) {
-    if (words.length > 1) return []
-    return table.subcommands
-      .filter(each => each.name.startsWith(`${first} `))
-      .map(each => each.name.slice(first.length + 1))
-  }
-  const option = subcommand.options.find(each => each.takesValue && isSpelled(each, words.at(-1)!))
-  if (option !== undefined) return option.spec.choices ?? []
-  if (typed.startsWith('-')) return subcommand.options.map(each => `--${each.long}`)
-  const index = words.length - path.length
-  const positional = subcommand.positionals[index] ?? subcommand.positionals.at(-1)
-  if (positional === undefined || (index >= subcommand.positionals.length && positional.kind !== 'many'))
-    return []
-  const offer = offerOf(table, positional)
-  if (offer?.kind !== 'words') return []
-  return offer.isUpper ? inCase(offer.words) : offer.words
-}
-
-function isSpelled(option: { readonly long: string; readonly letter: string | null }, word: string): boolean {
-  return word === `--${option.long}` || (option.letter !== null && word === `-${option.letter}`)
 }

@@ -1,6 +1,6 @@
 /**
  * All subcommands, in the order of the help. Each one is imported only when it is invoked, so that client subcommands
- * start quickly. `help`, completion and the prompt load all of them, but `--help` reads a generated list.
+ * start quickly. `help` and completion load all of them, and so does the prompt once it needs one. `--help` reads a generated list.
  */
 
 import type { OpenSurvivors, StartNode } from '../../../server/ports.ts'
@@ -79,14 +79,14 @@ const loaders: Readonly<Record<string, Loader>> = {
   bench: async ({ loadBench, loadVerify }) => [
     (await import('../bench/bench.ts')).benchSubcommand(loadBench, loadVerify),
   ],
-  prompt: async (_, all) => [(await import('./prompt.ts')).promptSubcommand(all)],
+  prompt: async parts => [(await import('./prompt.ts')).promptSubcommand(() => subcommandsFor([], parts))],
   completion: async (_, all) => [(await import('./completion.ts')).completionSubcommand(all)],
   help: async (_, all) => [(await import('./help-subcommand.ts')).helpSubcommand(all)],
   version: async () => [(await import('./version.ts')).versionSubcommand],
 }
 
-/** These subcommands describe or run the others. */
-const wantsAll = ['prompt', 'completion', 'help']
+/** These subcommands describe the others. */
+const wantsAll = ['completion', 'help']
 
 /** Loads the subcommands that a command line may need. */
 export async function subcommandsFor(args: readonly string[], parts: Parts): Promise<readonly Subcommand[]> {

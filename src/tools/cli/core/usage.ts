@@ -40,3 +40,6 @@ export const takesCommands = ({ positionals = [] }: Subcommand) =>
 
 export const isHelpFlag = (word: string | undefined) => word === '--help' || word === '-h'
 export const isVersionFlag = (word: string | undefined) => word === '--version' || word === '-v'
+
+/** The words that end the prompt. */
+export const endWords = ['exit', 'quit']

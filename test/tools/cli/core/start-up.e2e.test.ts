@@ -26,3 +26,15 @@ for (const [line, expected] of [
       [],
     )
   })
+
+it('piped input loads the subcommands only if a line needs one', async () => {
+  const piped = (input: string) => {
+    const running = promisify(execFile)(process.execPath, ['--import', 'tsx', '--import', tracer, main])
+    running.child.stdin!.end(input)
+    return running
+  }
+  const [without, withOne] = await Promise.all([piped('SELECT 1\n'), piped('version\n')])
+  assert.equal(without.stdout, 'OK\n')
+  assert.doesNotMatch(without.stderr, /\/src\/(server|cluster|storage|core|wire|backup|tools\/cli\/(?!core))/)
+  assert.match(withOne.stdout, /^roundhouse \d/)
+})
