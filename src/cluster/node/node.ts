@@ -123,6 +123,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
     commitMs: () => host.delays.shortestWaitMs,
+    hasTransactions: () => !router.transactions.isIdle,
     isUnreachable: shard => router.shards.isPartitioned(shard),
     replicaOf: shard => usableReplica(router.transactions.steps, shard, false),
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',

@@ -33,6 +33,8 @@ export interface OrderHost extends CallTarget {
   level(): number
   /** What a write waits for the disk and the network without any queue. */
   commitMs(): number
+  /** Whether this node is committing transactions across shards, or gathering them for a commit. */
+  hasTransactions(): boolean
   isUnreachable(shard: number): boolean
   /** This node's replica if its rows can be read, however stale they are. */
   replicaOf(shard: number): Pick<Replica, 'revision' | 'logClockMs' | 'hasChanged'> | null

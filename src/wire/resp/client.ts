@@ -183,6 +183,7 @@ export class RespClient implements PipelineProtocol<Request> {
     return new TotalOrder({
       takeSequence: () => dispatcher.takeSequence(),
       isBackedUp: () => pipeline.waitsForClient(),
+      expectsCalls: () => pipeline.isDeferred,
       // NOLOOP recognizes the connection's own changes by their revisions, except those of scripts.
       needsRevision: ({ command }) => {
         if (this.tracking?.settings.isNoLoop !== true) return false
@@ -412,6 +413,10 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   sent(): void {
+    this.ownTotalOrder?.resume()
+  }
+
+  resumed(): void {
     this.ownTotalOrder?.resume()
   }
 

@@ -102,6 +102,8 @@ export interface PipelineProtocol<Request> {
   abandoned?(): void
   /** The client has taken responses. */
   sent?(): void
+  /** A deferred turn has ended (`Pipeline.isDeferred`). */
+  resumed?(): void
   /** No further request starts, and nothing more may be pushed. */
   ending?(): void
   closed(): void
@@ -128,6 +130,8 @@ export class Pipeline<Request> implements Session {
   writes = 0
   /** The pushed messages that wait only for the client to read. Responses are no part of it. */
   unreadMessageBytes = 0
+  /** Input has arrived that waits only for the budget of a later turn. */
+  isDeferred = false
   private readonly connection: Connection
   private readonly protocol: PipelineProtocol<Request>
   private readonly clock: Clock
@@ -178,7 +182,6 @@ export class Pipeline<Request> implements Session {
   private isDraining = false
   private isAdvancing = false
   /** Set while the rest of the input waits for a later turn. */
-  private isDeferred = false
   /** Set while the node wakes from a pause or holds its clients. The socket is read to see whether the client is still there. */
   private isHeld = false
   /** While `isHeld`: when that began or input last arrived, and how long after that the input ended. */
@@ -501,6 +504,7 @@ export class Pipeline<Request> implements Session {
     this.budget.later('a pipeline', () => {
       this.isDeferred = false
       this.advance(true)
+      this.protocol.resumed?.()
     })
   }
 

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { RoundhouseError } from '../../../src/base/errors.ts'
 import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type CallReceiver, type OrderHost, plainCall } from '../../../src/cluster/node/ports.ts'
 import { publishInOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { TotalOrder } from '../../../src/cluster/node/total-order/total-order.ts'
+import { atomicReply } from '../../../src/core/commands/server/atomic.ts'
 import { done } from '../../../src/core/commands/shared/replies.ts'
 import { commands } from '../../../src/core/commands/table.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 
 describe('a total order that is abandoned', () => {
   it('publishes the messages behind the calls that have run, and none behind a dropped call', async () => {
@@ -18,6 +21,7 @@ describe('a total order that is abandoned', () => {
       level: () => supportedLevel,
       submit: (_, receiver) => void running.push(receiver),
       count: () => {},
+      hasTransactions: () => false,
       gate: { isSwitching: false, whenOpen: () => {} },
     } satisfies Partial<OrderHost> as unknown as OrderHost
     const order = new TotalOrder({ takeSequence: () => null, isBackedUp: () => false })
@@ -35,5 +39,108 @@ describe('a total order that is abandoned', () => {
     running[0]!.receive({ reply: done, revision: 1, lagMs: 0 })
     await Promise.allSettled([first, second])
     assert.deepEqual(effects, ['set a', 'published a', 'dropped b'])
+  })
+})
+
+/** `started` has the command of each call that runs alone, and the size of each batch. */
+function connect() {
+  const clock = new ManualClock()
+  const state = { hasTransactions: false, expectsCalls: false }
+  const started: (string | number)[] = []
+  const ends: ((error?: Error) => void)[] = []
+  const host = {
+    commands,
+    clock,
+    shardCount: () => 8,
+    level: () => supportedLevel,
+    commitMs: () => 10,
+    isUnreachable: () => false,
+    hasTransactions: () => state.hasTransactions,
+    submit({ command, parsed }, receiver) {
+      started.push(parsed?.statements.length ?? command)
+      const reply = parsed === undefined ? done : atomicReply(parsed.statements.map(() => done))
+      ends.push(error => receiver.receive(error ?? { reply, revision: 1, lagMs: 0 }))
+    },
+    count: () => {},
+    gate: { isSwitching: false, whenOpen: () => {} },
+  } satisfies Partial<OrderHost> as unknown as OrderHost
+  const order = new TotalOrder({
+    takeSequence: () => null,
+    isBackedUp: () => false,
+    expectsCalls: () => state.expectsCalls,
+  })
+  const add = (name: string, ...args: string[]) =>
+    order.add(host, plainCall(name, args.map(fromUtf8), 1_000), { receive() {} })
+  const send = (name: string, ...args: string[]) => {
+    add(name, ...args)
+    return setImmediate()
+  }
+  const sendSets = (count: number) => {
+    for (let i = 0; i < count; i++) add('SET', 'abc'[i % 3]!, '1')
+    return setImmediate()
+  }
+  /** Ends the oldest call or batch after 10 ms. */
+  const end = async (error?: Error) => {
+    await clock.pass(10)
+    ends.shift()!(error)
+    await setImmediate()
+  }
+  return { order, state, started, send, sendSets, clock, end }
+}
+
+describe('the batches of a total order', () => {
+  const mset = ['MSET', 'a', '1', 'b', '2'] as const
+
+  it('include the calls that the connection has deferred to a later turn', async () => {
+    const { order, state, started, sendSets } = connect()
+    state.expectsCalls = true
+    await sendSets(1)
+    await sendSets(15)
+    state.expectsCalls = false
+    order.resume()
+    await setImmediate()
+    assert.deepEqual(started, [16])
+  })
+
+  it('include a lone write across shards only while the node has other transactions', async () => {
+    const { state, started, send, end } = connect()
+    await send(...mset)
+    state.hasTransactions = true
+    for (const [name, ...args] of [mset, ['MGET', 'a', 'b'], ['SET', 'a', '1']] as const) {
+      await end()
+      await send(name, ...args)
+    }
+    assert.deepEqual(started, ['MSET', 1, 'MGET', 'SET'])
+  })
+
+  it('leave out a lone write after its batch was rejected', async () => {
+    const { state, started, send, end } = connect()
+    state.hasTransactions = true
+    await send(...mset)
+    await end(new RoundhouseError('OOM', { database: 0 }))
+    assert.deepEqual(started, [1, 'MSET'])
+  })
+
+  async function takeTurns() {
+    const connection = connect()
+    await connection.sendSets(5)
+    for (let i = 0; i < 4; i++) {
+      await connection.sendSets(5)
+      await connection.end()
+    }
+    assert.deepEqual(connection.started.splice(0), [5, 5, 5, 5])
+    return connection
+  }
+
+  it('unite two groups of callers that take turns', async () => {
+    const { started, sendSets } = await takeTurns()
+    await sendSets(5)
+    assert.deepEqual(started, [10])
+  })
+
+  it('wait for callers that do not return for half the time of a commit', async () => {
+    const { started, clock } = await takeTurns()
+    await clock.pass(5)
+    assert.deepEqual(started, [5])
   })
 })

@@ -52,6 +52,20 @@ async function start(settings: Partial<SimMachine> = {}) {
   return { world, machines, own, other, last, pipeline, pass }
 }
 
+describe('the MSETs of several connections', () => {
+  it('share a commit, and each sets all its keys', async () => {
+    const { own, pipeline } = await start()
+    const { counters } = own.node!.router.transactions.coordinator
+    const before = counters.committed
+    const names = ['a', 'b', 'c', 'd', 'e', 'f']
+    const ends = names.map(name => pipeline([['MSET', keyOf(0, name), name, keyOf(7, name), name]]))
+    for (const end of ends) await end()
+    assert.ok(counters.committed - before <= 3, `${counters.committed - before} commits`)
+    for (const shard of [0, 7])
+      assert.deepEqual((await pipeline(names.map(name => ['GET', keyOf(shard, name)]))()).texts, names)
+  })
+})
+
 describe('a pipeline on healthy shards', () => {
   const neighbors: Record<string, (healthy: number, frozen: number[]) => Words[]> = {
     'has only frozen shards': (_, frozen) => increments('a', ...frozen),

@@ -8,8 +8,8 @@
  *     arrived    a1 · a2 a3 · b1 c1 a4 PUBLISH b2 · c2
  *     runs as    a1 a2 a3, overlapping · one batch of b1 c1 a4 b2 · PUBLISH · c2
  *
- * A batch takes what has arrived and never waits for more. One that is rejected has applied nothing, so its calls run again in
- * smaller batches, and finally alone. They then get the results that they would have had without batches.
+ * A batch takes what has arrived, and waits for more only after several in a row (`gather`). One that is rejected has applied nothing, so
+ * its calls run again in smaller batches, and finally alone. They then get the results that they would have had without batches.
  */
 import { BatchPlanner } from '../../../base/api/batch-planner.ts'
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
@@ -21,6 +21,7 @@ import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import type { Call, CallQueue, CallReceiver, CallResult, OrderHost } from '../ports.ts'
 import type { PublishPosition } from '../routing/publish-ticket.ts'
+import { Gathering } from '../transactions/gathering.ts'
 import { type BatchedCall, runBatch } from './batch.ts'
 import { type Member, shapeOf } from './member.ts'
 import { startReads } from './reads.ts'
@@ -30,6 +31,8 @@ export interface OrderedConnection {
   readonly takeSequence: () => SequenceNumber | null
   /** Whether so many replies wait for the client that no further call should start. The connection must `resume` the order afterward. */
   readonly isBackedUp: () => boolean
+  /** Whether further calls have arrived, and wait only for a later turn. The connection must `resume` the order after that turn. */
+  readonly expectsCalls?: () => boolean
   /** Whether the call that is being added needs the revision of its write, which a batch does not know. */
   readonly needsRevision?: (call: Call) => boolean
 }
@@ -41,6 +44,9 @@ export const pairLimits = { commitMsMax: 1.5 }
 
 /** The most reads that are taken out of a batch whose replies were too large. */
 const suspectsMax = 3
+
+/** A pipeline that arrives in parts needs fewer batches in a row, and sends nothing when one of them ends. */
+const backToBackMin = 4
 
 /** The position of a PUBLISH. */
 interface Message {
@@ -62,6 +68,9 @@ export class TotalOrder implements CallQueue {
   /** The members of the running batch. */
   private batch: readonly Member[] | null = null
   private readonly planner = new BatchPlanner(orderedBatchLimits, lightUnitsMax)
+  /** The batches in a row that have ended while further calls were waiting. */
+  private backToBack = 0
+  private gathering: Gathering | null = null
   private isAdvanceDue = false
   private isAbandoned = false
 
@@ -83,6 +92,7 @@ export class TotalOrder implements CallQueue {
       mustRunAlone,
       isRepeated: false,
     })
+    this.gathering?.noteArrival()
     this.resume()
   }
 
@@ -143,13 +153,31 @@ export class TotalOrder implements CallQueue {
     }
     if (this.connection.isBackedUp()) return false
     if (this.running > 0) return this.join()
-    const members = this.waiting.length === 1 ? [first] : this.nextMembers(first)
+    // On a saturated node, the first call of a pipeline would run alone, and the others would need a second commit.
+    if (this.connection.expectsCalls?.() === true) return false
+    if (this.gathering?.isWaiting === true) return false
+    const isOnly = this.waiting.length === 1
+    const members = isOnly ? [first] : this.nextMembers(first)
+    const sharesCommit = isOnly && this.mayShareCommit(first)
     this.planner.noteStarted()
-    if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
+    if (sharesCommit) this.startBatch(members)
+    else if (members.length === 1 || this.areInOneShard(members)) this.startEach(members)
     else if (this.startReads(members)) return true
     else if (this.isFasterInTurn(members)) this.startEach([first])
     else this.startBatch(members)
     return true
+  }
+
+  /**
+   * A write such as MSET is a transaction anyway. As a batch of one, it shares a commit with other connections. On an idle node,
+   * that would only add the wait for the leaders' notices.
+   */
+  private mayShareCommit(member: Member): boolean {
+    const host = this.host!
+    if (!host.hasTransactions() || host.level() < featureLevels.withdrawals) return false
+    const shape = shapeOf(member, host)
+    if (!shape.isPlain || shape.onlyShard !== null) return false
+    return host.commands.get(member.call.command)!.access === 'write' && this.planner.admits(member, shape)
   }
 
   /** Starts the waiting calls that are in the shard of the running ones, up to the first that is not. */
@@ -279,6 +307,7 @@ export class TotalOrder implements CallQueue {
       case 'ended': {
         const tookMs = host.clock.now() - startedMs
         this.remove(members)
+        this.gather(members.length, tookMs)
         for (const [i, { call, receiver, shape, parsed }] of members.entries()) {
           for (const shard of shape!.shards) call.trace?.visit(shard)
           host.count(parsed.command, call, outcome.outcomes[i]!, tookMs)
@@ -305,6 +334,16 @@ export class TotalOrder implements CallQueue {
         else this.planner.noteRejected(members)
       }
     }
+  }
+
+  /** Callers that share the connection would form two groups that take turns. One commit for both costs much less. */
+  private gather(count: number, tookMs: number): void {
+    const { length } = this.waiting
+    this.backToBack = length > 0 ? this.backToBack + 1 : 0
+    if (length === 0 || this.backToBack < backToBackMin || length + count > orderedBatchLimits.callsMax)
+      return
+    this.gathering ??= new Gathering(this.host!.clock, () => this.resume())
+    this.gathering.start(count, tookMs / 2)
   }
 
   /** Ends the waiting calls for which `errorOf` returns an error. They have taken no effect, so their position does not matter. */

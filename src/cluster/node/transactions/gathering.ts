@@ -17,6 +17,8 @@ export class Gathering {
   private expected = 0
   private skipped = 0
   private backoff = 0
+  private waitMs = 0
+  private hasReplied = false
   private cancel = () => {}
 
   constructor(clock: Clock, onEnd: () => void) {
@@ -28,11 +30,25 @@ export class Gathering {
     return this.expected > 0
   }
 
-  /** Waits for `count` arrivals, but no longer than a commit takes. */
-  start(count: number, commitMs: number): void {
+  /** Waits for `count` arrivals, but no longer than `waitMs`. */
+  start(count: number, waitMs: number): void {
     if (this.isWaiting || this.skipped++ < this.backoff) return
     this.expected = count
-    this.cancel = this.clock.after(Math.min(commitMs, gatheringLimits.waitMsMax), () =>
+    this.waitMs = Math.min(waitMs, gatheringLimits.waitMsMax)
+    this.hasReplied = false
+    this.setTimer()
+  }
+
+  /** The time starts again at the first reply, because no client can return before. On a busy node, that takes most of a commit's time. */
+  noteReply(): void {
+    if (!this.isWaiting || this.hasReplied) return
+    this.hasReplied = true
+    this.cancel()
+    this.setTimer()
+  }
+
+  private setTimer(): void {
+    this.cancel = this.clock.after(this.waitMs, () =>
       this.end(Math.min(2 * this.backoff + 1, gatheringLimits.skippedMax)),
     )
   }

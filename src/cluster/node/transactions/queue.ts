@@ -70,10 +70,18 @@ export class TransactionQueue<Job extends Queued> {
     return this.waiting.length
   }
 
+  get isIdle(): boolean {
+    return this.running.size === 0 && !this.gathering.isWaiting
+  }
+
   add(job: Job): void {
     if (this.isBlocked(job) || this.wanted.excludesAny(job.locks) || !this.mayOpen(job)) this.wait(job)
     else this.start([job])
     if (job.commitKind === nodeWideKind) this.gathering.noteArrival()
+  }
+
+  noteReply(): void {
+    this.gathering.noteReply()
   }
 
   /** Removes the waiting transactions for which `isOver` returns true. */

@@ -77,6 +77,10 @@ export class Scheduler {
     return this.queue.size
   }
 
+  get isIdle(): boolean {
+    return this.queue.isIdle
+  }
+
   add(job: Job): void {
     const { batch } = job.call
     if (batch === undefined) {
@@ -86,6 +90,7 @@ export class Scheduler {
     batch.mayBeApplied ??= false
     const settle = (outcome: CallOutcome<never>) => {
       batch.mayBeApplied ||= outcome.status === 'applied' || outcome.status === 'unknown'
+      this.queue.noteReply()
       job.settle(outcome)
     }
     this.enqueue({ ...job, commitKind: commitKindOf(job, batch, this.steps.level), settle } as Job)

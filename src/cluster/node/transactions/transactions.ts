@@ -83,6 +83,10 @@ export class Transactions {
     })
   }
 
+  get isIdle(): boolean {
+    return this.scheduler.isIdle
+  }
+
   stats(): Record<string, number> {
     const { committed, conflicts, lockingReads } = this.coordinator.counters
     const leaders = [...this.options.host.all()].filter(replica => replica.isLeader)
