@@ -156,6 +156,8 @@ export async function copyKeys(
   try {
     await reader.read(database, names, {
       add: async part => {
+        // Each further call would take its whole time limit to fail too.
+        if (calls.failure !== null) throw calls.failure
         const { key, isFirst, isLast } = part
         if (isLast) found(key)
         if (isFirst && (lane === 'large' || !isLast)) await takeOver([part])

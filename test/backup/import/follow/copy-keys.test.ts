@@ -84,3 +84,36 @@ describe('a large hash that vanishes while it is staged', () => {
     assert.deepEqual(await copyVanishingHash(''), ['write staged', 'replace', 'more', 'NOT_READY'])
   })
 })
+
+it('a batch stops at its first failed write, instead of waiting for each of the others to fail', async () => {
+  const names = Array.from({ length: 40 }, (_, i) => Buffer.from(`key${i}`))
+  const value = Buffer.alloc(1024 * 1024)
+  const part = { type: 'string', elements: [value], expiresAtMs: null, isFirst: true, isLast: true } as const
+  const read: KeyReader['read'] = async (_database, _names, sink) => {
+    for (const key of names) await sink.add({ ...part, key, bytes: value.length })
+  }
+  let sentCount = 0
+  const load = async (keys: readonly unknown[]) => {
+    sentCount += keys.length
+    throw new Error('full')
+  }
+  const keys = { read } as KeyReader
+  const destination = {
+    ledger: null,
+    existing: 'replace',
+    keys,
+    targetOf: async () => ({ load }) as never,
+  } as const
+  const { wave } = new Backlog()
+  const batch = {
+    database: 0,
+    entries: names.map(name => ({ id: idOf(0, name), wave, isScanned: false })),
+    lane: 'small',
+    patches: new Patches(destination),
+    copies: new CopiedKeys(null),
+    overwrites: false,
+    beforeDeleting: () => assert.fail(),
+  } as const
+  await assert.rejects(copyKeys(keys, destination, batch), /full/)
+  assert.ok(sentCount <= 8, `${sentCount} keys were sent`)
+})
