@@ -181,7 +181,6 @@ export class Pipeline<Request> implements Session {
   private inputState: 'open' | 'ended' | 'parsed' = 'open'
   private isDraining = false
   private isAdvancing = false
-  /** Set while the rest of the input waits for a later turn. */
   /** Set while the node wakes from a pause or holds its clients. The socket is read to see whether the client is still there. */
   private isHeld = false
   /** While `isHeld`: when that began or input last arrived, and how long after that the input ended. */
