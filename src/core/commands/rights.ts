@@ -29,6 +29,8 @@ export type Rights =
   | GroupRights
   /** An action on the stream whose ID is the second argument. */
   | { readonly kind: 'stream'; readonly action: 'produce' | 'consume' | 'admin'; readonly isAppend: boolean }
+  /** Read and write access to the geo namespace that is the first argument. */
+  | { readonly kind: 'geo' }
   /** Write access to a geo namespace, and admin access to the stream that receives its events. */
   | { readonly kind: 'fence'; readonly namespace: Bytes; readonly stream: Bytes }
   /** The reply lists keys, geo namespaces or databases, and omits those that the caller may not read. */

@@ -51,6 +51,8 @@ const geoMatch = write({
     'Lets the other commands of its entry be applied only if GEO.GET WITHEXPIRY returns this text, which is empty for a missing object',
   usage: 'namespace id text',
   keys: 'second',
+  // Its reply reveals whether an object is at a position.
+  rights: { kind: 'geo' },
   since: featureLevels.markedCopies,
   frees: true,
   check: ([namespace]) => checkNamespace(namespace!),

@@ -81,6 +81,8 @@ function translate(rights: Rights, command: Command, args: readonly Bytes[], dat
       return { kind: 'group', need: { streams: rights.streams, extent: rights.extent } }
     case 'stream':
       return { ...rights, stream: Number(toLatin1(args[1] ?? emptyBytes)) }
+    case 'geo':
+      return objects(on(['read', 'write'], objectOf('geo', args[0]!)))
     case 'fence':
       return objects([
         ...on(['write'], objectOf('geo', rights.namespace)),

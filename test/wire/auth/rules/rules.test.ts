@@ -73,6 +73,7 @@ describe('the rights that a command needs', () => {
     'PFMERGE d a': 'read key:d, write key:d, read key:a',
     'SORT k STORE d': 'read key:k, write key:d',
     'GEO.SAVE fleet car 1 2': 'write geo:fleet',
+    'GEO.MATCH fleet car x': 'read geo:fleet, write geo:fleet',
     'GEO.COUNT fleet': 'read geo:fleet',
     DBSIZE: 'read key:*',
     RANDOMKEY: 'read key:*',
