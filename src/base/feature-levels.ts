@@ -190,6 +190,8 @@ export const featureLevels = {
   withdrawals: 15,
   /** The calls of a script may have a redundant option where Redis allows that. */
   repeatedOptions: 15,
+  /** The meta shard rejects compaction together with added partitions, unless it is forced. */
+  keysStay: 15,
   /** META.SHARD_COUNT, META.DOUBLING.* and the entries that close and split a shard. */
   doubling: 15,
 } as const

@@ -93,7 +93,45 @@ describe('a late duplicate of the deletion of a fence', () => {
   })
 })
 
+describe('compaction and added partitions that are requested at once', () => {
+  const [compaction, growth] = [{ compactAfterMs: 1_000 }, { partitions: 2 }]
+  for (const [command, late, early, expected] of [
+    ['META.STREAM.CHANGE', compaction, growth, [2, undefined]],
+    ['META.STREAM.EXTEND', growth, compaction, [1, 1_000]],
+  ] as const)
+    it(`do not both succeed if ${command} is the later entry`, async () => {
+      const cluster = await boot(3, 4)
+      const [other, machine] = cluster.machines as [SimMachine, SimMachine]
+      await clientOf(cluster, machine).create('table')
+      const { controller, streams } = machine.node!
+      const execute = controller.execute.bind(controller)
+      let first: Promise<unknown> | undefined
+      controller.execute = async (name, request, hops = 0, once = undefined) => {
+        if (name === command && hops === 0) {
+          first ??= other.node!.streams.change('table', early)
+          await first
+        }
+        return execute(name, request, hops, once)
+      }
+      await assert.rejects(finish(cluster, streams.change('table', late)), /tombstones/)
+      const { partitions, compactAfterMs } = await finish(cluster, streams.change('table', {}))
+      assert.deepEqual([partitions, compactAfterMs], expected)
+      const forced = await finish(cluster, streams.change('table', { ...late, force: true }))
+      assert.deepEqual([forced.partitions, forced.compactAfterMs], [2, 1_000])
+    })
+})
+
 describe('a fence that spreads its stream', () => {
+  it('also spreads a compacted one, as a restore must', async () => {
+    const cluster = await boot(3, 4)
+    const machine = cluster.machines[0]!
+    const client = clientOf(cluster, machine)
+    await client.create('events')
+    await finish(cluster, machine.node!.streams.change('events', { compactAfterMs: 1_000 }))
+    await client.run('GEO.FENCE.CREATE fleet depot events CIRCLE 2 2 300 SPREAD')
+    assert.ok(machine.node!.streams.known('events')!.partitions > 1)
+  })
+
   it('has a partition in every shard although the stream grew meanwhile', async () => {
     const cluster = await boot(3, 4)
     const [other, machine] = cluster.machines as [SimMachine, SimMachine]

@@ -6,6 +6,7 @@ import {
   partitioners,
 } from '../../base/api/streams/partitioner.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
 import type { Command, Reply } from '../commands/command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
@@ -15,7 +16,18 @@ import { pastLostIds } from './lost-ids.ts'
 import type { ClusterRow, StreamRecord } from './metadata.ts'
 import { copiedGrowths } from './partition-growth.ts'
 import { slotsByName } from './partition-slots.ts'
-import { define, id, json, list, loadCluster, optional, type Shape, storeCluster, text } from './rows.ts'
+import {
+  define,
+  flag,
+  id,
+  json,
+  list,
+  loadCluster,
+  optional,
+  type Shape,
+  storeCluster,
+  text,
+} from './rows.ts'
 import { type CatalogTotals, rejectIfStaged, StreamCatalog } from './stream-catalog.ts'
 import { checkConfigs, configsField, isTopicConfigs, type TopicConfigs } from './topic-configs.ts'
 
@@ -89,6 +101,8 @@ export interface ChangedSettings {
   readonly configs?: TopicConfigs
   /** The change fails with STREAM_CHANGED unless the stream has this revision. */
   readonly ifRevision?: number
+  /** Allows adding partitions to a compacted stream, and compacting a stream that has gained some. */
+  readonly force?: boolean
 }
 
 export interface ChangeStreamRequest extends DeleteStreamRequest, ChangedSettings {}
@@ -120,6 +134,28 @@ export function checkRetention({ retentionMs, retentionBytes }: Partial<CreateSt
 /** Throws INVALID_ARGUMENT. */
 export function checkCompactAfter(compactAfterMs: number | null | undefined): void {
   checkAtLeast('compaction after', compactAfterMs, streamLimits.compactAfterMsMin, 'ms')
+}
+
+/**
+ * Rejects a change that combines compaction with added partitions, in either order. Compaction works within a partition, so a key
+ * that maps to another one would keep its old value despite its tombstone.
+ */
+export function checkKeysStay(
+  stream: StreamRecord,
+  changes: ChangedSettings & { readonly partitions?: number },
+): void {
+  const { partitions = stream.partitions, compactAfterMs = stream.compactAfterMs ?? null } = changes
+  if (compactAfterMs === null || changes.force === true) return
+  if (partitions > stream.partitions)
+    throw invalid(
+      `partitions ${partitions} for the compacted stream ${stream.name}, whose keys would be separated from their tombstones`,
+      `${stream.partitions}; copy the records to a new stream, or use the option force of stream change`,
+    )
+  if (stream.compactAfterMs === undefined && stream.growths !== undefined)
+    throw invalid(
+      `compaction for the stream ${stream.name}, whose added partitions have separated keys from their tombstones`,
+      'none; copy the records to a new compacted stream, or set force in the gRPC call Streams.Change',
+    )
 }
 
 /** Returns the option for a requested partitioner. Throws INVALID_ARGUMENT. */
@@ -274,6 +310,7 @@ const changeShape: Shape<ChangeStreamRequest> = {
   compactAfterMs: optional(isRetention),
   configs: optional(isTopicConfigs),
   ifRevision: optional(id),
+  force: optional(flag),
 }
 
 /** Throws NO_SUCH_STREAM. */
@@ -306,6 +343,8 @@ const change = defineGuarded<ChangeStreamRequest>(
     const known = findStream(keyspace, request.name, request.id)
     if (request.ifRevision !== undefined && request.ifRevision !== revisionOf(known))
       throw new RoundhouseError('STREAM_CHANGED', { stream: known.name })
+    // The node has checked this too, but another request may have added partitions since.
+    if (keyspace.level >= featureLevels.keysStay) checkKeysStay(known, request)
     const { retentionMs = known.retentionMs, retentionBytes = known.retentionBytes } = request
     const { compactAfterMs = known.compactAfterMs, configs = known.configs } = request
     // JSON omits the undefined fields.
@@ -323,7 +362,7 @@ const change = defineGuarded<ChangeStreamRequest>(
   },
 )
 
-export interface ExtendStreamRequest extends DeleteStreamRequest {
+export interface ExtendStreamRequest extends DeleteStreamRequest, Pick<ChangedSettings, 'force'> {
   /** The partition count that the caller saw. If the stream has a different count by now, it is left unchanged. */
   readonly partitions: number
   readonly slots: readonly number[]
@@ -337,12 +376,15 @@ const extend = define<ExtendStreamRequest>(
     id,
     partitions: id,
     slots: isSlots,
+    force: optional(flag),
   },
-  (keyspace, { name, id, partitions, slots }) => {
+  (keyspace, { name, id, partitions, slots, force = false }) => {
     const cluster = loadCluster(keyspace)
     const known = findStream(keyspace, name, id)
     if (known.partitions !== partitions) return json(known)
     checkPartitions(partitions + slots.length)
+    if (keyspace.level >= featureLevels.keysStay)
+      checkKeysStay(known, { partitions: partitions + slots.length, force })
     const catalog = new StreamCatalog(keyspace)
     // Below feature level 6, this fails in a cluster that cannot take another stream.
     checkCapacity(catalog, catalog.isPaged ? 0 : 1, slots.length)

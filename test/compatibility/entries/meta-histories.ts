@@ -53,6 +53,11 @@ export const metaHistories: Record<string, History> = {
     const streams = [{ name: 'orders', partitions: 1, slots: [7], isReplacing: true }]
     log.request('META.STREAM.STAGE', { restoreId: 'rewind', leastId: 100, streams })
   }, 14),
+  keysStay: inCluster(log => {
+    createStream(log, 'table')
+    log.request('META.STREAM.CHANGE', { name: 'table', id: 1, compactAfterMs: 1_000 })
+    log.request('META.STREAM.EXTEND', { name: 'table', id: 1, partitions: 1, slots: [7] })
+  }, 14),
   latePlans: inCluster(log => {
     log.request('META.OPEN', { group: 0, replaces: 0, ...replicaOn('node2', 999) })
     log.request('META.OPEN', { group: 1, replaces: 0, ...replicaOn('node2', null) })

@@ -17,6 +17,7 @@ import {
   type ChangeStreamRequest,
   type CreateStreamRequest,
   checkCompactAfter,
+  checkKeysStay,
   checkPartitions,
   checkRetention,
   checkStreamName,
@@ -43,25 +44,6 @@ import type { StreamChanges, StreamOptions } from './ports.ts'
 
 type Options = OwnCalls &
   Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random'>
-
-/**
- * Rejects a change that combines compaction with added partitions, in either order. Compaction works within a partition, so a key
- * that maps to another one would keep its old value despite its tombstone.
- */
-export function checkKeysStay(stream: StreamRecord, changes: StreamChanges): void {
-  const { partitions = stream.partitions, compactAfterMs = stream.compactAfterMs ?? null } = changes
-  if (compactAfterMs === null || changes.force === true) return
-  if (partitions > stream.partitions)
-    throw invalid(
-      `partitions ${partitions} for the compacted stream ${stream.name}, whose keys would be separated from their tombstones`,
-      `${stream.partitions}; copy the records to a new stream, or use the option force of stream change`,
-    )
-  if (stream.compactAfterMs === undefined && stream.growths !== undefined)
-    throw invalid(
-      `compaction for the stream ${stream.name}, whose added partitions have separated keys from their tombstones`,
-      'none; copy the records to a new compacted stream, or set force in the gRPC call Streams.Change',
-    )
-}
 
 export class CatalogChanges {
   private readonly options: Options
@@ -136,7 +118,14 @@ export class CatalogChanges {
       const all = slotsInAllShards(shardCount, random)
       const { id, partitions } = stream
       const slots = missing.map(shard => all[shard]!)
-      await meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
+      // A restore needs this for a compacted stream too. The keys of fence events do not choose their partition.
+      await meta('META.STREAM.EXTEND', {
+        name,
+        id,
+        partitions,
+        slots,
+        force: true,
+      } satisfies ExtendStreamRequest)
       // The request adds nothing if another one has added partitions first.
       return this.inAllShards(name, maySpread)
     }
@@ -160,7 +149,7 @@ export class CatalogChanges {
   }
 
   async change(given: string, changes: StreamChanges, session: Session | null): Promise<StreamRecord> {
-    const { partitions, force: _, ifId, compression, ...settings } = changes
+    const { partitions, ifId, compression, ...settings } = changes
     checkRetention(settings)
     checkCompactAfter(settings.compactAfterMs)
     checkConfigs(settings.configs)
@@ -187,7 +176,7 @@ export class CatalogChanges {
     const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
       await underOneCount(this.options, () => this.revise(changed))
-    return partitions === undefined ? changed : this.extend(changed, partitions)
+    return partitions === undefined ? changed : this.extend(changed, partitions, settings.force === true)
   }
 
   /**
@@ -231,7 +220,7 @@ export class CatalogChanges {
       )
   }
 
-  private async extend(stream: StreamRecord, wanted: number): Promise<StreamRecord> {
+  private async extend(stream: StreamRecord, wanted: number, force: boolean): Promise<StreamRecord> {
     let seen = stream
     // A round ends with more partitions than it saw, whether this request or a concurrent one added them.
     while (seen.partitions !== wanted) {
@@ -239,7 +228,7 @@ export class CatalogChanges {
       const { name, id, partitions } = seen
       const existing = seen.slots ?? slotsByName(name, partitions)
       const slots = this.slotsFor(name, wanted, existing) ?? slotsByName(name, wanted).slice(partitions)
-      const request: ExtendStreamRequest = { name, id, partitions, slots }
+      const request: ExtendStreamRequest = { name, id, partitions, slots, force }
       seen = this.names.note(await this.options.meta('META.STREAM.EXTEND', request))
     }
     return seen

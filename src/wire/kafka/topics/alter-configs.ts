@@ -1,7 +1,6 @@
 /** AlterConfigs, which replaces all configs of a topic, and IncrementalAlterConfigs, which changes single ones. */
 import { hasCode } from '../../../base/errors.ts'
-import { checkKeysStay } from '../../../cluster/node/streams/catalog-changes.ts'
-import { revisionOf } from '../../../core/metadata/streams.ts'
+import { checkKeysStay, revisionOf } from '../../../core/metadata/streams.ts'
 import type { TopicConfigs } from '../../../core/metadata/topic-configs.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'

@@ -1,5 +1,4 @@
-import { checkKeysStay } from '../../../cluster/node/streams/catalog-changes.ts'
-import { streamLimits } from '../../../core/metadata/streams.ts'
+import { checkKeysStay, streamLimits } from '../../../core/metadata/streams.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
 import {
