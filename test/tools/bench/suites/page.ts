@@ -15,6 +15,7 @@ export const pageFlags: readonly string[] = [
   ...['--rounds', '3', '--duration', '2s', '--in-flight', '64,256', '--nodes', '3', '--kills', '5'],
   ...['--queue-parts', 'rate,rate-sharded', '--queue-duration', '3s'],
   ...['--large-keys', '2000000', '--large-records', '1GiB', '--large-rows', 'join,backup,restore'],
+  ...['--doubling-cases', '1000000:8,10000000:8'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
 ]
 
@@ -92,6 +93,21 @@ export const sections: readonly Section[] = [
     page,
     position: 2,
     columns: { Data: 'data', Join: 'join', Backup: 'backup', Restore: 'restore' },
+  },
+  {
+    suite: 'doubling',
+    page,
+    columns: same(
+      'Data',
+      'Seconds',
+      'Disk MiB',
+      'Extra MiB',
+      'Join ms',
+      'Before ms',
+      'Pause ms',
+      'After ms',
+      'Failed',
+    ),
   },
 ]
 
