@@ -125,6 +125,7 @@ it('delays no upload for the writes that wait until their Redis client reads', a
     },
     count: () => {},
     gate: { isSwitching: false, whenOpen: () => {} },
+    hasTransactions: () => false,
   } satisfies Partial<OrderHost> as unknown as OrderHost
   service.onExecute = call =>
     execute({ submit: (_, receiver) => call.totalOrder!.add(host, call, receiver) }, call)
