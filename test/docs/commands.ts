@@ -26,16 +26,28 @@ function usageOf({ info: { name, arity }, subcommands }: OwnCommand): string {
   return usage
 }
 
-/** Redis's manual describes its commands. These are newer than Redis 7.4 or behave differently, so they get a description. */
-const unlikeRedis = new Set(['FLUSHALL', 'OBJECT', 'MEMORY', 'HGETDEL', 'HGETEX', 'HSETEX', 'SCRIPT'])
+/** Redis's manual describes its commands. These behave differently, so they get a description. */
+const unlikeRedis = new Set(['FLUSHALL', 'OBJECT'])
 /** The groups in which the protocol's own commands behave as in Redis. */
 const ownLikeRedis = new Set(['connection', 'list', 'sorted-set', 'pubsub', 'transactions'])
+/** Such commands of other groups. docs/reference/redis.md has their missing subcommands and smaller differences. */
+const namesLikeRedis = new Set([
+  'acl',
+  'cluster',
+  'command',
+  'config',
+  'info',
+  'latency',
+  'role',
+  'slowlog',
+  'time',
+])
 
 interface Entry {
   readonly family: string
   readonly name: string
   readonly form: string
-  /** Null if the command behaves as in Redis. */
+  /** Null if the command behaves as in Redis, and empty if its syntax is enough. */
   readonly summary: string | null
   readonly protocols: keyof typeof captions
 }
@@ -54,7 +66,8 @@ function entries(): Entry[] {
       family: familyOf(command),
       name,
       form: `${name} ${usage}`.trim(),
-      summary: isLikeRedis ? null : summary,
+      // Programs use the calls that are built on the commands of consumer groups.
+      summary: isLikeRedis ? null : command.dataKind === 'group' ? '' : summary,
       protocols: isServed(command) ? 'all' : 'others',
     }
   })
@@ -66,7 +79,7 @@ function entries(): Entry[] {
         familyOf({ dataKind: 'key', redis: { group } }),
       name: name.toUpperCase(),
       form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
-      summary: ownLikeRedis.has(group) ? null : summary,
+      summary: ownLikeRedis.has(group) || namesLikeRedis.has(name) ? null : summary,
       protocols: 'redis',
     }
   })
@@ -76,7 +89,9 @@ function entries(): Entry[] {
 /** Returns the names of the commands that behave as in Redis, and a list that describes the others. */
 function blocksOf(listed: readonly Entry[]): string[] {
   const names = listed.filter(({ summary }) => summary === null).map(({ name }) => `\`${name}\``)
-  const items = listed.flatMap(({ form, summary }) => (summary === null ? [] : `- \`${form}\`: ${summary}.`))
+  const items = listed.flatMap(({ form, summary }) =>
+    summary === null ? [] : `- \`${form}\`${summary && `: ${summary}.`}`,
+  )
   return [names.join(', '), items.join('\n')].filter(Boolean)
 }
 

@@ -49,7 +49,7 @@ function settingsTable(): string {
     assert.ok(variables.includes(usual), `the page says that ${usual} is a variable`)
     const names = [...flags.map(flag => `--${flag}`), ...variables.filter(each => each !== usual)]
     const fallback = setting.isRequired ? '(required)' : fallbackText(setting)
-    return `| ${names.map(name => `\`${name}\``).join(', ')} | ${fallback} | ${setting.meaning}${valuesOf(setting.form)} |`
+    return `| ${names.map(name => `\`${name}\``).join(', ')} | ${fallback} | ${setting.meaning.replace(' 0 disables it.', '')}${valuesOf(setting.form)} |`
   })
   return ['| Setting | Default | Meaning |', '|---|---|---|', ...rows].join('\n')
 }
@@ -66,6 +66,20 @@ function valuesOf({ name, accepted }: Form<unknown>): string {
   return ` Accepted: ${short}.`
 }
 
+/** The metrics whose help text says no more than their name. */
+const plainMetrics = new Set(
+  `node_info replicas leaders commands_in_flight commands_forwarded_total commands_retried_total commands_overloaded_total
+  journal_sync_duration_seconds journal_written_bytes_total journal_used_bytes entries_applied_total apply_duration_seconds
+  checkpoints_total checkpoint_duration_seconds snapshots_sent_total snapshots_received_total snapshot_sent_bytes_total
+  snapshot_received_bytes_total disk_free_bytes disk_reserved_bytes disk_nearly_full scrubs_total replicas_without_leader
+  connections connections_limit connections_refused_total connection_buffer_bytes slow_subscribers_total memory_limit_bytes
+  stream_batches_total stream_records_total stream_reads_total stream_maintenance_failing blocked_pops watches lock_waits_total
+  cluster_backup_failed cluster_database_limit_bytes cluster_database_evicted_keys_total cluster_archive_failing cluster_shards
+  cluster_shards_without_leader cluster_replicas_to_move cluster_doubling_copied_ratio`
+    .split(/\s+/)
+    .map(name => `roundhouse_${name}`),
+)
+
 function metricsTable(): string {
   for (const { name, type } of families) {
     const implied = name.endsWith('_total')
@@ -75,11 +89,14 @@ function metricsTable(): string {
         : 'gauge'
     assert.equal(type, implied, `the page derives the type of ${name} from its name`)
   }
-  const list = (isOfCluster: boolean) =>
-    families
-      .filter(({ help }) => help.endsWith(clusterNote) === isOfCluster)
+  const list = (isOfCluster: boolean) => {
+    const listed = families.filter(({ help }) => help.endsWith(clusterNote) === isOfCluster)
+    const plain = listed.filter(({ name }) => plainMetrics.has(name)).map(({ name }) => `\`${name}\``)
+    const others = listed
+      .filter(({ name }) => !plainMetrics.has(name))
       .map(({ name, help }) => `- \`${name}\`: ${help.replace(clusterNote, '').trim()}`)
-      .join('\n')
+    return [`- ${plain.join(', ')}`, ...others].join('\n')
+  }
   const caption = 'Only the leader of the meta shard reports these metrics, so aggregate them with `max`.'
   return ['## Node', list(false), '## Cluster', caption, list(true)].join('\n\n')
 }

@@ -94,7 +94,7 @@ export const table = {
     'internal_networks',
     networks,
     [] as readonly string[],
-    'Clients in these networks receive the advertise_addr of each node. All other clients receive its advertise_client_addr.',
+    'Networks whose clients receive advertise_addr instead of advertise_client_addr.',
     { fallbackText: 'this node’s subnet, except its gateway' },
   ),
   dataDir: path('data_dir', 'Directory for all data of this node.', { fallbackText: './data/NODE_ID' }),
@@ -102,26 +102,26 @@ export const table = {
     'bootstrap',
     bootstrapForm,
     false as boolean | string,
-    'Create a new cluster if the data directory is empty, no seed belongs to a cluster, and no cluster lists this node as a member. If set to a node ID, only that node bootstraps.',
+    'Create a cluster if the data directory is empty and the node finds no earlier one. With a node ID, only that node does so.',
   ),
   bootstrapWaitMs: setting(
     'bootstrap_wait',
     duration('1ms', '1h', 'no wait'),
     3_000,
-    'How long a node listens for the heartbeats of a cluster that lists it as a member, before it creates a new one.',
+    'How long a node listens for the heartbeats of an earlier cluster before it creates one.',
     { fallbackText: 'three heartbeat intervals' },
   ),
   startEmpty: setting(
     'start_empty',
     boolean,
     false,
-    'Serve a new, empty cluster even if another cluster lists this node as a member, or backup_dir has backups. Use it for one start only.',
+    'Create an empty cluster despite an earlier one or its backups. Use it for one start only.',
   ),
   awaitRestore: setting(
     'await_restore',
     boolean,
     false,
-    'When this node creates the cluster: reject clients and take no backup until a restore has finished, as it does by itself if backup_dir has backups.',
+    'Make a new cluster reject clients and take no backup until a restore has finished.',
   ),
   seed: setting<readonly string[]>(
     'seed',
@@ -143,27 +143,18 @@ export const table = {
     'after_leave',
     oneOf('exit', 'stay'),
     'exit',
-    'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `left/` in the data directory.',
+    'Whether the process exits with status 0 after its node has left, or stays without being ready. A restart then joins as a new node, and moves the old files to `left/` in the data directory.',
   ),
   balancerPort: extraPort(
     'balancer_port',
-    'Additional port for load balancers. It serves the same protocols as the main port, but refuses connections while the node starts or stops. Its callers need credentials or a trusted network, even on localhost. 0 disables it.',
+    'Additional main port for load balancers, which refuses connections while the node starts or stops. Its callers need credentials or a trusted network, even on localhost. 0 disables it.',
   ),
-  httpPort: extraPort(
-    'http_port',
-    'Additional port that serves only HTTP. The main ports also serve HTTP. 0 disables it.',
-  ),
-  redisPort: extraPort(
-    'redis_port',
-    'Additional port that serves only Redis clients. The main ports also serve them. 0 disables it.',
-  ),
-  redisClusterPort: extraPort(
-    'redis_cluster_port',
-    'Port for Redis Cluster clients, which are redirected to the node that serves each key. 0 disables it.',
-  ),
+  httpPort: extraPort('http_port', 'Additional port that serves only HTTP. 0 disables it.'),
+  redisPort: extraPort('redis_port', 'Additional port that serves only Redis clients. 0 disables it.'),
+  redisClusterPort: extraPort('redis_cluster_port', 'Port for Redis Cluster clients. 0 disables it.'),
   redisSentinelPort: extraPort(
     'redis_sentinel_port',
-    'Port for Sentinel clients that require a server with the role of a sentinel. The main ports serve all others. 0 disables it.',
+    'Port for Sentinel clients that require a server with the role of a sentinel. 0 disables it.',
   ),
   redisSentinelNames: setting(
     'redis_sentinel_names',
@@ -189,7 +180,7 @@ export const table = {
   ),
   loggerheadSubPort: extraPort(
     'loggerhead_sub_port',
-    'Additional port for Loggerhead reads and subscriptions, for clients that expect one. 0 disables it.',
+    'Additional port for Loggerhead reads and subscriptions. 0 disables it.',
     { aliases: ['sub_port'], variables: ['SUB_PORT'], isSafeByDefault: true },
   ),
   loggerheadConnectionsMax: setting(
@@ -253,13 +244,13 @@ export const table = {
     'shard_count',
     powerOfTwo(1, 4096),
     8,
-    'Number of shards of a new cluster. Unless it is set, the cluster doubles its shards as it grows. `roundhouse shard-count` raises it.',
+    'Number of shards of a new cluster. Unless it is set, they double as the cluster grows.',
   ),
   replicationFactor: setting(
     'replication_factor',
     integer(1, 7),
     3,
-    'Number of replicas per shard. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow. Set when the cluster is created; `roundhouse replication-factor` changes it.',
+    'Number of replicas per shard in a new cluster. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow.',
   ),
   vNodeCount: setting(
     'v_node_count',
@@ -299,7 +290,7 @@ export const table = {
     'slowlog_threshold',
     duration('1ms', '1h', 'no slow log'),
     100,
-    'A call of any protocol that takes this long is recorded in the slow log. 0 disables the slow log.',
+    'Calls that take this long are recorded in the slow log.',
     { isSafeByDefault: true },
   ),
   cleanupIntervalMs: setting(
@@ -325,7 +316,7 @@ export const table = {
     'raft_election_timeout',
     integer(3, 1_000),
     20,
-    'Number of ticks without a leader before a follower starts an election. The actual timeout is randomized between this value and just under twice this value.',
+    'Number of ticks without a leader before a follower starts an election. The actual timeout is random, up to twice this value.',
   ),
   memoryBytes: setting(
     'memory',
@@ -338,13 +329,13 @@ export const table = {
     'journal_budget',
     size('64MiB', '1024GiB'),
     512 * 2 ** 20,
-    'Amount of journal retained for absent followers. A follower that is further behind receives a snapshot. Unapplied entries, and those that a follower lacks while it is catching up, are always retained.',
+    'Amount of journal retained for absent followers, which otherwise need a snapshot. Unapplied entries are always retained.',
   ),
   diskReserveBytes: setting(
     'disk_reserve',
     size('0B', '64GiB'),
     64 * 2 ** 20,
-    'Disk space reserved for votes and compaction. A disk is nearly full when its remaining free space falls below this amount, and a shard rejects writes unless a quorum of its replicas is up and has space. 0 disables the reserve.',
+    'Disk space reserved for votes and compaction. A disk with less free space than this is nearly full, which can stop writes. 0 disables the reserve.',
   ),
   scrubIntervalMs: setting(
     'scrub_interval',
@@ -390,7 +381,7 @@ export const table = {
     'clock_jump_max',
     duration('1h', '87600h', 'no limit'),
     30 * 86_400_000,
-    'How far the clocks may be ahead of the last time that the cluster knew. Beyond that, they would expire data if they are wrong, so a starting cluster serves no data and a running one keeps its own time. With 0, nodes on several machines also follow a forward jump at once instead of after ten minutes.',
+    'Largest forward jump of the clocks that the cluster follows, since a wrong one would expire data. With 0, it follows every jump at once.',
   ),
   featureLevelMax: setting(
     'feature_level_max',
