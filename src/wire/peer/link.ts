@@ -128,12 +128,8 @@ export class Link {
     const { open, options } = this
     if (open?.isAdmitted !== true || this.queuedBytes > linkLimits.callBehindBytesMax) return null
     if (open.proof !== options.proof() || this.connection!.isDraining) return null
-    return this.connection!.call(
-      path,
-      { proof: open.proof, addressee: options.addressee() },
-      request,
-      timeoutMs,
-    )
+    const headers = { proof: open.proof, addressee: options.addressee() }
+    return this.connection!.call(path, headers, request, timeoutMs)
   }
 
   /** Writes the frame, or drops it if the queue is full. */

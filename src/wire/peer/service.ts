@@ -72,11 +72,8 @@ type End = (error: RoundhouseError) => void
 
 export class PeerHandlers {
   private readonly options: PeerHandlersOptions
-  private readonly ends = new Set<End>()
-  /** Streams without a handshake, oldest first. At the limit, the oldest is evicted for a new stream. */
-  private readonly unidentified = new Set<End>()
-  /** Streams that completed the handshake, by node and oldest first. */
-  private readonly endsOf = new Map<string, Set<End>>()
+  /** The open streams, oldest first, each with its node. That is null until the handshake. */
+  private readonly streams = new Map<End, string | null>()
   private requestsInFlight = 0
 
   constructor(options: PeerHandlersOptions) {
@@ -86,21 +83,26 @@ export class PeerHandlers {
   handlers(): Readonly<Record<'frames' | 'ask', (call: PeerCall, respond: Respond) => void>> {
     return {
       frames: (stream, callback) => this.frames(stream, callback),
-      ask: (call, callback) => this.call(call, callback),
+      ask: (call, callback) =>
+        this.respond(call).then(
+          bytes => callback(null, bytes),
+          error => callback(this.options.statusOf(error)),
+        ),
     }
   }
 
   endStreams(): void {
-    for (const end of [...this.ends]) end(new RoundhouseError('SHUTTING_DOWN', {}))
+    for (const end of [...this.streams.keys()]) end(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
   private frames(stream: PeerCall, callback: Respond): void {
     const { statusOf, clock } = this.options
     const { caller, peerService: service } = stream.principal
-    const { streamsMax, handshakeMsMax } = peerLimits
-    if (this.ends.size >= streamsMax) {
+    const { streamsMax, streamsOfNodeMax, handshakeMsMax } = peerLimits
+    if (this.streams.size >= streamsMax) {
       const error = overloaded('frame streams', streamsMax)
-      const [longest] = this.unidentified
+      // A new stream evicts the oldest one without a handshake.
+      const [longest] = this.streamsOf(null)
       if (longest === undefined) {
         callback(statusOf(error))
         return
@@ -114,9 +116,7 @@ export class PeerHandlers {
     const close = () => {
       isOver = true
       cancelDeadline()
-      this.ends.delete(end)
-      this.unidentified.delete(end)
-      if (from !== null) this.forget(from, end)
+      this.streams.delete(end)
     }
     const end = (error: unknown) => {
       if (isOver) return
@@ -127,8 +127,7 @@ export class PeerHandlers {
     const cancelDeadline = clock.after(handshakeMsMax, () => {
       if (from === null) end(malformedFrame(`a handshake within ${handshakeMsMax} ms`))
     })
-    this.ends.add(end)
-    this.unidentified.add(end)
+    this.streams.set(end, null)
     stream.on('data', (bytes: Buffer) => {
       memory.handOver()
       if (isOver) return
@@ -139,8 +138,11 @@ export class PeerHandlers {
           service.admit(identity)
           from = identity.nodeId
           cancelDeadline()
-          this.unidentified.delete(end)
-          this.remember(from, end)
+          // The order of a node's streams is that of their handshakes.
+          this.streams.delete(end)
+          this.streams.set(end, from)
+          const own = this.streamsOf(from)
+          if (own.length > streamsOfNodeMax) own[0]!(overloaded(`streams of ${from}`, streamsOfNodeMax))
           // Early response headers tell the sender that it was admitted.
           stream.sendHeaders()
         } else if (isRoundFrame(bytes)) service.receiveRound(from, decodeRound(bytes))
@@ -153,52 +155,24 @@ export class PeerHandlers {
     stream.once('cancelled', close)
   }
 
-  private remember(node: string, end: End): void {
-    const ends = this.endsOf.get(node) ?? new Set()
-    this.endsOf.set(node, ends.add(end))
-    const max = peerLimits.streamsOfNodeMax
-    const [oldest] = ends
-    if (ends.size > max) oldest!(overloaded(`streams of ${node}`, max))
+  private streamsOf(node: string | null): End[] {
+    return [...this.streams.keys()].filter(end => this.streams.get(end) === node)
   }
 
-  private forget(node: string, end: End): void {
-    const ends = this.endsOf.get(node)
-    ends?.delete(end)
-    if (ends?.size === 0) this.endsOf.delete(node)
-  }
-
-  private call(call: PeerCall, callback: Respond): void {
-    const { statusOf } = this.options
-    const { caller, peerService: service } = call.principal
-    const memory = call.memory
-    const reject = (error: unknown) => callback(statusOf(error))
-    const max = peerLimits.requestsMax
-    if (this.requestsInFlight >= max) {
-      reject(overloaded('requests from other nodes', max))
-      return
-    }
+  private async respond({ principal, request, memory }: PeerCall): Promise<Buffer> {
+    const { requestsMax, requestBytesMax } = peerLimits
+    if (this.requestsInFlight >= requestsMax) throw overloaded('requests from other nodes', requestsMax)
+    const { from, method, body } = decodeOrReject(AskRequest, request, requestBytesMax, 'a request')
+    if (from === undefined || method === '') throw malformedFrame('a request with a sender and a method')
+    requireIdentity(principal.caller, from.nodeId)
+    this.requestsInFlight++
     try {
-      const { from, method, body } = decodeOrReject(
-        AskRequest,
-        call.request,
-        peerLimits.requestBytesMax,
-        'a request',
-      )
-      if (from === undefined || method === '') throw malformedFrame('a request with a sender and a method')
-      requireIdentity(caller, from.nodeId)
-      this.requestsInFlight++
-      service
-        .handleRequest(identityOf(from), method, body)
-        .finally(() => {
-          this.requestsInFlight--
-        })
-        .then(response => {
-          const bytes = encodeMessage(AskResponse, { body: response })
-          memory.responded(bytes.length)
-          callback(null, bytes)
-        }, reject)
-    } catch (error) {
-      reject(error)
+      const response = await principal.peerService.handleRequest(identityOf(from), method, body)
+      const bytes = encodeMessage(AskResponse, { body: response })
+      memory.responded(bytes.length)
+      return bytes
+    } finally {
+      this.requestsInFlight--
     }
   }
 }

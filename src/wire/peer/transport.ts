@@ -7,7 +7,7 @@
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
 import { hasCode, isError, outcomeUnknown, RemoteError, RoundhouseError } from '../../base/errors.ts'
 import { HeartbeatRequest, HeartbeatResponse } from '../../base/gen/clusterpb/cluster.ts'
-import { AskRequest, AskResponse } from '../../base/gen/roundhouse/v1/peer.ts'
+import { AskRequest, AskResponse, PeerService } from '../../base/gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
@@ -123,13 +123,7 @@ export class GrpcPeers implements Peers {
     })
     try {
       const addressee = unaddressedMethods.includes(method) ? undefined : this.addresseeAt(address)
-      const response = await this.callAsNode(
-        address,
-        '/roundhouse.v1.Peer/Ask',
-        request,
-        timeoutMs,
-        addressee,
-      )
+      const response = await this.callAsNode(address, PeerService.ask.path, request, timeoutMs, addressee)
       return decodeResponse(address, () => decodeMessage(AskResponse, response).body)
     } catch (error) {
       const why = isError(error, 'UNREACHABLE') ? await this.options.explain?.(address) : null
@@ -371,12 +365,6 @@ export class GrpcPeers implements Peers {
     known?.close()
     this.links.delete(node)
     if (address === null) return null
-    const { identity, random } = this.options
-    const onRefused = () => {
-      for (const listener of this.refusedListeners) listener(node)
-    }
-    const { counters } = this
-    const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
     const link = new Link({
       ...this.destination(address),
       addressee: () => this.addressee(node, address),
@@ -386,11 +374,13 @@ export class GrpcPeers implements Peers {
       onConnected: () => {
         if (this.channels.get(address)?.isSilent === true) this.dropChannel(address)
       },
-      identity,
-      random,
-      counters,
-      onRefused,
-      onLost,
+      identity: this.options.identity,
+      random: this.options.random,
+      counters: this.counters,
+      onRefused: () => {
+        for (const listener of this.refusedListeners) listener(node)
+      },
+      onLost: reason => this.options.onLost?.(node, address, reason),
     })
     this.links.set(node, link)
     return link
