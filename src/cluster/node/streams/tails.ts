@@ -34,14 +34,9 @@ export const tailLimits = {
   retryMs: { min: 20, max: 1_000 },
 } as const
 
-interface Waiter {
-  readonly offset: number
-  readonly isDue: (range: PartitionRange) => boolean
-  readonly settle: (isMore: boolean) => void
-  readonly fail: (error: RoundhouseError) => void
-}
-
 export interface TailListener {
+  /** Set by a reader that waits once, for the records from this offset. */
+  readonly offset?: number
   /** The partition has changed, and has reached at least this range. */
   reached(range: PartitionRange): void
   /** The shards have doubled. It gets no further report unless it listens in the partition's new shard. */
@@ -52,7 +47,6 @@ export interface TailListener {
 
 interface Tail extends TailLocation {
   readonly listeners: Set<TailListener>
-  readonly waiters: Set<Waiter>
   /** The range that other nodes reported. It is used only without a local replica. */
   known: PartitionRange
   /** The visible end that the poll in flight assumes, from a reader's offset, or 0. The poll ends at once if that is wrong. */
@@ -70,8 +64,7 @@ export class StreamTails {
   private readonly options: TailsOptions
   private readonly longPolls: LongPolls
   private readonly tails = new Map<number, Map<string, Tail>>()
-  private waiters = 0
-  private listeners = 0
+  private counts = { waiters: 0, listeners: 0 }
   private cancelCheck: (() => void) | null = null
   private isStopped = false
 
@@ -82,12 +75,13 @@ export class StreamTails {
 
   /** The number of waiting readers. */
   get size(): number {
-    return this.waiters
+    return this.counts.waiters
   }
 
   /** The IDs of the streams that Kafka connections fetch, also between their requests. */
   get fetchedStreams(): number[] {
-    return [...new Set(this.all().flatMap(({ id, listeners }) => (listeners.size > 0 ? [id] : [])))]
+    const fetched = this.all().filter(tail => [...tail.listeners].some(each => each.offset === undefined))
+    return [...new Set(fetched.map(({ id }) => id))]
   }
 
   /**
@@ -100,7 +94,7 @@ export class StreamTails {
 
   private async until(
     location: TailLocation,
-    isDue: Waiter['isDue'],
+    isDue: (range: PartitionRange) => boolean,
     offset: number,
     timeoutMs: number,
     signal?: AbortSignal,
@@ -111,50 +105,46 @@ export class StreamTails {
     const found = this.tails.get(location.shard)?.get(nameOf(location))
     if (isDue((replica === null ? found?.known : rangeAt(replica, location)) ?? noRange)) return true
     if (replica === null && offset < (found?.assumedEnd ?? 0)) return true
-    if (this.waiters >= tailLimits.waitersMax)
+    if (this.counts.waiters >= tailLimits.waitersMax)
       throw overloaded('consumers waiting on this node', tailLimits.waitersMax)
-    const tail = found ?? this.add(location)
     return new Promise((resolve, reject) => {
-      const leave = () => {
-        if (!tail.waiters.delete(waiter)) return false
-        this.waiters--
+      const end = (outcome: boolean | Error) => {
         cancelTimer()
-        signal?.removeEventListener('abort', onAbort)
-        this.removeIfUnused(tail)
-        return true
+        signal?.removeEventListener('abort', giveUp)
+        unlisten()
+        if (outcome instanceof Error) reject(outcome)
+        else resolve(outcome)
       }
-      const waiter: Waiter = {
+      const giveUp = () => end(false)
+      const cancelTimer = this.options.clock.after(timeoutMs, giveUp)
+      signal?.addEventListener('abort', giveUp)
+      const unlisten = this.add(location, 'waiters', {
         offset,
-        isDue,
-        settle: isMore => {
-          if (leave()) resolve(isMore)
-        },
-        fail: error => {
-          if (leave()) reject(error)
-        },
-      }
-      const onAbort = () => waiter.settle(false)
-      const cancelTimer = this.options.clock.after(timeoutMs, () => waiter.settle(false))
-      signal?.addEventListener('abort', onAbort, { once: true })
-      tail.waiters.add(waiter)
-      this.waiters++
-      this.scheduleCheck()
-      if (replica === null) void this.poll(tail)
+        reached: range => isDue(range) && end(true),
+        // The reader reads again, and then waits in the partition's new shard.
+        doubled: () => end(true),
+        // The reader of a deleted stream is woken, and its next read fails.
+        failed: error => end(error.code === 'NO_SUCH_STREAM' ? true : error),
+      })
     })
   }
 
   /** Reports each later change until `unlisten`, which it returns. Throws OVERLOADED, SHUTTING_DOWN. */
   listen(location: TailLocation, listener: TailListener): () => void {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-    if (this.listeners >= tailLimits.listenersMax)
+    if (this.counts.listeners >= tailLimits.listenersMax)
       throw overloaded('partitions that Kafka consumers read on this node', tailLimits.listenersMax)
-    const tail = this.tails.get(location.shard)?.get(nameOf(location)) ?? this.add(location)
+    return this.add(location, 'listeners', listener)
+  }
+
+  private add(location: TailLocation, kind: 'waiters' | 'listeners', listener: TailListener): () => void {
+    const tail = this.tails.get(location.shard)?.get(nameOf(location)) ?? this.create(location)
     tail.listeners.add(listener)
-    this.listeners++
+    this.counts[kind]++
     this.scheduleCheck()
     if (this.local(location.shard) === null) void this.poll(tail)
     return () => {
-      if (tail.listeners.delete(listener)) this.listeners--
+      if (tail.listeners.delete(listener)) this.counts[kind]--
       this.removeIfUnused(tail)
     }
   }
@@ -184,21 +174,17 @@ export class StreamTails {
     return true
   }
 
-  /** Wakes the readers of deleted streams, whose next read then fails. `names` maps their IDs to their names. */
+  /** Called with the names of deleted streams, by ID. */
   dropped(names: ReadonlyMap<number, string>): void {
-    for (const tail of this.all().filter(({ id }) => names.has(id))) {
-      for (const waiter of [...tail.waiters]) waiter.settle(true)
-      for (const listener of [...tail.listeners])
-        listener.failed(new RoundhouseError('NO_SUCH_STREAM', { stream: names.get(tail.id)! }))
-    }
+    for (const tail of this.all().filter(({ id }) => names.has(id)))
+      fail(tail, new RoundhouseError('NO_SUCH_STREAM', { stream: names.get(tail.id)! }))
   }
 
-  /** Called when the shards have doubled. Each reader reads again, and then waits in the partition's new shard. */
+  /** Called when the shards have doubled. */
   doubled(): void {
-    for (const tail of this.all()) for (const waiter of [...tail.waiters]) waiter.settle(true)
     const listeners = this.all().flatMap(({ listeners }) => [...listeners])
     for (const tail of this.all()) tail.listeners.clear()
-    this.listeners = 0
+    this.counts = { waiters: 0, listeners: 0 }
     this.tails.clear()
     this.longPolls.abandonAll()
     for (const listener of listeners) listener.doubled()
@@ -220,7 +206,6 @@ export class StreamTails {
   }
 
   private wake(tail: Tail, range: PartitionRange): void {
-    for (const waiter of tail.waiters) if (waiter.isDue(range)) waiter.settle(true)
     for (const listener of tail.listeners) listener.reached(range)
   }
 
@@ -236,17 +221,9 @@ export class StreamTails {
     this.wake(tail, tail.known)
   }
 
-  private add({ shard, id, partition }: TailLocation): Tail {
-    const tail: Tail = {
-      shard,
-      id,
-      partition,
-      listeners: new Set(),
-      waiters: new Set(),
-      known: noRange,
-      assumedEnd: 0,
-      isPolling: false,
-    }
+  private create({ shard, id, partition }: TailLocation): Tail {
+    const listeners = new Set<TailListener>()
+    const tail: Tail = { shard, id, partition, listeners, known: noRange, assumedEnd: 0, isPolling: false }
     const tails = this.tails.get(shard)
     if (tails === undefined) {
       this.tails.set(shard, new Map([[nameOf(tail), tail]]))
@@ -299,28 +276,23 @@ export class StreamTails {
 
   /** Returns null if no node responded. */
   private async pollOnce(tail: Tail, attempt: number): Promise<WaitResponse | null> {
-    const { shard, id, partition, known, waiters, listeners } = tail
-    const least = listeners.size > 0 ? 0 : Math.min(...[...waiters].map(waiter => waiter.offset))
+    const { shard, id, partition, known, listeners } = tail
+    let least = Number.POSITIVE_INFINITY
+    for (const { offset = 0 } of listeners) least = Math.min(least, offset)
     tail.assumedEnd = least > known.end ? least : 0
     const seen = least > known.end ? { offset: least } : { offset: known.end, stable: known.stable }
     const { longPollMs, pollSlackMs } = tailLimits
     const request: WaitRequest = { shard, id, partition, ...seen, timeoutMs: longPollMs }
-    const response = await this.longPolls.poll(
-      shard,
-      attempt,
-      'STREAM.WAIT',
-      request,
-      longPollMs + pollSlackMs,
-    )
+    const timeoutMs = longPollMs + pollSlackMs
+    const response = await this.longPolls.poll(shard, attempt, 'STREAM.WAIT', request, timeoutMs)
     tail.assumedEnd = 0
     return response !== null && Number.isSafeInteger(response.end) ? response : null
   }
 }
 
-function fail({ waiters, listeners }: Tail, error: RoundhouseError): void {
-  for (const waiter of [...waiters]) waiter.fail(error)
+function fail({ listeners }: Tail, error: RoundhouseError): void {
   for (const listener of [...listeners]) listener.failed(error)
 }
 
-const isUsed = ({ waiters, listeners }: Tail) => waiters.size + listeners.size > 0
+const isUsed = ({ listeners }: Tail) => listeners.size > 0
 const nameOf = ({ id, partition }: TailLocation) => partitionRow({ stream: id, partition })
