@@ -5,7 +5,7 @@ import { ClientHold } from './backup/client-hold.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { Rewinds } from './backup/rewinds.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
-import type { Activity, ClusterParts } from './cluster-parts.ts'
+import type { ClusterParts } from './cluster-parts.ts'
 import { Administration } from './control/administration.ts'
 import { MetricsSampler } from './control/metrics.ts'
 import { PlacementChanges } from './control/placement-changes.ts'
@@ -19,7 +19,7 @@ import { Databases } from './eviction/databases.ts'
 import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
-import { type Call, type CallResult, execute } from './ports.ts'
+import { execute } from './ports.ts'
 import { ProducerCoordinator } from './producers/coordinator.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
 import { Channels } from './pubsub/channels.ts'
@@ -30,55 +30,35 @@ import { LeaderContact } from './routing/leader-contact.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
 import { killEverywhere } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
-import { readSlowCalls } from './slow-log/cluster-log.ts'
-import type { SlowCallsQuery } from './slow-log/ports.ts'
+import type { Service } from './service.ts'
 import { SlowLog } from './slow-log/slow-log.ts'
 import { Streams } from './streams/streams.ts'
-import { sampleCluster } from './top/cluster-sample.ts'
-import type { TopQuery } from './top/ports.ts'
 import { Sampler } from './top/sampler.ts'
 import { Tracking } from './tracking/tracking.ts'
 import { Listeners } from './watch/listeners.ts'
-import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
-interface FeatureHooks {
-  fail(error: Error): void
-  execute(call: Call): Promise<CallResult>
-  stats(): Readonly<Record<string, number>>
-}
+export type NodeParts = Readonly<ReturnType<typeof addFeatureParts>>
 
-type DataParts = ReturnType<typeof createDataParts>
-export type NodeParts = ClusterParts & Readonly<DataParts & ReturnType<typeof createAdminParts>>
-
-export function addFeatureParts(cluster: ClusterParts, hooks: FeatureHooks): NodeParts {
-  const data = createDataParts(cluster, hooks)
-  return { ...cluster, ...data, ...createAdminParts(cluster, data, hooks) }
-}
-
-/** The components that read and write data. */
-function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
-  const { options, context, host, view, detector, reachability, heartbeats } = cluster
-  const { ticker, pauses, leaderWaits, eventLog, metaRequests, subscribers } = cluster
+/** `node` returns the node that these parts make up. */
+export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service, 'submit' | 'stats'>) {
+  const { options, context, host, view, detector, reachability, heartbeats, clusterClock, sizes } = cluster
+  const { ticker, pauses, leaderWaits, metaRequests, subscribers } = cluster
   const { clock, memory } = options
   const sampler = new Sampler({ ...context, streamName: id => streams.known(id)?.name })
-  const top = (query: TopQuery) => sampleCluster(context, sampler, query)
   const slowLog = new SlowLog({
     ...context,
     sampler,
     delays: host.delays,
     thresholdMs: options.slowlogThresholdMs,
-    hasQuorum: shard => view.hasQuorum(shard),
     notePause: () => ticker.notePause(),
   })
-  const slowCalls = (query: SlowCallsQuery) => readSlowCalls(context, slowLog, query)
   const leaderTerm = (shard: number) => view.leaderOf(shard)?.term ?? 0
   const evictor = new Evictor({
     ...context,
     leaderTerm,
     space: () => options.disk?.cacheSpace?.(),
     recencyBytesMax: memory?.recencyBytes,
-    onFatal: error => hooks.fail(error),
   })
   const router: Router = new Router({
     ...context,
@@ -88,7 +68,6 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     replyBytesMax: memory?.repliesBytes,
     recentWritesBytesMax: memory?.recentWritesBytes,
     leaderTerm,
-    hasQuorum: shard => view.hasQuorum(shard),
     // A stopping node refuses connections, but still responds on the open ones.
     isGone: node => context.isSilent(node) && detector.view.member(node)?.isStopping !== true,
     hasRefused: node => reachability.hasRefused(node),
@@ -107,16 +86,8 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     hasCalls: () => router.callsInFlight > 0,
     isStopping: () => cluster.phase.isStopping,
   })
-  const streams = new Streams({
-    ...context,
-    hold: clientHold,
-    contact: leaderContact,
-    router,
-    slowLog,
-    onEvent: event => eventLog.note(event),
-  })
+  const streams = new Streams({ ...context, hold: clientHold, contact: leaderContact, router, slowLog })
   const producers = new ProducerCoordinator({ ...context, router, streams })
-  const producerTimeouts = new ProducerTimeouts(context, producers.calls)
   const fences: Fences = new Fences({
     ...context,
     execute: call => execute(router, call),
@@ -131,8 +102,7 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     onOpen: (shards: readonly number[], hasExpiries: boolean) => listeners.noteWatch(shards, hasExpiries),
   }
   const watches = new Watches(watching)
-  const movements = new Watches(watching, geoChanges)
-  const geoWatches = new GeoWatches({ ...context, watches: movements, router })
+  const movements = new Watches(watching, 'WATCH.THINGS')
   const channels = new Channels({
     ...context,
     directory: subscribers,
@@ -156,13 +126,11 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
   })
   const pops = new WaitingPops({
     hold: clientHold,
-    execute: call => hooks.execute(call),
+    execute: call => execute(node(), call),
     watches,
     clock,
     timeoutMs: options.messageTimeoutMs,
   })
-  const keyNotifications = new KeyNotifications({ watches, channels, clock })
-  const tracking = new Tracking({ watches, clock, bytesMax: memory?.trackingBytes })
   const listeners: Listeners = new Listeners({
     ...context,
     reportsExpiries: () => watches.reportsExpiries || movements.reportsExpiries,
@@ -174,82 +142,24 @@ function createDataParts(cluster: ClusterParts, hooks: FeatureHooks) {
     cache: threadCursors,
     execute: call => execute(router, call),
   })
-  return {
-    top,
-    slowLog,
-    slowCalls,
-    evictor,
-    router,
-    leaderContact,
-    clientHold,
-    streams,
-    staging: streams.staging,
-    producers,
-    producerTimeouts,
-    fences,
-    watches,
-    movements,
-    geoWatches,
-    channels,
-    scripts,
-    pops,
-    keyNotifications,
-    tracking,
-    listeners,
-    scanCursors,
-  }
-}
 
-/** The components behind the administrative calls and backups. */
-function createAdminParts(
-  cluster: ClusterParts,
-  { router, evictor, streams, clientHold, pops }: DataParts,
-  hooks: FeatureHooks,
-) {
-  const { options, context, view, detector, clusterClock, sizes } = cluster
-  const termination = new Termination(context)
+  // The components behind the administrative calls and backups.
   const stopCheck = new StopCheck({
     ...context,
     status: () => view.status(),
     isStopping: () => detector.view.self.isStopping === true,
   })
   const copies = new ShardCopies(context, router.transactions.coordinator.admission)
-  const images = new ImageInstalls(context)
-  const rewinds = new Rewinds({
-    ...context,
-    clientHold,
-    pops,
-    tails: streams.tails,
-    storage: options,
-    router,
-    catchUp: () => streams.catchUp(),
-  })
-  const metrics = new MetricsSampler({
-    ...context,
-    router,
-    clockAheadMs: () => clusterClock.offMs(options.nodeId),
-    stats: () => hooks.stats(),
-  })
   const placement = new PlacementChanges({
     ...context,
     movesMax: options.rebalanceMovesMax,
     bytesPerSecondMax: options.rebalanceBytesPerSecond,
     survey: () => sizes.collect(),
   })
-  const databases = new Databases({
-    ...context,
-    evictor,
-    shards: router.shards,
-    catchUp: () => placement.catchUp(),
-    sizes,
-  })
-  const administration = new Administration({ ...cluster, placement, stopCheck })
-  const replication = new Replication({ ...context, router })
   const splits = new Splits({
     ...context,
     spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,
     hasCopies: () => copies.isInUse,
-    onFatal: error => hooks.fail(error),
   })
   const callPause = new CallPause({
     ...context,
@@ -258,56 +168,68 @@ function createAdminParts(
     longCalls: router.longCalls,
     splits,
   })
-  const doubling = new Driver({
-    ...context,
-    execute: (command, request) => cluster.controller.execute(command, request),
-    shards: router.shards,
-    splits,
-    pause: callPause,
-    longCalls: router.longCalls,
-    archives: cluster.archives,
-  })
   return {
-    splits,
-    callPause,
-    doubling,
-    termination,
+    ...cluster,
+    slowLog,
+    evictor,
+    router,
+    leaderContact,
+    clientHold,
+    streams,
+    staging: streams.staging,
+    producers,
+    fences,
+    watches,
+    movements,
+    channels,
+    scripts,
+    pops,
+    listeners,
+    scanCursors,
     stopCheck,
     copies,
-    images,
-    rewinds,
-    metrics,
     placement,
-    databases,
-    administration,
-    replication,
-  }
-}
-
-export function activityOf(parts: NodeParts): Activity {
-  const { controller, router, streams, watches, movements, evictor, channels, scripts } = parts
-  return {
-    progressed(replica) {
-      controller.progressed(replica)
-      router.shards.gate.progressed(replica)
-      router.transactions.resolver.progressed(replica)
-      streams.tails.progressed(replica)
-      watches.progressed(replica)
-      movements.progressed(replica)
-      evictor.progressed(replica)
-    },
-    split: () => parts.splits.review(),
-    hasCalls: () => router.callsInFlight > 0,
-    otherUs: () => channels.spentUs + scripts.spentUs,
-    forwarded: () => router.counters.forwarded,
-    operations: () => router.counters.calls - router.restoreCalls + streams.counters.reads,
-    overdueLocks: () => router.transactions.resolver.overdueLocks(),
-    failures: () => [
-      parts.options.disk?.failure ?? null,
-      ...parts.host.replicas.failures,
-      streams.maintenance.failure,
-      ...(parts.options.failures?.() ?? []),
-    ],
+    splits,
+    callPause,
+    producerTimeouts: new ProducerTimeouts(context, producers.calls),
+    geoWatches: new GeoWatches({ ...context, watches: movements, router }),
+    keyNotifications: new KeyNotifications({ watches, channels, clock }),
+    tracking: new Tracking({ watches, clock, bytesMax: memory?.trackingBytes }),
+    termination: new Termination(context),
+    images: new ImageInstalls(context),
+    administration: new Administration({ ...cluster, placement, stopCheck }),
+    replication: new Replication({ ...context, router }),
+    rewinds: new Rewinds({
+      ...context,
+      clientHold,
+      pops,
+      tails: streams.tails,
+      storage: options,
+      router,
+      catchUp: () => streams.catchUp(),
+    }),
+    metrics: new MetricsSampler({
+      ...context,
+      router,
+      clockAheadMs: () => clusterClock.offMs(options.nodeId),
+      stats: () => node().stats(),
+    }),
+    databases: new Databases({
+      ...context,
+      evictor,
+      shards: router.shards,
+      catchUp: () => placement.catchUp(),
+      sizes,
+    }),
+    doubling: new Driver({
+      ...context,
+      execute: (command, request) => cluster.controller.execute(command, request),
+      shards: router.shards,
+      splits,
+      pause: callPause,
+      longCalls: router.longCalls,
+      archives: cluster.archives,
+    }),
   }
 }
 

@@ -5,20 +5,19 @@ import { thisRelease } from '../../core/commands/machine/release.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { rejectWhileRestoring } from '../../core/metadata/backups.ts'
 import { levelIn } from '../../core/metadata/feature-level.ts'
-import { createClusterParts, type NodeHooks } from './cluster-parts.ts'
+import { type ClusterParts, createClusterParts } from './cluster-parts.ts'
 import { passwordUse } from './control/password-use.ts'
-import { activityOf, addFeatureParts, type NodeParts, statsOf } from './feature-parts.ts'
+import { addFeatureParts, type NodeParts, statsOf } from './feature-parts.ts'
 import { executeReset } from './groups/checked-reset.ts'
 import { Lifecycle } from './lifecycle.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
 import type { NodeService } from './node-service.ts'
 import { peerCommands } from './peer-commands.ts'
-import { PeerRequests } from './peer-requests.ts'
+import { peerServiceOf } from './peer-requests.ts'
 import {
   type Call,
   type CallResult,
   type CallTarget,
-  execute,
   type OrderHost,
   type PeerService,
   passOutcome,
@@ -26,7 +25,9 @@ import {
 import { executeOnNode } from './pubsub/commands.ts'
 import { isOnOneKey } from './router.ts'
 import { ReroutedCall, type Rerouter } from './routing/rerouted-call.ts'
+import { readSlowCalls } from './slow-log/cluster-log.ts'
 import { Trace } from './slow-log/trace.ts'
+import { sampleCluster } from './top/cluster-sample.ts'
 import { usableReplica } from './transactions/trial/local-shard.ts'
 
 /** Client protocols use a node as `Service`, and other nodes as `PeerService`. */
@@ -43,18 +44,34 @@ type ClientCalls = Omit<NodeService, keyof NodeParts>
 
 /** All I/O is injected through the options, so a simulation can run many nodes in one process. */
 export function createNode(options: NodeOptions): Node {
-  const hooks: NodeHooks = {
-    fail: error => lifecycle.fail(error),
-    left: () => lifecycle.left(),
+  const cluster: ClusterParts = createClusterParts(options, {
+    onFatal: error => lifecycle.fail(error),
+    onLeft: () => lifecycle.left(),
     onMetadata: metadata => lifecycle.onMetadata(metadata),
-    activity: () => activity,
-  }
-  const parts = addFeatureParts(createClusterParts(options, hooks), {
-    fail: hooks.fail,
-    execute: call => execute(node, call),
-    stats: () => node.stats(),
+    onProgress(replica) {
+      cluster.controller.progressed(replica)
+      router.shards.gate.progressed(replica)
+      router.transactions.resolver.progressed(replica)
+      streams.tails.progressed(replica)
+      watches.progressed(replica)
+      movements.progressed(replica)
+      evictor.progressed(replica)
+    },
+    onSplit: () => parts.splits.review(),
+    hasCalls: () => router.callsInFlight > 0,
+    otherUs: () => channels.spentUs + scripts.spentUs,
+    forwarded: () => router.counters.forwarded,
+    operations: () => router.counters.calls - router.restoreCalls + streams.counters.reads,
+    overdueLocks: () => router.transactions.resolver.overdueLocks(),
+    failures: () => [
+      options.disk?.failure ?? null,
+      ...cluster.host.replicas.failures,
+      streams.maintenance.failure,
+      ...(options.failures?.() ?? []),
+    ],
   })
-  const activity = activityOf(parts)
+  const parts: NodeParts = addFeatureParts(cluster, () => node)
+  const { router, streams, watches, movements, evictor, channels, scripts } = parts
   const end = deferred<NodeEnd>()
   const node: Node = {
     ended: end.promise,
@@ -160,6 +177,8 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       })
     },
     stats: () => statsOf(parts),
+    slowCalls: query => readSlowCalls(parts.context, slowLog, query),
+    top: query => sampleCluster(parts.context, slowLog.sampler, query),
     checkStop: nodeId => parts.stopCheck.check(nodeId),
     passwordUse: () => passwordUse(parts),
     announceTermination: () => parts.termination.announce(),
@@ -172,23 +191,4 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
 function fitKeys(call: Call): Call {
   const args = withoutLongKeys(call.command, call.args, thisRelease.commands)
   return args === call.args ? call : { ...call, args }
-}
-
-function peerServiceOf(parts: NodeParts): PeerService {
-  const { phase, heartbeats, reachability, host } = parts
-  const requests = new PeerRequests(parts, () => phase.isReady && !heartbeats.isMetadataStale())
-  return {
-    admit: from => requests.admit(from),
-    handleRequest: (from, method, body) => requests.respond(from, method, body),
-    receive(from, messages) {
-      reachability.heard(from)
-      reachability.reached()
-      host.receive(from, messages)
-    },
-    receiveRound(from, frame) {
-      reachability.heard(from)
-      reachability.reached()
-      host.receiveRound(from, frame)
-    },
-  }
 }

@@ -1,5 +1,6 @@
 import { invalid, notReady, RoundhouseError } from '../../base/errors.ts'
-import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
+import type { Host } from '../shard/loop/host.ts'
 
 /** Unwraps a value that is available once the node has joined a cluster. Throws NOT_READY. */
 export function requireJoined<Known>(known: Known | null | undefined): Known {
@@ -28,6 +29,10 @@ export const presentNodes = ({ nodes }: Pick<ClusterMetadata, 'nodes'>) =>
 
 export const presentIds = (metadata: Pick<ClusterMetadata, 'nodes'>) =>
   presentNodes(metadata).map(({ nodeId }) => nodeId)
+
+/** The replicas of the data shards that this node leads. */
+export const ledReplicas = (host: Pick<Host, 'all'>) =>
+  [...host.all()].filter(({ isLeader, group }) => isLeader && group !== metaGroup)
 
 /** Throws UNKNOWN_NODE. */
 export function requireNode(node: string, known: readonly string[]): void {

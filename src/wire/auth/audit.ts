@@ -9,7 +9,7 @@ import { type Clock, resultOr, sleep } from '../../base/lib/clock.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import type { Session } from '../../cluster/node/ports.ts'
-import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/streams.ts'
 
 export const auditLimits = {
   queueMax: 10_000,

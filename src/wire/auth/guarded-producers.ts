@@ -4,7 +4,8 @@
  */
 import { hasCode } from '../../base/errors.ts'
 import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
-import type { Producer, ProducerService } from '../../cluster/node/producers/ports.ts'
+import type { ProducerService } from '../../cluster/node/producers/coordinator.ts'
+import type { Producer } from '../../cluster/node/producers/ports.ts'
 import type { Checks } from './checks.ts'
 import { audited } from './operation.ts'
 import { noRights, objectOf, type Rights } from './rules/rights.ts'

@@ -1,13 +1,8 @@
 /** Applies a caller's rights to its subscriptions and blocked calls, which end as soon as a right is revoked. */
 import { hasCode } from '../../base/errors.ts'
+import type { ChannelService } from '../../cluster/node/pubsub/channels.ts'
 import { notifiedKey } from '../../cluster/node/pubsub/key-notifications.ts'
-import type {
-  ChannelKind,
-  ChannelService,
-  Delivery,
-  PopService,
-  Subscriber,
-} from '../../cluster/node/pubsub/ports.ts'
+import type { ChannelKind, Delivery, PopService, Subscriber } from '../../cluster/node/pubsub/ports.ts'
 import type { Checks } from './checks.ts'
 import { onRulesChange } from './guard.ts'
 import { keyObject, objectOf } from './rules/rights.ts'

@@ -17,7 +17,7 @@ import {
 } from '../../cluster/node/ports.ts'
 import { executeOnNode } from '../../cluster/node/pubsub/commands.ts'
 import type { Service } from '../../cluster/node/service.ts'
-import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/streams.ts'
 import type { Reply } from '../../core/commands/command.ts'
 import { checkDatabase } from '../../core/commands/shared/databases.ts'
 import { defaultStream } from '../../core/metadata/streams.ts'

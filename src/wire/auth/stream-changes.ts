@@ -1,7 +1,8 @@
 /** The methods that administer a stream. The access checks, audit records and events of every protocol derive from this table. */
 import { snakeJson } from '../../base/api/json/snake.ts'
 import type { Session } from '../../cluster/node/ports.ts'
-import type { OnApplied, StreamChanges, StreamService } from '../../cluster/node/streams/ports.ts'
+import type { OnApplied, StreamChanges } from '../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/streams.ts'
 import type { StreamRecord } from '../../core/metadata/metadata.ts'
 import { type Change, justBefore, keyed } from './operation.ts'
 

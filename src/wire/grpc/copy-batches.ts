@@ -2,7 +2,7 @@
 import { invalid, RemoteError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
-import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/streams.ts'
 import type { CopiedRun, RunsCopy } from '../../core/commands/streams/stream-fill.ts'
 import { limits } from '../../core/keyspace/limits.ts'
 import { producerTimestampMsMax } from '../../core/keyspace/streams/record-positions.ts'

@@ -2,7 +2,7 @@ import xxhash from 'xxhash-wasm'
 import { partitionOfKey } from '../../base/api/streams/partitioner.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Session } from '../../cluster/node/ports.ts'
-import type { StreamService } from '../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../cluster/node/streams/streams.ts'
 import { partitionsFor } from '../../core/metadata/partition-growth.ts'
 
 export interface Partitioner {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { ProducerService } from '../../../src/cluster/node/producers/ports.ts'
+import type { ProducerService } from '../../../src/cluster/node/producers/coordinator.ts'
 import type { Service } from '../../../src/cluster/node/service.ts'
 import { checksOf } from '../../../src/wire/auth/checks.ts'
 import type { Guard } from '../../../src/wire/auth/guard.ts'

@@ -17,9 +17,9 @@ import type {
   StreamChanges,
   StreamDescription,
   StreamOptions,
-  StreamService,
   WatchedPartition,
 } from '../../../src/cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../src/cluster/node/streams/streams.ts'
 import type { Operation } from '../../../src/core/commands/machine/envelope.ts'
 import { keepRecord, recordStamp, timestampOf } from '../../../src/core/keyspace/streams/record.ts'
 import type { PartitionRange } from '../../../src/core/keyspace/streams/visible-records.ts'

@@ -2,30 +2,34 @@
 
 import { notReady } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
-import { toUtf8 } from '../../../base/lib/bytes.ts'
+import { toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
 import { streamDrop } from '../../../core/commands/streams/streams.ts'
 import { rangesOf } from '../../../core/keyspace/streams/deleted-streams.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
-import type { RewindRecord } from '../../../core/metadata/metadata.ts'
+import { metaGroup, type RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
 import { callOthers } from '../every-node.ts'
+import type { NodeOptions } from '../node-options.ts'
 import { type CallTarget, runCommand, type Session } from '../ports.ts'
+import type { WaitingPops } from '../pubsub/waiting-pops.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { StreamTails } from '../streams/tails.ts'
 import { type ClientHold, drainMsMax } from './client-hold.ts'
-import type { KeySelection, RewindReport } from './ports.ts'
-import { type ReportSources, rewindReport } from './rewind-report.ts'
+import type { KeySelection, RewindReport, WaitingClient } from './ports.ts'
 
-type Options = NodeContext &
-  ReportSources & {
-    readonly clientHold: Pick<ClientHold, 'drain'>
-    readonly router: CallTarget
-    /** Returns true when this node's metadata has every change that was committed before the call. */
-    readonly catchUp: () => Promise<boolean>
-  }
+interface Options extends NodeContext {
+  readonly storage: Pick<NodeOptions, 'spareBytes' | 'journal' | 'disk'>
+  readonly pops: Pick<WaitingPops, 'all'>
+  readonly tails: Pick<StreamTails, 'fetchedStreams'>
+  readonly clientHold: Pick<ClientHold, 'drain'>
+  readonly router: CallTarget
+  /** Returns true when this node's metadata has every change that was committed before the call. */
+  readonly catchUp: () => Promise<boolean>
+}
 
 export interface Held {
   readonly rewind: RewindRecord
@@ -38,6 +42,7 @@ export interface Held {
 const shardsAtOnce = 32
 const pollMs = 20
 const reportMsMax = 3_000
+const namedClientsMax = 100
 /** 30 s in all, which is six times the default for which a call waits without progress. */
 const drainRoundsMax = 15
 
@@ -48,8 +53,27 @@ export class Rewinds {
     this.options = options
   }
 
+  /** What this node contributes to the preview of a rewind. */
   report(selection: KeySelection): RewindReport {
-    return rewindReport(this.options, selection)
+    const { nodeId, host, storage, pops, tails } = this.options
+    const waiting = pops.all().flatMap(({ keys, database = 0, origin }): WaitingClient[] => {
+      if (database !== (selection.database ?? database)) return []
+      const key = keys
+        .map(each => toLatin1(each))
+        .find(name => selection.prefixes.some(each => name.startsWith(each)))
+      const { client: address = '', user = null, clientName: name = '' } = origin ?? {}
+      return key === undefined ? [] : [{ address, user, name, database, key }]
+    })
+    return {
+      nodeId,
+      shards: [...host.all()].map(({ group }) => group).filter(group => group !== metaGroup),
+      spareBytes: storage.spareBytes?.(),
+      journalBytes: storage.journal.budgetBytes,
+      isNearlyFull: (storage.disk?.state ?? 'ok') !== 'ok',
+      waitingCount: waiting.length,
+      waiting: waiting.slice(0, namedClientsMax),
+      fetchedStreams: tails.fetchedStreams,
+    }
   }
 
   /** Leaves out a node that does not respond. The shards continue without it, or cannot be held. */

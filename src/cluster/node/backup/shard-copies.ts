@@ -3,8 +3,12 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import { pollUntil, sleep } from '../../../base/lib/clock.ts'
 import { Leases } from '../../../base/transfer/leases.ts'
 import type { RestoreRequest } from '../../../core/metadata/backups.ts'
-import type { BackupRecord, BackupTarget, RestoreRecord } from '../../../core/metadata/metadata.ts'
-import { metaGroup } from '../../../core/metadata/metadata.ts'
+import {
+  type BackupRecord,
+  type BackupTarget,
+  metaGroup,
+  type RestoreRecord,
+} from '../../../core/metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.ts'
@@ -103,16 +107,11 @@ export class ShardCopies {
       )
     await all('prepare')
     const startedMs = clock.now()
-    const marks = await (async () => {
-      try {
-        await all('pause')
-        await all('drain')
-        await all('hold')
-        return await all('mark')
-      } finally {
-        await all('release').catch(() => undefined)
-      }
-    })()
+    const mark = async () => {
+      for (const step of ['pause', 'drain', 'hold'] as const) await all(step)
+      return all('mark')
+    }
+    const marks = await mark().finally(() => all('release').catch(() => undefined))
     const heldMs = Math.ceil(clock.now() - startedMs)
     const led = new Map(marks.flat().map(({ shard, node, index }) => [shard, { node, index }]))
     const shards = Array.from({ length: shardCount() ?? 0 }, (_, shard) => {
@@ -150,18 +149,15 @@ export class ShardCopies {
   /** An attempt that is still running afterward may only be waiting for a lock, so it is no reason to fail. */
   private async pauseTransactions(): Promise<void> {
     this.transactions.pause(holdMsMax)
-    await this.eventually(() => this.transactions.isIdle)
+    await pollUntil(this.options.clock, () => this.transactions.isIdle, drainMsMax, pollMs)
   }
 
   private async drainTransactions(): Promise<void> {
     const isPrepared = ({ isLeader, locks }: Replica) =>
       isLeader && locks.holders.values().some(({ writeBytes }) => writeBytes > 0)
-    if (!(await this.eventually(() => ![...this.options.host.all()].some(isPrepared))))
+    const { host, clock } = this.options
+    if (!(await pollUntil(clock, () => ![...host.all()].some(isPrepared), drainMsMax, pollMs)))
       throw notReady('a transaction did not finish in time for the backup')
-  }
-
-  private eventually(isMet: () => boolean): Promise<boolean> {
-    return pollUntil(this.options.clock, isMet, drainMsMax, pollMs)
   }
 
   /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */

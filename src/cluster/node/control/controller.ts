@@ -62,9 +62,7 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   /** Whether a leader should not remove a member yet. */
   readonly delaysRemoval: (leader: Replica, operation: number) => boolean
   /** Records current sizes and loads, or returns null if neither counts. */
-  readonly measureForJoin: () => Promise<void> | null
-  /** Records current loads, or returns null if they do not count. */
-  readonly measureForLeave: () => Promise<void> | null
+  readonly measureFor: (change: 'join' | 'leave') => Promise<void> | null
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
   readonly onEvent: (event: NewEvent) => void
@@ -443,7 +441,7 @@ export class Controller {
     if (nowMs - this.planningSinceMs < planningMsMax) return
     this.planningSinceMs = nowMs
     try {
-      const measuring = this.hasNewLeave(metadata) ? this.options.measureForLeave() : null
+      const measuring = this.hasNewLeave(metadata) ? this.options.measureFor('leave') : null
       if (measuring !== null) await measuring
       await this.admit(metadata)
       await this.raiseLevel(metadata)
@@ -478,7 +476,7 @@ export class Controller {
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
     for (const { nodeId, state, metaReplica, cancels } of metadata.nodes) {
       if (state === 'joining' && follows(metaReplica)) {
-        const measuring = this.options.measureForJoin()
+        const measuring = this.options.measureFor('join')
         if (measuring !== null) await measuring
         await this.execute('META.STATE', { nodeId, state: 'member' })
         this.options.log.info('member joined', { member: nodeId })

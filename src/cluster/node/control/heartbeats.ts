@@ -6,7 +6,6 @@ import {
   type Load,
   lagsMax,
   leadsMax,
-  type MemberDetails,
   type OverdueLocks,
   textCharsMax,
 } from '../../../core/gossip/member.ts'
@@ -15,6 +14,8 @@ import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { Heartbeat } from '../ports.ts'
+import { ledReplicas } from '../require.ts'
+import type { LeaderWaits } from '../routing/leader-waits.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -24,6 +25,7 @@ import type { MovePace } from './move-pace.ts'
 import type { NodeTable } from './node-table.ts'
 import type { ProcessGuard } from './process-guard.ts'
 import type { Reachability } from './reachability.ts'
+import type { SizeSurvey } from './size-survey.ts'
 import type { ClusterView } from './status.ts'
 import { StuckReplicas } from './stuck-replicas.ts'
 
@@ -32,7 +34,16 @@ const searchAddressesMax = 4
 /** New leaders are announced together after this long, because their elections usually end in consecutive turns. */
 const announceMs = 10
 
-interface HeartbeatsOptions {
+/** What gossip reports about the components that serve clients. */
+export interface Usage {
+  /** The calls and reads of records that this node has served since it started. */
+  operations(): number
+  overdueLocks(): readonly OverdueLocks[]
+  /** See `MemberDetails`. Null stands for work that succeeds. */
+  failures(): readonly (string | null)[]
+}
+
+interface HeartbeatsOptions extends Usage {
   readonly node: NodeOptions
   readonly host: Host
   readonly controller: Controller
@@ -44,14 +55,9 @@ interface HeartbeatsOptions {
   readonly view: ClusterView
   readonly pace: MovePace
   readonly reachability: Reachability
-  /** Called when gossip has named a new leader of a shard. */
-  readonly onLeader: (shard: number) => void
-  /** The calls and reads of records that this node has served since it started. */
-  readonly operations: () => number
-  readonly stored: () => Pick<Load, 'replicas' | 'storedBytes'>
+  readonly leaderWaits: LeaderWaits
+  readonly sizes: SizeSurvey
   readonly loadMeter: LoadMeter
-  readonly overdueLocks: () => readonly OverdueLocks[]
-  readonly failures: () => readonly (string | null)[]
 }
 
 /**
@@ -79,7 +85,8 @@ export class Heartbeats {
 
   /** Runs one round of gossip. */
   tick(): void {
-    const { node, detector, nodes, membership, view, reachability } = this.options
+    const { node, host, detector, nodes, membership, view, reachability, processGuard } = this.options
+    const unsaved = [...host.all()].filter(replica => replica.isDiverged).length
     const disk = nodes.diskOf(node.nodeId)
     const rules = node.rules?.() ?? ''
     const tls = node.certificateExpiresMs && { certificateExpiresMs: node.certificateExpiresMs() }
@@ -95,13 +102,15 @@ export class Heartbeats {
           .failures()
           .flatMap(each => each?.slice(0, textCharsMax) ?? [])
           .slice(0, failuresMax),
-        stuckGroups: this.stuck.find(this.options.host.all(), node.clock.now()).slice(0, leadsMax),
-        lags: this.options.host.catchUp.lags.slice(0, lagsMax),
+        stuckGroups: this.stuck.find(host.all(), node.clock.now()).slice(0, leadsMax),
+        lags: host.catchUp.lags.slice(0, lagsMax),
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         pace: this.options.pace.report(),
         work: this.options.loadMeter.summary(),
         ...tls,
-        ...this.accidents(),
+        duplicateAddress: processGuard.duplicateAddress ?? '',
+        failedReloads: node.failedReloads?.().join(', ') ?? '',
+        divergedReplicas: unsaved + node.quarantine.count(),
       }),
     )
     view.checkLeaders()
@@ -272,7 +281,7 @@ export class Heartbeats {
       ({ shard, term }) => term > (detector.view.leaderHint(shard)?.term ?? 0),
     )
     const changes = detector.receive(view, node.clock.now())
-    for (const { shard } of elected) this.options.onLeader(shard)
+    for (const { shard } of elected) this.options.leaderWaits.changed(shard)
     nodes.logChanges(changes)
     nodes.noteMemory()
     // If the local metadata is stale, the sender's address may be the only way to update it.
@@ -293,32 +302,19 @@ export class Heartbeats {
     return metadata === null || leader === null || !metadata.nodes.some(node => node.nodeId === leader)
   }
 
-  private accidents(): Pick<MemberDetails, 'duplicateAddress' | 'divergedReplicas' | 'failedReloads'> {
-    const { node, host, processGuard } = this.options
-    const unsaved = [...host.all()].filter(replica => replica.isDiverged).length
-    return {
-      duplicateAddress: processGuard.duplicateAddress ?? '',
-      failedReloads: node.failedReloads?.().join(', ') ?? '',
-      divergedReplicas: unsaved + node.quarantine.count(),
-    }
-  }
-
   private leads(): Leadership[] {
-    const leads: Leadership[] = []
-    for (const replica of this.options.host.all())
-      if (replica.isLeader && replica.group !== metaGroup)
-        leads.push({ shard: replica.group, term: replica.raft.term })
+    const leads = ledReplicas(this.options.host).map(({ group, raft }) => ({ shard: group, term: raft.term }))
     return leads.sort((a, b) => a.shard - b.shard)
   }
 
   private load(): Load {
     const { host, node } = this.options
-    const { replicas, storedBytes } = this.options.stored()
+    const { replicas, storedBytes } = this.options.sizes.stored()
     const before = this.operations
     this.operations = this.options.operations()
     return {
       replicas,
-      leaders: [...host.all()].filter(({ group, isLeader }) => isLeader && group !== metaGroup).length,
+      leaders: ledReplicas(host).length,
       storedBytes,
       freeBytes: node.disk?.freeBytes ?? 0,
       operationsPerSecond: Math.round((1_000 * (this.operations - before)) / node.heartbeatIntervalMs),

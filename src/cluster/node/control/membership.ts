@@ -16,6 +16,8 @@ import { callPeer } from '../peer-methods.ts'
 import type { Heartbeat } from '../ports.ts'
 import type { Controller } from './controller.ts'
 import { FormerCluster } from './former-cluster.ts'
+import type { NodeTable } from './node-table.ts'
+import type { ProcessGuard } from './process-guard.ts'
 
 /**
  * How a node enters a cluster (it bootstraps one, joins one, or is already a member) and how it learns of its removal.
@@ -34,13 +36,9 @@ export interface MembershipOptions {
   readonly node: NodeOptions
   readonly host: Host
   readonly controller: Controller
-  readonly isStopping: () => boolean
-  /** False while another process may be running with a copy of this data directory. */
-  readonly mayAnnounce: () => boolean
-  /** The addresses of the nodes that this one knows. */
-  readonly addresses: () => readonly string[]
-  /** Receives the members and their addresses, which are needed until the metadata arrives. */
-  readonly onMembers: (nodes: readonly NodeRecord[]) => void
+  readonly phase: { readonly isStopping: boolean }
+  readonly processGuard: Pick<ProcessGuard, 'mayAnnounce'>
+  readonly nodes: Pick<NodeTable, 'knownAddresses' | 'note'>
   readonly onLeft: () => void
   readonly onFatal: (error: Error) => void
 }
@@ -80,7 +78,7 @@ export class Membership {
     if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
     if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
       const awaitsRestore = this.options.awaitsRestore === true || (await this.hasBackups())
-      if (this.parent.isStopping()) return
+      if (this.parent.phase.isStopping) return
       if (this.former.address === null) return await this.bootstrap(awaitsRestore)
     }
     if (this.former.address !== null && this.options.isBootstrap)
@@ -152,7 +150,7 @@ export class Membership {
   async checkSeeds(): Promise<void> {
     const seeds = this.seeds()
     let theirs = await this.otherClusterAt(seeds)
-    if (theirs !== null && seeds.every(seed => this.parent.addresses().includes(seed))) {
+    if (theirs !== null && seeds.every(seed => this.parent.nodes.knownAddresses.includes(seed))) {
       this.options.log.warn('the seeds belong to another cluster; check --data-dir, --seed and DNS', {
         seeds,
         theirs,
@@ -210,7 +208,7 @@ export class Membership {
     const { clock, bootstrapWaitMs = 0, startsEmpty } = this.options
     const earliestMs = clock.now() + (startsEmpty === true ? 0 : bootstrapWaitMs)
     const withoutCluster = new Set<string>()
-    for (let round = 0; !this.parent.isStopping() && this.former.address === null; round++) {
+    for (let round = 0; !this.parent.phase.isStopping && this.former.address === null; round++) {
       const isResolved = await this.resolveName(round)
       const seeds = this.seeds()
       for (const seed of seeds) {
@@ -249,7 +247,7 @@ export class Membership {
   private async hasBackups(): Promise<boolean> {
     const { findBackup, startsEmpty, log, clock } = this.options
     if (findBackup === undefined || startsEmpty === true) return false
-    for (let round = 0; !this.parent.isStopping() && this.former.address === null; round++) {
+    for (let round = 0; !this.parent.phase.isStopping && this.former.address === null; round++) {
       try {
         const path = await findBackup()
         if (path !== null)
@@ -293,13 +291,11 @@ export class Membership {
     const { options, host } = this
     const clusterId = Buffer.from(options.random.bytes(16)).toString('hex')
     const { shardCount } = options.cluster
-    const groups = [
-      { group: metaGroup, replica: firstMetaReplica },
-      ...Array.from({ length: shardCount }, (_, shard) => ({
-        group: shard,
-        replica: firstShardReplica + shard,
-      })),
-    ]
+    const shards = Array.from({ length: shardCount }, (_, group) => ({
+      group,
+      replica: firstShardReplica + group,
+    }))
+    const groups = [{ group: metaGroup, replica: firstMetaReplica }, ...shards]
     // An unfinished join leaves a blank meta replica.
     await this.discard(replica => replica.configuration.index === 0)
     // A crash at this point leaves replicas without a cluster ID, and the next start resumes from there.
@@ -308,39 +304,35 @@ export class Membership {
         .filter(({ replica }) => host.replica(replica) === undefined)
         .map(each => host.replicas.found(each.group, each.replica)),
     )
+    const { expected: _, ...self } = this.joinRequest()
     const request: BootstrapRequest = {
       clusterId,
       settings: options.cluster,
       firstReplica: firstShardReplica,
       ...(awaitsRestore && { awaitsRestore }),
       ...(options.isShardCountAuto === true && { isShardCountAuto: true }),
-      node: { ...this.self(), metaReplica: firstMetaReplica },
+      node: { ...self, metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))
-    while (this.controller.metadata === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
+    while (this.controller.metadata === null && !this.parent.phase.isStopping)
+      await sleep(this.options.clock, 5)
     this.setCluster(this.controller.metadata?.clusterId ?? clusterId)
     options.log.info('bootstrapped a cluster', { cluster: this.clusterId, shards: shardCount })
   }
 
   private async join(): Promise<NodeRecord | null> {
-    const { options } = this
-    if (this.clusterId === null && this.contacts().length === 0 && options.discoverSeeds === undefined)
+    const { peers, log, discoverSeeds } = this.options
+    if (this.clusterId === null && this.contacts().length === 0 && discoverSeeds === undefined)
       throw notReady(
         'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
       )
-    for (let round = 0; !this.parent.isStopping(); round++) {
+    for (let round = 0; !this.parent.phase.isStopping; round++) {
       await this.resolveName(round)
       for (const seed of this.contacts()) {
         // The receiver knows the cluster's level.
         const request = this.joinRequest()
         try {
-          const { clusterId, node, nodes } = await callPeer(
-            options.peers,
-            seed,
-            'join',
-            request,
-            requestTimeoutMs,
-          )
+          const { clusterId, node, nodes } = await callPeer(peers, seed, 'join', request, requestTimeoutMs)
           if (this.clusterId !== null && this.clusterId !== clusterId)
             throw new RoundhouseError('WRONG_CLUSTER', { ours: this.clusterId, theirs: clusterId })
           // The meta replica is durable before the cluster ID, so a member without one has lost it and its votes. It cannot
@@ -351,12 +343,13 @@ export class Membership {
           }
           this.setCluster(clusterId)
           this.wasMember = true
-          this.parent.onMembers(nodes)
+          // The addresses are needed until the metadata arrives.
+          this.parent.nodes.note(nodes)
           return node
         } catch (error) {
           if (this.clusterId === null) this.former.observeRejection(seed, error)
           if (!isTransient(error) && !this.relaxHold(error, request)) throw error
-          if (round % 20 === 0) options.log.info('waiting to join', { seed, why: (error as Error).message })
+          if (round % 20 === 0) log.info('waiting to join', { seed, why: (error as Error).message })
         }
       }
       await sleep(this.options.clock, joinPauseMs)
@@ -366,20 +359,15 @@ export class Membership {
 
   /** The addresses to contact: the seeds and the nodes that have sent a heartbeat. */
   private contacts(): string[] {
-    const known = this.parent.addresses().filter(address => address !== this.options.peerAddress)
+    const known = this.parent.nodes.knownAddresses.filter(address => address !== this.options.peerAddress)
     const { address } = this.former
     return [...new Set([...this.seeds(), ...known, ...(address === null ? [] : [address])])]
   }
 
   private joinRequest(): JoinRequest {
-    const { expected } = this.options
-    return expected === undefined ? this.self() : { ...this.self(), expected }
-  }
-
-  private self(): Omit<JoinRequest, 'expected'> {
-    const { nodeId, storeId, peerAddress, clientAddress, zone, machine } = this.options
+    const { nodeId, storeId, peerAddress, clientAddress, zone, machine, expected } = this.options
     const self = { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
-    return machine === undefined ? self : { ...self, machine }
+    return { ...self, ...(machine !== undefined && { machine }), ...(expected && { expected }) }
   }
 
   /**
@@ -429,7 +417,7 @@ export class Membership {
    */
   async rejectOtherSettings(): Promise<void> {
     const { expected = {}, clock, log } = this.options
-    for (let round = 0; !this.parent.isStopping(); round++) {
+    for (let round = 0; !this.parent.phase.isStopping; round++) {
       this.controller.refresh()
       const isFresh = this.host.group(metaGroup)?.isFresh === true
       const { metadata } = this.controller
@@ -475,7 +463,7 @@ export class Membership {
     }
     const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
     const request = this.joinRequest()
-    if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
+    if (own === undefined || this.isAnnouncing || !this.parent.processGuard.mayAnnounce) return
     const isSame =
       own.peerAddress === request.peerAddress &&
       own.clientAddress === request.clientAddress &&
@@ -496,7 +484,7 @@ export class Membership {
   }
 
   private async retry<Result>(work: () => Promise<Result>): Promise<Result | null> {
-    while (!this.parent.isStopping()) {
+    while (!this.parent.phase.isStopping) {
       try {
         return await work()
       } catch (error) {

@@ -22,6 +22,8 @@ export interface Survey {
   readonly leaders: readonly (string | null)[]
 }
 
+type Members = Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost'>
+
 export const surveyIntervalMs = 15_000
 
 /** Below this, a node's data is too small to be worth moving, and the granularity of pages and files distorts it. */
@@ -37,7 +39,7 @@ const worseningMin = 1.05
  * node's capacity, so it always gets current sizes.
  */
 export function nextSizes(
-  input: Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost'>,
+  input: Members,
   { reports, bytesMin }: Survey,
   isJoin: boolean,
 ): SizesRecord | undefined {
@@ -77,11 +79,7 @@ function isMoving({ shards }: ClusterMetadata): boolean {
 }
 
 /** Moves distort the measurements, and a restart or a short outage must not start any. */
-export function isUnsettled({
-  metadata,
-  isDown,
-  isLost,
-}: Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost'>): boolean {
+export function isUnsettled({ metadata, isDown, isLost }: Members): boolean {
   return (
     isMoving(metadata) ||
     metadata.nodes.some(({ nodeId, state }) => state === 'member' && isDown(nodeId) && !isLost(nodeId))

@@ -38,6 +38,10 @@ export class NodeTable {
     return [...this.addresses.keys()]
   }
 
+  get knownAddresses(): string[] {
+    return this.known.flatMap(node => this.addressOf(node) ?? [])
+  }
+
   get others(): readonly string[] {
     return this.known.filter(node => node !== this.options.nodeId)
   }

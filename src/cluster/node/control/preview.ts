@@ -39,7 +39,8 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
   const isNew = (node: string) => change.add.some(({ nodeId }) => nodeId === node)
   const ofPresent = (test: (node: string) => boolean) => (node: string) => !isNew(node) && test(node)
   const [isDown, isLost, isFull] = [ofPresent(input.isDown), ofPresent(input.isLost), ofPresent(input.isFull)]
-  const { target } = planRebalance({ ...input, metadata, isDown, isLost, isFull })
+  const changed = { ...input, metadata, isDown, isLost, isFull }
+  const { target } = planRebalance(changed)
   const before = currentPlacement(input.metadata).map(({ replicas }) => replicas)
   const after = target.shards.map(({ replicas }) => replicas)
   const shardBytes = shardSizes(input.survey)
@@ -48,30 +49,12 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
   const percents = loadPercents({ ...input, isLost }, metadata)
   const nodes = presentNodes(metadata)
     .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
-    .map(({ nodeId }) => {
-      const [held, kept] = [shardsOn(before, nodeId), shardsOn(after, nodeId)]
-      return {
-        nodeId,
-        replicasBefore: held.length,
-        replicasAfter: kept.length,
-        bytesBefore: sum(held.map(bytesOf)),
-        bytesAfter: sum(kept.map(bytesOf)),
-        ...percents.get(nodeId),
-      }
-    })
+    .map(({ nodeId }) => ({ ...changeAt(nodeId, before, after, shardBytes), ...percents.get(nodeId) }))
   const { bytesPerSecond, busyBytesPerSecond } = copySpeeds(input.bytesPerSecondMax)
   return {
     shardCountBefore: before.length,
     shardCountAfter: after.length,
-    brokenRules: brokenRules({
-      ...input,
-      before: input.metadata,
-      after: metadata,
-      moves,
-      nodes,
-      isDown,
-      isFull,
-    }),
+    brokenRules: brokenRules({ ...changed, before: input.metadata, after: metadata, moves, nodes }),
     moves,
     nodes,
     bytes: sum(moves.map(({ to, bytes }) => (to === null ? 0 : bytes))),
@@ -111,17 +94,8 @@ export function rulesBrokenByMove(input: PreviewInput, shard: number, node: stri
   const shardBytes = shardSizes(input.survey)
   const bytes = shardBytes.get(shard) ?? 0
   const added = placement[shard]!.includes(node) ? [] : [node]
-  const nodes = added.map(nodeId => {
-    const held = shardsOn(placement, nodeId)
-    const bytesBefore = sum(held.map(each => shardBytes.get(each) ?? 0))
-    return {
-      nodeId,
-      replicasBefore: held.length,
-      replicasAfter: held.length + 1,
-      bytesBefore,
-      bytesAfter: bytesBefore + bytes,
-    }
-  })
+  const after = placement.with(shard, [...placement[shard]!, ...added])
+  const nodes = added.map(nodeId => changeAt(nodeId, placement, after, shardBytes))
   const moves = added.map(to => ({ shard, from: null, to, bytes }))
   return brokenRules({ ...input, before: metadata, after: metadata, moves, nodes })
 }
@@ -178,5 +152,16 @@ function movesOf(
   }))
 }
 
-const shardsOn = (placement: readonly (readonly string[])[], node: string) =>
-  [...placement.keys()].filter(shard => placement[shard]!.includes(node))
+/** `before` and `after` list the nodes of each shard. */
+function changeAt(
+  nodeId: string,
+  before: readonly (readonly string[])[],
+  after: typeof before,
+  shardBytes: ReadonlyMap<number, number>,
+): RebalancePlan['nodes'][number] {
+  const sizesIn = (placement: typeof before) =>
+    placement.flatMap((nodes, shard) => (nodes.includes(nodeId) ? (shardBytes.get(shard) ?? 0) : []))
+  const [held, kept] = [sizesIn(before), sizesIn(after)]
+  const counts = { replicasBefore: held.length, replicasAfter: kept.length }
+  return { nodeId, ...counts, bytesBefore: sum(held), bytesAfter: sum(kept) }
+}

@@ -1,8 +1,7 @@
 import { sleep } from '../../../base/lib/clock.ts'
 import { groupBy } from '../../../base/lib/lists.ts'
 import { callNode, type ShardProgress } from '../peer-methods.ts'
-import type { OwnCalls } from '../ports.ts'
-import { runCommand } from '../ports.ts'
+import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 

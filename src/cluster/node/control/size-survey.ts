@@ -2,13 +2,14 @@
 
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
+import type { Detector } from '../../../core/gossip/detector.ts'
 import type { Load } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
-import type { ReplicaState } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { queryNodes } from '../every-node.ts'
+import type { NodeOptions } from '../node-options.ts'
 import type { SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -16,18 +17,11 @@ import { LoadHistory, loadsForChange } from './next-loads.ts'
 import { nextSizes, type Survey, surveyIntervalMs } from './next-sizes.ts'
 
 export interface SizeSurveyOptions extends NodeContext {
-  readonly bytesMin: number
-  readonly loadMin: number
-  readonly bytesPerSecondMax: number
+  readonly node: NodeOptions
+  readonly detector: Detector
   readonly loadMeter: LoadMeter
   /** Whether moves are in their slow start, during which no operation may be open for a moment. */
   readonly isSlowStart: () => boolean
-  /** The space into which replicas can grow, or null if it is unknown. */
-  readonly spareBytes: () => number | null
-  /** The most that any node holds, according to gossip. */
-  readonly fullestBytes: () => number
-  /** The highest load of any node, according to gossip. */
-  readonly busiestPercent: () => number
   readonly record: (command: string, request: SizesRequest | LoadsRequest) => Promise<unknown>
 }
 
@@ -39,6 +33,7 @@ interface Measurement {
 }
 
 const requestTimeoutMs = 2_000
+const never = Number.POSITIVE_INFINITY
 const storedBytesAgeMsMax = 5_000
 
 const holdsUserData = ({ group, halted }: Replica) => group !== metaGroup && halted === null
@@ -93,50 +88,42 @@ export class SizeSurvey {
 
   /** Balancing uses only what is in files, because the rest is an estimate that varies even if the data keeps its size. */
   report(): SizeReport {
-    const shards = this.states().map(
-      ([shard, state]) => [shard, state.flushedBytes, state.storedBytes] as const,
-    )
-    const spareBytes = this.options.spareBytes()
+    const replicas = [...this.options.host.all()].filter(holdsUserData)
+    const shards = replicas.map(({ group, state }) => [group, state.flushedBytes, state.storedBytes] as const)
+    const spareBytes = this.options.node.spareBytes?.() ?? null
     return {
       shards,
       load: this.options.loadMeter.report(),
-      rowBytes: this.states().reduce((sum, [, state]) => sum + state.storedBytes - state.recordBytes, 0),
+      rowBytes: replicas.reduce((sum, { state }) => sum + state.storedBytes - state.recordBytes, 0),
       doublings: this.options.doublings(),
       capacityBytes: spareBytes === null ? null : shards.reduce((sum, [, bytes]) => sum + bytes, spareBytes),
     }
   }
 
-  private states(): [shard: number, state: ReplicaState][] {
-    return [...this.options.host.all()].filter(holdsUserData).map(({ group, state }) => [group, state])
-  }
-
   /** Whether sizes are recorded or may have to be. */
   private get needsSizes(): boolean {
-    const { metadata, fullestBytes, bytesMin } = this.options
-    return metadata()?.sizes !== undefined || fullestBytes() >= bytesMin
+    const { metadata, detector, node } = this.options
+    const fullestBytes = Math.max(...detector.view.records().map(({ load }) => load.storedBytes))
+    return metadata()?.sizes !== undefined || fullestBytes >= (node.sizedBytesMin ?? never)
   }
 
   /** The same for loads. If neither is needed, only an operator's request queries the nodes. */
   private get needsLoads(): boolean {
-    const { metadata, busiestPercent } = this.options
-    return metadata()?.loads !== undefined || busiestPercent() >= loadPercent(this.options.loadMin)
+    const { metadata, detector, node } = this.options
+    const busiestPercent = Math.max(...detector.view.records().map(({ work }) => work?.percent ?? 0))
+    return metadata()?.loads !== undefined || busiestPercent >= loadPercent(node.busyLoadMin ?? never)
   }
 
   async collect(): Promise<Survey> {
-    const { metadata, bytesMin, leaderOf } = this.options
-    const { responses: reports } = await queryNodes(
-      this.options,
-      'sizes',
-      {},
-      requestTimeoutMs,
-      this.report(),
-    )
-    for (const [node, { doublings = 0 }] of reports)
-      if (doublings !== this.options.doublings()) reports.delete(node)
+    const { metadata, leaderOf, node } = this.options
+    const own = this.report()
+    const { responses: reports } = await queryNodes(this.options, 'sizes', {}, requestTimeoutMs, own)
+    for (const [from, { doublings = 0 }] of reports)
+      if (doublings !== this.options.doublings()) reports.delete(from)
     return {
       reports,
-      bytesMin: this.needsSizes ? bytesMin : Number.POSITIVE_INFINITY,
-      loadMin: this.options.loadMin,
+      bytesMin: this.needsSizes ? (node.sizedBytesMin ?? never) : never,
+      loadMin: node.busyLoadMin ?? never,
       leaders: Array.from({ length: metadata()?.settings.shardCount ?? 0 }, (_, shard) => leaderOf(shard)),
     }
   }
@@ -158,10 +145,10 @@ export class SizeSurvey {
   }
 
   private async update(occasion: 'survey' | 'join' | 'leave'): Promise<void> {
-    const { record } = this.options
+    const { record, node } = this.options
     const survey = await this.collect()
     const metadata = this.options.metadata()!
-    const input = { ...this.options, metadata, survey }
+    const input = { ...this.options, metadata, survey, bytesPerSecondMax: node.rebalanceBytesPerSecond }
     const sizes = nextSizes(input, survey, occasion === 'join')
     const loads = occasion === 'survey' ? this.history.next(input) : loadsForChange(metadata, survey)
     await Promise.all([

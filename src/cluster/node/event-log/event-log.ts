@@ -6,8 +6,7 @@
  * The key makes a repeated report harmless, whichever leader receives it.
  */
 
-import type { EventKindFacts } from '../../../base/api/event-log/cluster-event.ts'
-import { clusterEventKinds } from '../../../base/api/event-log/cluster-event.ts'
+import { clusterEventKinds, type EventKindFacts } from '../../../base/api/event-log/cluster-event.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { reportsPerEntryMax } from '../../../core/metadata/event-log/append.ts'

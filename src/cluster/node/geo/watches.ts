@@ -11,8 +11,7 @@ import { checkNamespace, positionText, readAreaQuery } from '../../../core/comma
 import type { Area } from '../../../core/geometry/area.ts'
 import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
-import type { OwnCalls } from '../ports.ts'
-import { runCommand } from '../ports.ts'
+import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
@@ -69,7 +68,7 @@ export class GeoWatches implements GeoWatchService {
       from: positions ?? from,
       ...(signal === undefined ? {} : { signal }),
     })
-    return new GeoWatch(watch, query.area, given, clock)
+    return relativeTo(query.area, watch, given, clock)
   }
 
   private async deliver(
@@ -78,6 +77,19 @@ export class GeoWatches implements GeoWatchService {
     onObjects: NonNullable<AreaWatchOptions['onObjects']>,
     signal: AbortSignal | undefined,
   ): Promise<Given[][]> {
+    const deliverPage = async (shard: number, delivery: Delivery) => {
+      const cursor = { ...delivery.cursor!, shard }
+      const words = [namespace, ...area, 'LIMIT', pageObjects, 'CURSOR', writeAreaCursor(cursor)]
+      const { reply } = await runCommand(this.options, 'GEO.WITHIN', words, { shard, signal })
+      if (reply.kind !== 'list' || reply.cursor === undefined)
+        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
+      const next = readAreaCursor(reply.cursor)
+      // If the revision differs from that of the previous page, the shard's leader has changed.
+      if (delivery.given.at(-1)?.revision !== next.view)
+        delivery.given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
+      delivery.cursor = next.shard === shard ? next : null
+      if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
+    }
     let all: Delivery[] = [{ given: [], cursor: { after: null, view: 0 } }]
     return await underOneCount(this.options, async () => {
       const times = Math.log2(requireJoined(this.options.shardCount()) / all.length)
@@ -90,88 +102,50 @@ export class GeoWatches implements GeoWatchService {
       const isWanted = () => signal?.aborted !== true && doublings === this.options.doublings()
       // No page may still be on its way when the children take over.
       await inParallel([...all.entries()], shardsAtOnce, async ([shard, delivery]) => {
-        while (delivery.cursor !== null && isWanted())
-          await this.deliverPage(shard, delivery, [namespace, ...area], onObjects, signal)
+        while (delivery.cursor !== null && isWanted()) await deliverPage(shard, delivery)
       })
       if (signal?.aborted === true) throw notReady('the caller has gone')
       return all.map(({ given }) => given)
     })
   }
-
-  private async deliverPage(
-    shard: number,
-    delivery: Delivery,
-    args: readonly Bytes[],
-    onObjects: NonNullable<AreaWatchOptions['onObjects']>,
-    signal: AbortSignal | undefined,
-  ): Promise<void> {
-    const cursor = { ...delivery.cursor!, shard }
-    const words = [...args, 'LIMIT', pageObjects, 'CURSOR', writeAreaCursor(cursor)]
-    const { reply } = await runCommand(this.options, 'GEO.WITHIN', words, { shard, signal })
-    if (reply.kind !== 'list' || reply.cursor === undefined)
-      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
-    const next = readAreaCursor(reply.cursor)
-    // If the revision differs from that of the previous page, the shard's leader has changed.
-    if (delivery.given.at(-1)?.revision !== next.view)
-      delivery.given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
-    delivery.cursor = next.shard === shard ? next : null
-    if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
-  }
 }
 
-class GeoWatch implements OpenWatch {
-  private readonly watch: OpenWatch
-  private readonly area: Area
-  /** By shard, under the count at which the watch was opened. */
-  private readonly given: readonly (readonly Given[])[] | null
-  private shardCount: number
-  private readonly clock: Clock
-
-  constructor(watch: OpenWatch, area: Area, given: GeoWatch['given'], clock: Clock) {
-    this.watch = watch
-    this.area = area
-    this.given = given
-    this.shardCount = watch.cursor.size
-    this.clock = clock
+/** `given` is by shard, under the count at which the watch was opened. */
+function relativeTo(area: Area, watch: OpenWatch, given: readonly Given[][] | null, clock: Clock): OpenWatch {
+  let shardCount = watch.cursor.size
+  const wasGiven = (shard: number, id: string, index: number) => {
+    const parts = given?.[Math.floor((shard * given.length) / shardCount)]
+    const part = parts?.findLast(({ behind }) => behind === null || id > behind)
+    return part !== undefined && index <= part.revision
   }
-
-  get cursor(): ReadonlyMap<number, number> {
-    return this.watch.cursor
-  }
-
-  async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
-    const untilMs = this.clock.now() + waitMs
-    for (;;) {
-      const result = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
-      if (result.kind === 'idle') {
-        this.shardCount = this.watch.cursor.size
-        return result
-      }
-      const changes: Change[] = []
-      const work = visitEach(result.changes, each => changes.push(...this.seen(result.shard, each)))
-      await turnBudgetOf(this.clock).run('sending changes to a watch', work)
-      if (changes.length > 0) return { ...result, changes }
-      if (this.clock.now() >= untilMs) return { kind: 'idle' }
-    }
-  }
-
-  close(): void {
-    this.watch.close()
-  }
-
   /** Converts a movement to a change relative to the area. Returns nothing if both positions are outside it. */
-  private seen(shard: number, change: Change): Change[] {
+  const seen = (shard: number, change: Change): Change[] => {
     const { id, to, from } = readMovement(change.key)
-    const was = from !== null && this.area.contains(from)
-    const is = to !== null && this.area.contains(to)
-    if ((!was && !is) || this.wasGiven(shard, id, change.index)) return []
+    const was = from !== null && area.contains(from)
+    const is = to !== null && area.contains(to)
+    if ((!was && !is) || wasGiven(shard, id, change.index)) return []
     const type = is ? (was ? 'inside' : 'enter') : 'exit'
     return [{ ...change, key: id, type, value: fromLatin1(positionText((to ?? from)!)) }]
   }
-
-  private wasGiven(shard: number, id: string, index: number): boolean {
-    const parts = this.given?.[Math.floor((shard * this.given.length) / this.shardCount)]
-    const part = parts?.findLast(({ behind }) => behind === null || id > behind)
-    return part !== undefined && index <= part.revision
+  return {
+    get cursor() {
+      return watch.cursor
+    },
+    async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
+      const untilMs = clock.now() + waitMs
+      for (;;) {
+        const result = await watch.next(bytesMax, Math.max(0, untilMs - clock.now()))
+        if (result.kind === 'idle') {
+          shardCount = watch.cursor.size
+          return result
+        }
+        const changes: Change[] = []
+        const work = visitEach(result.changes, each => changes.push(...seen(result.shard, each)))
+        await turnBudgetOf(clock).run('sending changes to a watch', work)
+        if (changes.length > 0) return { ...result, changes }
+        if (clock.now() >= untilMs) return { kind: 'idle' }
+      }
+    },
+    close: () => watch.close(),
   }
 }

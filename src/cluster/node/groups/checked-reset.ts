@@ -11,7 +11,7 @@ import { isWord } from '../../../core/commands/shared/groups.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
 import { type Call, type CallResult, changedCall, execute } from '../ports.ts'
 import type { Router } from '../router.ts'
-import type { StreamService } from '../streams/ports.ts'
+import type { StreamService } from '../streams/streams.ts'
 
 const partitionsAtOnce = 32
 

@@ -42,16 +42,22 @@ import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
-import type { StreamService } from '../streams/ports.ts'
+import type { StreamService } from '../streams/streams.ts'
 import { type CallOptions, ProducerCalls, resultOf } from './calls.ts'
 import { attemptsMax, awaitEnded, contended, fenceAndAbort, refOf, settle, tryEnd } from './ending.ts'
-import type { Admission, InitOptions, ListOptions, Participants, Producer, ProducerService } from './ports.ts'
+import type { Admission, InitOptions, ListOptions, Participants, Producer } from './ports.ts'
 
 export interface ProducerCoordinatorOptions extends CallOptions, Pick<NodeContext, 'metadata'> {
   readonly streams: Pick<StreamService, 'newProducerId' | 'known' | 'list' | 'catchUp'>
 }
 
-export class ProducerCoordinator implements ProducerService {
+/**
+ * Every call may be repeated, through any node. Those that take a `Producer` throw TRANSACTION_FENCED, TRANSACTIONAL_ID_UNKNOWN,
+ * TRANSACTION_STATE and DENIED.
+ */
+export type ProducerService = Omit<ProducerCoordinator, 'calls'>
+
+export class ProducerCoordinator {
   readonly calls: ProducerCalls
   private readonly options: ProducerCoordinatorOptions
 
@@ -60,6 +66,7 @@ export class ProducerCoordinator implements ProducerService {
     this.calls = new ProducerCalls(options)
   }
 
+  /** Fences the earlier producers of the ID, and aborts their transaction. */
   async init({ id, timeoutMs, previous, user, confirm }: InitOptions): Promise<Producer> {
     const key = fromUtf8(id)
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
@@ -84,6 +91,7 @@ export class ProducerCoordinator implements ProducerService {
     throw contended()
   }
 
+  /** Starts a transaction if none is open. Returns its number, or null if an entry below `featureLevels.transactionNumbers` has replied. */
   async add(
     { id, producerId, epoch, user }: Producer,
     { partitions = [], groups = [] }: Participants,
@@ -100,6 +108,7 @@ export class ProducerCoordinator implements ProducerService {
     })
   }
 
+  /** Reads the open transaction, for the batches of one request. */
   async admit(producer: Producer): Promise<Admission> {
     const { partitions, number, deadlineMs } = (await this.openOf(producer)).transaction
     const added = new Set(partitions.map(([stream, partition]) => `${stream}/${partition}`))
@@ -109,6 +118,7 @@ export class ProducerCoordinator implements ProducerService {
     }
   }
 
+  /** `confirm` is as for `init`, and gets the open transaction. */
   async stageOffsets(
     producer: Producer,
     group: string,
@@ -128,6 +138,7 @@ export class ProducerCoordinator implements ProducerService {
     })
   }
 
+  /** Resolves once every partition and group shows the outcome. `confirm` is as for `init`, and gets the open transaction. */
   async end(
     producer: Producer,
     outcome: 'commit' | 'abort',
@@ -143,6 +154,7 @@ export class ProducerCoordinator implements ProducerService {
     }
   }
 
+  /** Aborts the open transaction for an operator, and fences its producer. Returns false if there is none, or another than `only`. */
   async abort(id: string, only?: Pick<TransactionRef, 'producer' | 'number'>): Promise<boolean> {
     const row = await this.describe(id)
     if (row === null || !isUnfinished(row)) return false
@@ -173,6 +185,7 @@ export class ProducerCoordinator implements ProducerService {
     return [...found.values()]
   }
 
+  /** The idempotent and transactional producers that a partition remembers. If they are too many, the oldest are omitted. */
   async ofPartition(
     { key, id, partition }: PartitionLocation,
     countMax?: number,

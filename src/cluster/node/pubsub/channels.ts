@@ -16,14 +16,7 @@ import type { Call, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import type { Sampler } from '../top/sampler.ts'
 import { PeerOutbox, type PeerOutboxOptions } from './peer-outbox.ts'
-import type {
-  ChannelCounts,
-  ChannelKind,
-  ChannelQuery,
-  ChannelService,
-  Message,
-  Subscriber,
-} from './ports.ts'
+import type { ChannelCounts, ChannelKind, ChannelQuery, Message, Subscriber } from './ports.ts'
 import type { SubscriberDirectory } from './subscriber-directory.ts'
 import { Subscribers } from './subscribers.ts'
 
@@ -50,7 +43,9 @@ const defaultWaitingBytesMax = 32 * 1024 * 1024
 const defaultOverloadBytes = 512 * 1024 * 1024
 const counting = 'counting subscribers'
 
-export class Channels implements ChannelService {
+export type ChannelService = Pick<Channels, 'subscribe' | 'unsubscribe' | 'announced' | 'count' | 'publish'>
+
+export class Channels {
   private readonly options: ChannelsOptions
   private readonly budget: TurnBudget
   private readonly subscribers: Subscribers
@@ -71,6 +66,10 @@ export class Channels implements ChannelService {
     this.backlogBytesMax = options.backlogBytesMax ?? defaultWaitingBytesMax
   }
 
+  /**
+   * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
+   * when this node has been cut off. The subscriber must then unsubscribe. Throws NO_LEADER while that lasts.
+   */
   subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void {
     if (this.rejectsSubscribers) throw new RoundhouseError('NO_LEADER', {})
     if (onEnd !== undefined) this.ends.set(subscriber, onEnd)
@@ -116,6 +115,7 @@ export class Channels implements ChannelService {
     return this.subscribers.spentUs
   }
 
+  /** Resolves when scripts on other nodes count the subscribers so far, or soon. Null if there is nothing to wait for. */
   announced(): Promise<void> | null {
     return this.options.directory?.announced() ?? null
   }
@@ -125,6 +125,7 @@ export class Channels implements ChannelService {
     return this.subscribers.hasKeyspace
   }
 
+  /** The number of subscribers by name, on this node or on all nodes that respond. Throws REPLY_TOO_LARGE. */
   async count(
     query: ChannelQuery,
     scope: 'node' | 'cluster',
@@ -186,6 +187,7 @@ export class Channels implements ChannelService {
     }
   }
 
+  /** Resolves with the number of subscribers that received the message, on all nodes that respond. Throws OVERLOADED and NO_LEADER. */
   async publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number> {
     if (this.rejectsPublishers) throw new RoundhouseError('NO_LEADER', {})
     const { sampler } = this.options

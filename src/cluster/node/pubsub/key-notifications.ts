@@ -43,7 +43,6 @@ export class KeyNotifications {
   private readonly options: KeyNotificationsOptions
   /** The number of clients that are waiting to subscribe. */
   private joining = 0
-  private isRunning = false
   private readonly watch: AllKeysWatch
 
   constructor(options: KeyNotificationsOptions) {
@@ -62,7 +61,7 @@ export class KeyNotifications {
   async join<Result>(subscribe: () => Result | Promise<Result>): Promise<Result> {
     this.joining++
     try {
-      if (!this.isRunning) this.start()
+      if (!this.watch.isRunning) this.start()
       await this.catchUp()
       return await subscribe()
     } finally {
@@ -85,15 +84,11 @@ export class KeyNotifications {
 
   private start(): void {
     let isShuttingDown = false
-    this.isRunning = true
     void this.watch.run({
       isWanted: () => this.areWanted && !isShuttingDown,
       changed: changes => this.notify(changes),
       failed: code => {
         isShuttingDown = code === 'SHUTTING_DOWN'
-      },
-      stopped: () => {
-        this.isRunning = false
       },
     })
   }

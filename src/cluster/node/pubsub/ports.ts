@@ -48,25 +48,6 @@ export interface Announcement {
   readonly counts: readonly (readonly [kind: ChannelKind, name: string, subscribers: number])[]
 }
 
-export interface ChannelService {
-  /**
-   * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
-   * when this node has been cut off. The subscriber must then unsubscribe. Throws NO_LEADER while that lasts.
-   */
-  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void
-  unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
-  /** Resolves when scripts on other nodes count the subscribers so far, or soon. Null if there is nothing to wait for. */
-  announced(): Promise<void> | null
-  /** The number of subscribers by name, on this node or on all nodes that respond. Throws REPLY_TOO_LARGE. */
-  count(
-    query: ChannelQuery,
-    scope: 'node' | 'cluster',
-    isVisible?: (name: string) => boolean,
-  ): Promise<ReadonlyMap<string, number>>
-  /** Resolves with the number of subscribers that received the message, on all nodes that respond. Throws OVERLOADED and NO_LEADER. */
-  publish(channel: Bytes, message: Bytes, isSharded: boolean, trace?: Trace): Promise<number>
-}
-
 /** A pop that waits. Both functions run with the caller's rights. */
 export interface WaitingPop<Result> {
   readonly type: CollectionType | 'stream'

@@ -17,7 +17,7 @@ import { receiversOf, type SubscriberCounts } from '../../../core/commands/scrip
 import type { Meter } from '../../../core/commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import { rejectionIn } from '../../../core/commands/server/exec.ts'
-import type { CursorSearch, RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
+import type { RecallPosition } from '../../../core/commands/shared/numeric-cursors.ts'
 import { done, elementsOf } from '../../../core/commands/shared/replies.ts'
 import { isRejection } from '../../../core/commands/transactions/piece.ts'
 import { readLevel } from '../../../core/keyspace/limits.ts'
@@ -89,7 +89,7 @@ export async function runInTrial(
   context: TrialContext,
 ): Promise<Evaluated> {
   const { budget, trial } = context
-  const calls = new ScriptCalls(new TrialBackend(context), program, script.isReadOnly)
+  const calls = new ScriptCalls(backendOf(context), program, script.isReadOnly)
   // A pause copies the script's memory, so a larger one pauses less often.
   let heldBytes = 0
   const wantsPause = (stepsLeft: number) =>
@@ -119,85 +119,74 @@ function counted<Result>(
   }
 }
 
-class TrialBackend implements Backend {
-  readonly table: CommandTable
-  readonly level: number
-  /** Every other database is in one shard. */
-  readonly database = 0
-  readonly isDatabaseFull: boolean
-  readonly shardCount: number
-  readonly doublings: number
-  readonly hasShortCursors = true
-  readonly may: Backend['may']
-  readonly declaredKeys: Backend['declaredKeys']
-  private readonly context: TrialContext
-
-  constructor(context: TrialContext) {
-    const { table, access } = context
-    this.context = context
-    this.table = table
-    this.declaredKeys = context.declaredKeys
-    this.isDatabaseFull = context.isDatabaseFull
-    this.level = context.trial.level
-    this.shardCount = context.trial.shardCount
-    this.doublings = context.trial.doublings
+function backendOf(context: TrialContext): Backend {
+  const { trial, access } = context
+  return {
+    table: context.table,
+    level: trial.level,
+    // Every other database is in one shard.
+    database: 0,
+    isDatabaseFull: context.isDatabaseFull,
+    shardCount: trial.shardCount,
+    doublings: trial.doublings,
+    hasShortCursors: true,
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
-    this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
+    may: access === undefined ? null : need => access.decide(need).verdict !== 'denied',
+    declaredKeys: context.declaredKeys,
+    nowMs: () => trial.nowMs,
+    seed: () => context.seed,
+    receivers: (channel, isSharded) => receiversOf(context.subscribers, channel, isSharded),
+    findPosition: search => trial.findPosition(search, context.recallPosition),
+    run: (command, args, meter) => runCommand(context, command, args, meter),
   }
+}
 
-  nowMs(): number {
-    return this.context.trial.nowMs
+function runCommand(
+  context: TrialContext,
+  command: Command,
+  args: readonly Bytes[],
+  meter: Meter,
+): Reply | RoundhouseError {
+  const rejection = rejectionOf(command, args)
+  if (rejection !== null) return rejection
+  if (command.name === 'FLUSHDB') return flush(context, meter)
+  const lengthOf = (key: Bytes) => {
+    const reply = call(context, 'STRLEN', [key], meter, 0)
+    return reply.kind === 'count' ? Number(reply.count) : 0
   }
+  const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
+  meter.spend(steps)
+  context.budget.noteCommand(steps, 0, 0)
+  const reply = call(context, command.name, args, meter, stepsPerByte)
+  return rejectionIn(reply) ?? reply
+}
 
-  seed(): number {
-    return this.context.seed
+/** Deletes the keys that KEYS finds, so it has the guarantee of that command. */
+function flush(context: TrialContext, meter: Meter): Reply | RoundhouseError {
+  const listing = call(context, 'KEYS', [fromLatin1('*')], meter, 0)
+  assert(listing.kind === 'list', 'KEYS returns a list')
+  for (let from = 0; from < listing.items.length; from += deletedKeysMax) {
+    const keys = listing.items.slice(from, from + deletedKeysMax).map(({ key }) => key!)
+    const rejection = rejectionIn(call(context, 'DEL', keys, meter, 0))
+    if (rejection !== undefined) return rejection
   }
+  return done
+}
 
-  receivers(channel: string, isSharded: boolean): number {
-    return receiversOf(this.context.subscribers, channel, isSharded)
-  }
-
-  findPosition(search: CursorSearch): Bytes {
-    return this.context.trial.findPosition(search, this.context.recallPosition)
-  }
-
-  run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
-    const rejection = rejectionOf(command, args)
-    if (rejection !== null) return rejection
-    if (command.name === 'FLUSHDB') return this.flush(meter)
-    const lengthOf = (key: Bytes) => {
-      const reply = this.call('STRLEN', [key], meter, 0)
-      return reply.kind === 'count' ? Number(reply.count) : 0
-    }
-    const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
-    meter.spend(steps)
-    this.context.budget.noteCommand(steps, 0, 0)
-    const reply = this.call(command.name, args, meter, stepsPerByte)
-    return rejectionIn(reply) ?? reply
-  }
-
-  /** Deletes the keys that KEYS finds, so it has the guarantee of that command. */
-  private flush(meter: Meter): Reply | RoundhouseError {
-    const listing = this.call('KEYS', [fromLatin1('*')], meter, 0)
-    assert(listing.kind === 'list', 'KEYS returns a list')
-    for (let from = 0; from < listing.items.length; from += deletedKeysMax) {
-      const keys = listing.items.slice(from, from + deletedKeysMax).map(({ key }) => key!)
-      const rejection = rejectionIn(this.call('DEL', keys, meter, 0))
-      if (rejection !== undefined) return rejection
-    }
-    return done
-  }
-
-  /** The rows are charged after the command, because an exception inside it would count as a failure of the shard. */
-  private call(name: string, args: readonly Bytes[], meter: Meter, stepsPerByte: number): Reply {
-    const { trial, budget } = this.context
-    // The leaders match the pattern of a listing, page by page.
-    const cost = costOf(listsKeys(name) ? 0 : stepsPerByte)
-    const reply = listsKeys(name) ? trial.listKeys(name, args, cost) : trial.call(name, args, cost)
-    meter.spend(cost.steps)
-    budget.noteCommand(cost.steps, cost.writtenBytes, args.length + (listsKeys(name) ? elementsOf(reply) : 0))
-    return reply
-  }
+/** The rows are charged after the command, because an exception inside it would count as a failure of the shard. */
+function call(
+  { trial, budget }: TrialContext,
+  name: string,
+  args: readonly Bytes[],
+  meter: Meter,
+  stepsPerByte: number,
+): Reply {
+  // The leaders match the pattern of a listing, page by page.
+  const cost = costOf(listsKeys(name) ? 0 : stepsPerByte)
+  const reply = listsKeys(name) ? trial.listKeys(name, args, cost) : trial.call(name, args, cost)
+  meter.spend(cost.steps)
+  budget.noteCommand(cost.steps, cost.writtenBytes, args.length + (listsKeys(name) ? elementsOf(reply) : 0))
+  return reply
 }
 
 const listsKeys = (name: string) => name === 'KEYS' || name === 'SCAN'

@@ -34,8 +34,7 @@ import {
   type TopicConfigs,
   withCompression,
 } from '../../../core/metadata/topic-configs.ts'
-import type { OwnCalls } from '../ports.ts'
-import { runCommand, type Session } from '../ports.ts'
+import { type OwnCalls, runCommand, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'

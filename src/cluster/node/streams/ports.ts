@@ -1,13 +1,9 @@
-/** What the client protocols need of streams. */
+/** The requests and results of the stream service (streams.ts). */
 
 import type { HiddenTail } from '../../../base/api/streams/hidden-tail.ts'
 import type { Partitioner } from '../../../base/api/streams/partitioner.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
-import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Slices } from '../../../base/lib/slices.ts'
-import type { Operation } from '../../../core/commands/machine/envelope.ts'
-import type { RunsCopy } from '../../../core/commands/streams/stream-fill.ts'
-import type { OpenTransaction } from '../../../core/keyspace/streams/partition-transactions.ts'
 import type { BatchSequence } from '../../../core/keyspace/streams/producers.ts'
 import type { RecordBody } from '../../../core/keyspace/streams/record.ts'
 import type { BatchTransaction } from '../../../core/keyspace/streams/transactional-producers.ts'
@@ -211,88 +207,3 @@ export interface LogServer {
 
 /** Receives the log time of a deletion, as in `CallResult.stampMs`. */
 export type OnApplied = (stampMs: number | undefined) => void
-
-/**
- * Methods validate the stream name and throw NO_SUCH_STREAM for an unknown one, except `default`, which is created on
- * first use.
- */
-export interface StreamService {
-  /** With the client's session, each of the four changes of a stream acts once. */
-  create(options: StreamOptions, session?: Session | null): Promise<StreamRecord>
-  /** Absent fields are left unchanged. */
-  change(name: string, changes: StreamChanges, session?: Session | null): Promise<StreamRecord>
-  /**
-   * Resolves once the stream accepts no more records. Existing records are deleted asynchronously. With `id`, a stream
-   * that has another ID counts as missing.
-   */
-  delete(name: string, id?: number, onApplied?: OnApplied, session?: Session | null): Promise<void>
-  /** Sorted by name. */
-  list(): readonly StreamRecord[]
-  /** Returns the stream with this name, ID or `origin` if `list` has it. A stream that no rewind has replaced is its own origin. */
-  known(stream: string | number | { readonly origin: number }): StreamRecord | undefined
-  /** Returns the stream with this ID if a restore has staged it. Only access checks need it. */
-  staged?(id: number): StreamRecord | undefined
-  /** Reads the stream's record linearizably. It does not create `default`. */
-  current(name: string): Promise<StreamRecord>
-  /** Waits briefly until `list` shows the changes made through other nodes. Returns false if it has timed out. */
-  catchUp(): Promise<boolean>
-  /** The name of the audit stream, if there is one. */
-  readonly auditStream?: string | undefined
-  describe(name: string): Promise<StreamDescription>
-  /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
-  truncate(
-    name: string,
-    partition: number,
-    before: number,
-    onApplied?: OnApplied,
-    session?: Session | null,
-  ): Promise<number>
-  produce(batch: Batch): Promise<Produced>
-  produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded>
-  /** Whether `produceEncoded` accepts a compressed batch for this stream. */
-  keepsCompression(stream: string): boolean
-  /** The compression that `produceEncoded` would do in one piece, or null if the stream needs none. */
-  compressing(stream: string, records: Packed): Pausable<Packed> | null
-  /** Returns an ID that no other idempotent producer has. */
-  newProducerId(): Promise<number>
-  /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */
-  search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null>
-  /**
-   * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
-   * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
-   * is not empty and does not end at `offset`. With `end`, the missing offsets below it are those of aborted records.
-   */
-  copy(
-    stream: string,
-    partition: number,
-    offset: number,
-    records: readonly CopiedRecord[],
-    offsets: readonly number[] | null,
-    end?: number,
-  ): Promise<number>
-  /** Like `copy` with `end`, for encoded records. `decode` runs once the caller is authorized and the stream is known. */
-  copyRuns(stream: string, partition: number, decode: () => Promise<RunsCopy>): Promise<number>
-  /** Returns the operation that appends these records, for use in an atomic entry. */
-  operationOf(stream: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation>
-  /**
-   * Throws NO_SUCH_STREAM, NO_SUCH_PARTITION, and STREAM_REMADE if `id` is nonzero and the name now refers to another
-   * stream.
-   */
-  find(name: string, partition: number, id?: number): Promise<PartitionLocation>
-  /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
-  read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords>
-  /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
-  seek(location: PartitionLocation, timestampMs: number): Promise<number>
-  /** Returns the partition's offsets, as known to the leader. */
-  rangeOf(location: PartitionLocation, timeoutMs?: number): Promise<PartitionRange>
-  /** The partitions that this node leads and that have an open transaction, oldest first. Only the metrics need it. */
-  held?(): readonly HeldPartition[]
-  /** Oldest first. */
-  openTransactions(location: PartitionLocation): Promise<readonly OpenTransaction[]>
-  /** Resolves to true when there may be committed records from `offset` on, and to false on timeout or abort. */
-  wait(location: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
-  /** The caller must close the watch. */
-  watch(): PartitionWatch
-  /** Lists the cluster's nodes and marks the partition's leader. */
-  servers(name: string, partition: number): readonly LogServer[]
-}

@@ -9,8 +9,7 @@ import type {
   StageRequest,
 } from '../../../core/metadata/staged-streams.ts'
 import { checkPartitions } from '../../../core/metadata/streams.ts'
-import type { OwnCalls } from '../ports.ts'
-import { runCommand } from '../ports.ts'
+import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'

@@ -28,15 +28,9 @@ import {
 } from '../../../core/keyspace/streams/partition-transactions.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import { rejectWhileRestoring } from '../../../core/metadata/backups.ts'
-import {
-  type ClusterMetadata,
-  membersOf,
-  metaGroup,
-  type StreamRecord,
-} from '../../../core/metadata/metadata.ts'
+import { type ClusterMetadata, membersOf, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { partitionsFor } from '../../../core/metadata/partition-growth.ts'
-import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
-import { argsOf, partitionKey } from '../../../core/metadata/partition-slots.ts'
+import { argsOf, type PartitionLocation, partitionKey } from '../../../core/metadata/partition-slots.ts'
 import { newProducerId } from '../../../core/metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
@@ -51,10 +45,11 @@ import {
   runCommand,
   type Session,
 } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { ledReplicas, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Contact } from '../routing/leader-contact.ts'
 import { underOneCount } from '../routing/one-count.ts'
+import { peek } from '../routing/own-reads.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
@@ -62,7 +57,6 @@ import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
-import { heldPartitions } from './held-back.ts'
 import { StreamMaintenance } from './maintenance.ts'
 import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
@@ -84,7 +78,6 @@ import type {
   StreamChanges,
   StreamDescription,
   StreamOptions,
-  StreamService,
 } from './ports.ts'
 import { StreamStaging } from './staging.ts'
 import { StreamTails } from './tails.ts'
@@ -111,7 +104,20 @@ const shownMsMax = 1_000
 /** A replica that lags more than this may be cut off, so only the leader can say that a partition has no new records. */
 const emptyLagMsMax = 5_000
 
-export class Streams implements StreamService {
+/**
+ * Methods validate the stream name and throw NO_SUCH_STREAM for an unknown one, except `default`, which is created on
+ * first use.
+ */
+export type StreamService = Omit<Streams, Internal | 'staged' | 'held'> &
+  Partial<Pick<Streams, 'staged' | 'held'>> & {
+    /** The name of the audit stream, if there is one. */
+    readonly auditStream?: string | undefined
+  }
+
+/** The members that only the node itself uses. */
+type Internal = 'tails' | 'maintenance' | 'changes' | 'staging' | 'counters' | 'registered'
+
+export class Streams {
   private readonly options: StreamsOptions
   readonly tails: StreamTails
   readonly maintenance: StreamMaintenance
@@ -137,10 +143,7 @@ export class Streams implements StreamService {
     this.maintenance = new StreamMaintenance({
       ...options,
       names: this.names,
-      led: () =>
-        [...options.host.all()]
-          .filter(each => each.isLeader && each.group !== metaGroup)
-          .map(each => each.group),
+      led: () => ledReplicas(options.host).map(each => each.group),
       shardOf: key => this.shardOf(key),
       execute: call => options.host.background.run(() => execute(options.router, call)),
     })
@@ -169,14 +172,20 @@ export class Streams implements StreamService {
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
 
+  /** With the client's session, each of the four changes of a stream acts once. */
   create(options: StreamOptions, session: Session | null = null): Promise<StreamRecord> {
     return this.changes.create(options, session)
   }
 
+  /** Absent fields are left unchanged. */
   change(name: string, changes: StreamChanges, session: Session | null = null): Promise<StreamRecord> {
     return this.changes.change(name, changes, session)
   }
 
+  /**
+   * Resolves once the stream accepts no more records. Existing records are deleted asynchronously. With `ifId`, a stream
+   * that has another ID counts as missing.
+   */
   async delete(
     name: string,
     ifId?: number,
@@ -205,24 +214,29 @@ export class Streams implements StreamService {
     })
   }
 
+  /** Sorted by name. */
   list(): readonly StreamRecord[] {
     return this.names.all()
   }
 
-  known(stream: Parameters<StreamService['known']>[0]): StreamRecord | undefined {
+  /** Returns the stream with this name, ID or `origin` if `list` has it. A stream that no rewind has replaced is its own origin. */
+  known(stream: string | number | { readonly origin: number }): StreamRecord | undefined {
     if (typeof stream === 'object') return this.names.withOrigin(stream.origin)
     return typeof stream === 'string' ? this.names.known(stream) : this.names.withId(stream)
   }
 
+  /** Returns the stream with this ID if a restore has staged it. Only access checks need it. */
   staged(id: number): StreamRecord | undefined {
     return this.staging.withId(id)
   }
 
+  /** Reads the stream's record linearizably. It does not create `default`. */
   async current(name: string): Promise<StreamRecord> {
     checkStreamName(named(name))
     return this.names.lookUp(named(name))
   }
 
+  /** Waits briefly until `list` shows the changes made through other nodes. Returns false if it has timed out. */
   catchUp(): Promise<boolean> {
     return this.sync.run()
   }
@@ -252,6 +266,7 @@ export class Streams implements StreamService {
     }
   }
 
+  /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   async truncate(
     name: string,
     partition: number,
@@ -273,6 +288,7 @@ export class Streams implements StreamService {
     }
   }
 
+  /** Lists the cluster's nodes and marks the partition's leader. */
   servers(name: string, partition: number): readonly LogServer[] {
     const stream = this.names.known(named(name)) ?? { name: named(name) }
     const leader = this.options.leaderOf(this.shardOf(partitionKey(stream, partition)))
@@ -287,6 +303,10 @@ export class Streams implements StreamService {
 
   // --- Partition lookup ---------------------------------------------------------------------------------------------
 
+  /**
+   * Throws NO_SUCH_STREAM, NO_SUCH_PARTITION, and STREAM_REMADE if `id` is nonzero and the name now refers to another
+   * stream.
+   */
   async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
     let stream = await this.names.find(name, partition)
     // IDs only increase, so this node's metadata is stale.
@@ -397,12 +417,14 @@ export class Streams implements StreamService {
     return { offset, start, timestampMs }
   }
 
+  /** The compression that `produceEncoded` would do in one piece, or null if the stream needs none. */
   compressing(stream: string, records: Packed): Pausable<Packed> | null {
     const known = this.names.known(stream)
     const codec = known === undefined ? null : this.codecOf(this.locationOf(known, 0))
     return codec === null || hasBatch(records.bytes) ? null : compressWithPauses(codec, [records])
   }
 
+  /** Whether `produceEncoded` accepts a compressed batch for this stream. */
   keepsCompression(stream: string): boolean {
     return compressionOf(this.names.known(stream) ?? {}) !== 'uncompressed'
   }
@@ -412,6 +434,7 @@ export class Streams implements StreamService {
     return compression === 'uncompressed' ? null : compression
   }
 
+  /** Returns an ID that no other idempotent producer has. */
   newProducerId(): Promise<number> {
     return this.options.meta(newProducerId.name, {})
   }
@@ -427,6 +450,11 @@ export class Streams implements StreamService {
     return this.run(name, location, parts, { isChecked: true, ...changes }).then(countIn)
   }
 
+  /**
+   * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
+   * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
+   * is not empty and does not end at `offset`. With `until`, the missing offsets below it are those of aborted records.
+   */
   async copy(
     name: string,
     partition: number,
@@ -473,6 +501,7 @@ export class Streams implements StreamService {
     }
   }
 
+  /** Like `copy` with `until`, for encoded records. `decode` runs once the caller is authorized and the stream is known. */
   async copyRuns(name: string, partition: number, decode: () => Promise<RunsCopy>): Promise<number> {
     this.staging.rejectWrite(name)
     const location = await this.find(name, partition)
@@ -494,6 +523,7 @@ export class Streams implements StreamService {
     return copy.to
   }
 
+  /** Returns the operation that appends these records, for use in an atomic entry. */
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
     this.staging.rejectWrite(name)
     const stream = await this.names.find(name)
@@ -516,6 +546,7 @@ export class Streams implements StreamService {
     return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
   }
 
+  /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
   async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.counters.reads++
     // A consumer reads many times in one request, so its protocol cannot make it wait.
@@ -559,11 +590,13 @@ export class Streams implements StreamService {
     return { stored: records, offsets, start, visibleEnd, stable, end, next, lagMs }
   }
 
+  /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
     this.checkStreamExists(location)
     return this.run('STREAM.SEEK', location, [timestampMs]).then(countIn)
   }
 
+  /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */
   async search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
     for (let from = 0; ; ) {
       this.checkStreamExists(location)
@@ -576,16 +609,26 @@ export class Streams implements StreamService {
     }
   }
 
+  /** Returns the partition's offsets, as known to the leader. */
   async rangeOf(location: PartitionLocation, timeoutMs?: number): Promise<PartitionRange> {
     this.checkStreamExists(location)
     const { start, visibleEnd, stable, end } = await this.info(location, timeoutMs)
     return { start, visibleEnd, stable, end }
   }
 
+  /** The partitions that this node leads and that have an open transaction, oldest first. Only the metrics need it. */
   held(): readonly HeldPartition[] {
-    return heldPartitions(this.options.host.all(), this.names, this.options.timeMs())
+    const nowMs = this.options.timeMs()
+    return ledReplicas(this.options.host)
+      .flatMap(replica => peek(replica, ({ partitions }) => partitions.transactions.oldestOfEach()) ?? [])
+      .flatMap(({ stream: id, partition, startedMs }) => {
+        const stream = this.names.withId(id)?.name
+        return stream === undefined ? [] : [{ stream, partition, ageMs: Math.max(0, nowMs - startedMs) }]
+      })
+      .sort((a, b) => b.ageMs - a.ageMs)
   }
 
+  /** Oldest first. */
   async openTransactions(
     location: PartitionLocation,
     countMax: number = partitionTransactionLimits.openMax,
@@ -594,6 +637,7 @@ export class Streams implements StreamService {
     return reply.kind === 'list' ? reply.items.map(({ value }) => JSON.parse(toUtf8(value!))) : []
   }
 
+  /** Resolves to true when there may be committed records from `offset` on, and to false on timeout or abort. */
   wait(
     location: PartitionLocation,
     offset: number,
@@ -604,6 +648,7 @@ export class Streams implements StreamService {
     return this.tails.wait({ ...location, shard: this.shardOf(location.key) }, offset, timeoutMs, signal)
   }
 
+  /** The caller must close the watch. */
   watch(): PartitionWatch {
     const { clock, host, metadata } = this.options
     return new ShardedWatch({
@@ -629,18 +674,10 @@ export class Streams implements StreamService {
     timeoutMs = this.options.timeoutMsMax,
   ): Promise<typeof nothing & PartitionRange> {
     const values = numbersOf(await this.run('STREAM.INFO', location, [], { timeoutMs }))
-    const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, records = visibleEnd - start] = values
+    const [start = 0, visibleEnd = 0, timestampMs = 0, bytes = 0, stored = visibleEnd - start] = values
     const [stable = visibleEnd, end = stable, hiddenRecords = 0] = values.slice(5)
-    return {
-      start,
-      visibleEnd,
-      stable,
-      end,
-      timestampMs,
-      bytes,
-      records: records - hiddenRecords,
-      hiddenRecords,
-    }
+    const records = stored - hiddenRecords
+    return { start, visibleEnd, stable, end, timestampMs, bytes, records, hiddenRecords }
   }
 
   private run(

@@ -7,7 +7,7 @@
  */
 import { hasCode } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
-import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import { deferred } from '../../../base/lib/deferred.ts'
 import { fanOutLimits, Inboxes } from '../../../base/lib/fan-out.ts'
 import { Fifo } from '../../../base/lib/fifo.ts'
 import { KeyIndex } from '../../../base/lib/key-index.ts'
@@ -58,8 +58,8 @@ export class Tracking implements TrackingService {
   private isReportingLost = false
   private items = 0
   private bytes = 0
-  /** Resolves after the first attempt to open the watch. Null while nothing runs. */
-  private started: Deferred<void> | null = null
+  /** Resolves after the first attempt to open the watch. */
+  private started = Promise.resolve()
   private readonly watch: AllKeysWatch
 
   constructor(options: TrackingOptions) {
@@ -101,9 +101,9 @@ export class Tracking implements TrackingService {
       if (!this.isSweeping) void this.budget.run('forgetting tracked keys', this.sweep())
     }
     this.listeners.add(listener)
-    const started = this.started ?? this.start()
+    if (!this.watch.isRunning) this.started = this.start()
     return {
-      ready: started.promise,
+      ready: this.started,
       track: key => {
         if (keys.has(key) || !this.listeners.has(listener)) return
         keys.add(key)
@@ -175,9 +175,8 @@ export class Tracking implements TrackingService {
     for (const [listener, keys] of evicted) listener.evicted(keys)
   }
 
-  private start(): Deferred<void> {
+  private start(): Promise<void> {
     const started = deferred<void>()
-    this.started = started
     let hasFailed = false
     void this.watch.run({
       isWanted: () => this.isWanted,
@@ -194,11 +193,8 @@ export class Tracking implements TrackingService {
         this.reportLost()
         started.resolve()
       },
-      stopped: () => {
-        this.started = null
-      },
     })
-    return started
+    return started.promise
   }
 
   /**

@@ -23,11 +23,11 @@ export interface AllKeysOwner {
   opened?(watch: OpenWatch): void
   /** The watch failed or could not be opened. Changes are lost until the next `opened`. */
   failed(code: ErrorCode): void
-  /** Called in the same tick as the last `isWanted`, so that no new client can come between them. */
-  stopped(): void
 }
 
 export class AllKeysWatch {
+  /** It turns false in the same tick as the last `isWanted`, so that no new client can come between them. */
+  isRunning = false
   /** Null while no watch is open. */
   current: OpenWatch | null = null
   /** The first entry of the changes that the owner is still delivering. The cursor has passed them already. */
@@ -75,6 +75,7 @@ export class AllKeysWatch {
   /** At most one run may be in progress. */
   async run(owner: AllKeysOwner): Promise<void> {
     const { readBytes, idleCheckMs, retryMs } = allKeysLimits
+    this.isRunning = true
     while (owner.isWanted()) {
       let mustPause = false
       try {
@@ -100,6 +101,6 @@ export class AllKeysWatch {
       }
       if (mustPause && owner.isWanted()) await sleep(this.clock, retryMs)
     }
-    owner.stopped()
+    this.isRunning = false
   }
 }

@@ -2,14 +2,12 @@
 
 import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
-import type { Bytes } from '../../../base/lib/bytes.ts'
-import { fromLatin1 } from '../../../base/lib/bytes.ts'
+import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { writeKeyCursor } from '../../../core/commands/shared/cursor.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import type { OwnCalls } from '../ports.ts'
-import { runCommand } from '../ports.ts'
+import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { WatchOptions } from './ports.ts'
@@ -30,84 +28,84 @@ export const positionLimits = {
   lockWaitMs: 1_000,
 } as const
 
-export class StartPositions {
-  private readonly options: StartPositionsOptions
+/** Returns the first cursor of a watch. `slot` is that of `slotOfWatch`. */
+export async function startPositions(
+  node: StartPositionsOptions,
+  options: WatchOptions,
+  target: Target,
+  slot: number | null,
+): Promise<Map<number, number>> {
+  const { from, signal, isLenient, database = 0 } = options
+  const shardCount = requireJoined(node.shardCount())
+  const isOtherDatabase = database !== 0 && database !== 'all'
+  if (from === null)
+    return current(node, shardsOf(slot, shardCount), signal, isLenient, isOtherDatabase ? null : target)
+  // The cursor may be from a node that has seen a doubling before this one. A read then outlasts that doubling.
+  if (typeof from !== 'number' && [...from.keys()].some(shard => shard >= shardCount))
+    await current(node, [0], signal)
+  const cursor = cursorFrom(from, slot, shardCount, node.doublings())
+  await check(node, positionsUnder(cursor, slot, shardCount), signal)
+  return cursor
+}
 
-  constructor(options: StartPositionsOptions) {
-    this.options = options
-  }
+/**
+ * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
+ * respond gets the position of the local replica, or -1.
+ *
+ * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
+ * only briefly. A transaction that is stuck is reported as a change when it finishes.
+ */
+async function current(
+  node: StartPositionsOptions,
+  shards: readonly number[],
+  signal?: AbortSignal,
+  isLenient = false,
+  target: Target | null = null,
+): Promise<Map<number, number>> {
+  const timeoutMs = isLenient ? positionLimits.lenientMs : node.timeoutMsMax
+  const positions = new Map<number, number>()
+  const shardCount = requireJoined(node.shardCount())
+  const { clock, host } = node
+  await inParallel(shards.toReversed(), positionLimits.positionReadsMax, async shard => {
+    const deadline = clock.now() + timeoutMs
+    const read = ([command, ...words]: Words, timeoutMs: number) =>
+      runCommand(node, command, words, { shard, timeoutMs, signal })
+    const withoutWaiting = () => read(positionRead(shard, shardCount), Math.max(1, deadline - clock.now()))
+    const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
+    const request =
+      target === null
+        ? withoutWaiting()
+        : read(positionReadAfter(target, shard), waitMs).catch(withoutWaiting)
+    const { revision } = await (isLenient
+      ? request.catch(() => ({ revision: host.readable(shard)?.revision ?? -1 }))
+      : request)
+    positions.set(shard, revision)
+  })
+  return positions
+}
 
-  /** Returns the first cursor of a watch. `slot` is that of `slotOfWatch`. */
-  async of(options: WatchOptions, target: Target, slot: number | null): Promise<Map<number, number>> {
-    const { from, signal, isLenient, database = 0 } = options
-    const shardCount = requireJoined(this.options.shardCount())
-    const isOtherDatabase = database !== 0 && database !== 'all'
-    if (from === null)
-      return this.current(shardsOf(slot, shardCount), signal, isLenient, isOtherDatabase ? null : target)
-    // The cursor may be from a node that has seen a doubling before this one. A read then outlasts that doubling.
-    if (typeof from !== 'number' && [...from.keys()].some(shard => shard >= shardCount))
-      await this.current([0], signal)
-    const cursor = cursorFrom(from, slot, shardCount, this.options.doublings())
-    await this.check(positionsUnder(cursor, slot, shardCount), signal)
-    return cursor
-  }
-
-  /**
-   * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
-   * respond gets the position of the local replica, or -1.
-   *
-   * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
-   * only briefly. A transaction that is stuck is reported as a change when it finishes.
-   */
-  private async current(
-    shards: readonly number[],
-    signal?: AbortSignal,
-    isLenient = false,
-    target: Target | null = null,
-  ): Promise<Map<number, number>> {
-    const timeoutMs = isLenient ? positionLimits.lenientMs : this.options.timeoutMsMax
-    const positions = new Map<number, number>()
-    const shardCount = requireJoined(this.options.shardCount())
-    const { clock, host } = this.options
-    await inParallel(shards.toReversed(), positionLimits.positionReadsMax, async shard => {
-      const deadline = clock.now() + timeoutMs
-      const read = ([command, ...words]: Words, timeoutMs: number) =>
-        runCommand(this.options, command, words, { shard, timeoutMs, signal })
-      const withoutWaiting = () => read(positionRead(shard, shardCount), Math.max(1, deadline - clock.now()))
-      const waitMs = Math.min(positionLimits.lockWaitMs, timeoutMs / 2)
-      const request =
-        target === null
-          ? withoutWaiting()
-          : read(positionReadAfter(target, shard), waitMs).catch(withoutWaiting)
-      const { revision } = await (isLenient
-        ? request.catch(() => ({ revision: host.readable(shard)?.revision ?? -1 }))
-        : request)
-      positions.set(shard, revision)
-    })
-    return positions
-  }
-
-  /**
-   * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
-   * would skip every change before it.
-   */
-  private async check(positions: Map<number, number>, signal?: AbortSignal): Promise<void> {
-    const unknown = [...positions].filter(([shard, position]) => {
-      const replica = this.options.host.readable(shard)
-      return replica === null || replica.revision < position
-    })
-    const now = await this.current(
-      unknown.map(([shard]) => shard),
-      signal,
-    )
-    for (const [shard, position] of unknown) {
-      const end = now.get(shard)!
-      if (position > end)
-        throw invalid(
-          `cursor: ${position} of shard ${shard}`,
-          `at most ${end}, the shard's current position; this cursor is from another cluster`,
-        )
-    }
+/**
+ * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
+ * would skip every change before it.
+ */
+async function check(
+  node: StartPositionsOptions,
+  positions: Map<number, number>,
+  signal?: AbortSignal,
+): Promise<void> {
+  const unknown = [...positions].filter(([shard, position]) => {
+    const replica = node.host.readable(shard)
+    return replica === null || replica.revision < position
+  })
+  const shards = unknown.map(([shard]) => shard)
+  const now = await current(node, shards, signal)
+  for (const [shard, position] of unknown) {
+    const end = now.get(shard)!
+    if (position > end)
+      throw invalid(
+        `cursor: ${position} of shard ${shard}`,
+        `at most ${end}, the shard's current position; this cursor is from another cluster`,
+      )
   }
 }
 

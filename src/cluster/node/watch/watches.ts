@@ -26,10 +26,9 @@ import {
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
 import { Retention, retentionLimits } from './retention.ts'
-import { StartPositions, type StartPositionsOptions } from './start-positions.ts'
+import { type StartPositionsOptions, startPositions } from './start-positions.ts'
 import { positionsUnder, shardsOf, slotOfWatch, targetOf } from './target.ts'
 import { type Scope, Watch, type WatchOwner } from './watch.ts'
-import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
 
 /**
  * Watches deliver the changes of a key or a prefix, in order within each shard, starting at a cursor.
@@ -97,9 +96,9 @@ interface Shard {
 
 export class Watches implements WatchService, WatchOwner {
   private readonly options: WatchesOptions
-  private readonly watched: WatchedChanges
+  /** The peer method that reads this kind of change: that of keys, or the movements of geo objects. */
+  private readonly method: 'WATCH.READ' | 'WATCH.THINGS'
   private readonly longPolls: LongPolls
-  private readonly positions: StartPositions
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
   private readonly prompt = new Set<Watch>()
@@ -117,11 +116,10 @@ export class Watches implements WatchService, WatchOwner {
   /** The interval at which the node calls `fit`. */
   static readonly fitMs = 5_000
 
-  constructor(options: WatchesOptions, watched: WatchedChanges = changesOfKeys) {
+  constructor(options: WatchesOptions, method: Watches['method'] = 'WATCH.READ') {
     this.options = options
-    this.watched = watched
+    this.method = method
     this.longPolls = new LongPolls(options)
-    this.positions = new StartPositions(options)
   }
 
   /** The number of open watches, including those that serve other nodes. */
@@ -151,7 +149,9 @@ export class Watches implements WatchService, WatchOwner {
     if (isCounted) this.reserve(shards.length)
     this.options.onOpen?.(shards, options.ignoresExpiry !== true)
     try {
-      const cursor = await underOneCount(this.options, () => this.positions.of(options, target, slot))
+      const cursor = await underOneCount(this.options, () =>
+        startPositions(this.options, options, target, slot),
+      )
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       const single = slot === null ? undefined : { slot, number: [...cursor.keys()][0]! }
       const positions = positionsUnder(cursor, slot, this.options.shardCount()!)
@@ -263,7 +263,11 @@ export class Watches implements WatchService, WatchOwner {
   /** Divides the memory limit among the rings of all replicas. */
   fit(): void {
     const replicas = [...this.options.host.all()]
-    for (const replica of replicas) this.limitRing(this.watched.ringOf(replica), replicas.length)
+    for (const replica of replicas) this.limitRing(this.ringOf(replica), replicas.length)
+  }
+
+  private ringOf(replica: Replica): ChangeRing {
+    return this.method === 'WATCH.READ' ? replica.changes : replica.movements
   }
 
   /** Gives a ring its share. Its minimum shrinks with the total, or the minimums alone would exceed a small one. */
@@ -272,11 +276,6 @@ export class Watches implements WatchService, WatchOwner {
     const bytesMin = (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax
     const shardCount = this.options.shardCount()
     ring.limit(total / rings, bytesMin, shardCount === null ? 1 : scaleFor(shardCount))
-  }
-
-  /** Serves a node that has no replica of the shard. */
-  serveRead(request: ChangesRequest, node: string): Promise<ChangesJson> {
-    return this.serveChanges(request, node).then(writeResponse)
   }
 
   /** Resolves when the watches have sent their last cursors. With an older one, a client would need history that restarts erase. */
@@ -357,7 +356,7 @@ export class Watches implements WatchService, WatchOwner {
   private localOf({ feed, isBypassed }: Shard): Source | null {
     const replica = this.options.host.readable(feed.shard)
     if (replica === null || replica.revision < feed.seen || isBypassed) return null
-    return { ring: this.watched.ringOf(replica), end: replica.revision }
+    return { ring: this.ringOf(replica), end: replica.revision }
   }
 
   private scheduleCheck(): void {
@@ -434,7 +433,7 @@ export class Watches implements WatchService, WatchOwner {
           if (this.isStopped || !this.isCurrent(shard)) break
           const { position: after, target } = subscription
           const request = { shard: subscription.shard, after, target, bytesMax: askedBytes, waitMs: 0 }
-          const fetching = callNode(this.options, node, this.watched.method, request, historyFetchMs)
+          const fetching = callNode(this.options, node, this.method, request, historyFetchMs)
           const response = readOrNull(await fetching.catch(() => null))
           if (
             response === null ||
@@ -483,7 +482,7 @@ export class Watches implements WatchService, WatchOwner {
       }
       const timeoutMs = longPollMs + pollSlackMs
       const response = readOrNull(
-        await this.longPolls.poll(feed.shard, attempt, this.watched.method, request, timeoutMs),
+        await this.longPolls.poll(feed.shard, attempt, this.method, request, timeoutMs),
       )
       if (!isWanted() || hasLocal()) break
       if (response === null) {
@@ -512,7 +511,7 @@ export class Watches implements WatchService, WatchOwner {
   /** Renews the lease of a mirror on the changes after its position, or ends it with -1. */
   private sendLease(shard: number, after: number): void {
     const request = { shard, after, target: everything, bytesMax: 0, waitMs: 0, isMirror: true }
-    void this.longPolls.poll(shard, 0, this.watched.method, request, retentionLimits.leaseMs)
+    void this.longPolls.poll(shard, 0, this.method, request, retentionLimits.leaseMs)
   }
 
   private take(shard: Shard, after: number, response: ChangesResponse): void {
@@ -529,7 +528,8 @@ export class Watches implements WatchService, WatchOwner {
     this.advance(shard)
   }
 
-  private async serveChanges(request: ChangesRequest, node: string): Promise<ChangesResponse> {
+  /** Serves a node that has no replica of the shard. */
+  async serveRead(request: ChangesRequest, node: string): Promise<ChangesJson> {
     const { shard, after, target, isMirror = false } = request
     const { host, contact } = this.options
     const doublings = this.options.doublings()
@@ -541,23 +541,20 @@ export class Watches implements WatchService, WatchOwner {
         throw notReady(`its replica of shard ${shard} is behind`)
       if (isMirror && !this.isStopped) this.shard(shard).retention.lease(node, after)
       const bytesMax = Math.min(request.bytesMax, watchLimits.responseBytesMax)
-      return responseOf(this.watched.ringOf(replica), replica.revision, { ...request, bytesMax })
+      return responseOf(this.ringOf(replica), replica.revision, { ...request, bytesMax })
     }
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     const found = respond()
     if (request.waitMs === 0 || after < found.start || found.changes.length > 0 || found.gaps !== undefined)
-      return found
+      return writeResponse(found)
     // A node has one long poll per shard in flight, so they need no limit.
-    const watch = this.start(
-      { target },
-      new Map([[shard, found.upTo]]),
-      isMirror ? { isBlocked: () => false } : {},
-    )
+    const options = isMirror ? { isBlocked: () => false } : {}
+    const watch = this.start({ target }, new Map([[shard, found.upTo]]), options)
     // The caller needs to learn of entries without changes too, or restarts would leave its position behind every ring.
     const waitMsMax = found.upTo > after ? watchLimits.promptPollMs : watchLimits.longPollMs
     try {
       await watch.changed(Math.min(request.waitMs, waitMsMax))
-      return respond()
+      return writeResponse(respond())
     } finally {
       watch.close()
     }

@@ -8,7 +8,8 @@ import type { Clock } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { execute, plainCall } from '../../../cluster/node/ports.ts'
 import type { Service } from '../../../cluster/node/service.ts'
-import type { StreamDescription, StreamService } from '../../../cluster/node/streams/ports.ts'
+import type { StreamDescription } from '../../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../cluster/node/streams/streams.ts'
 
 export interface GroupLag {
   readonly stream: string

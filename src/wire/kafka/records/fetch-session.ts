@@ -8,7 +8,8 @@
  */
 import { randomInt } from 'node:crypto'
 import { hasCode } from '../../../base/errors.ts'
-import type { PartitionWatch, StreamService, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
+import type { PartitionWatch, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../cluster/node/streams/streams.ts'
 import type { ClientConnection, RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { knownTopicWithId } from '../topics/lookup.ts'

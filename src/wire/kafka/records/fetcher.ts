@@ -6,7 +6,8 @@
  */
 
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
-import type { ReadRecords, StreamService, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
+import type { ReadRecords, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../cluster/node/streams/streams.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'

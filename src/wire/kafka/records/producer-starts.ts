@@ -7,7 +7,8 @@
  * A connection delivers batches in order, so only a batch that no failed, undecided or resuming one precedes may resume.
  */
 import { hasCode } from '../../../base/errors.ts'
-import type { EncodedBatch, StreamService } from '../../../cluster/node/streams/ports.ts'
+import type { EncodedBatch } from '../../../cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../cluster/node/streams/streams.ts'
 import { producerCreatedMs } from '../../../core/keyspace/streams/producers.ts'
 import { KafkaError } from '../errors.ts'
 import { sequenceOf } from './decode-batch.ts'

@@ -16,7 +16,7 @@ import {
   compressRecords,
   compressWithPauses,
 } from '../../../../src/cluster/node/streams/compress.ts'
-import type { StreamService } from '../../../../src/cluster/node/streams/ports.ts'
+import type { StreamService } from '../../../../src/cluster/node/streams/streams.ts'
 import { asPackedRecords, hasBatch } from '../../../../src/core/keyspace/streams/compressed-batch.ts'
 import { expandRun } from '../../../../src/core/keyspace/streams/expand.ts'
 import {
