@@ -40,7 +40,8 @@ export const recordedCommand = 'TXN.RECORDED'
 export const placedCommand = 'TXN.PLACED'
 
 export const finishLimits = {
-  delayMs: 5,
+  /** As long as a follower may wait for news of a commit. On a busy node, most shards get another entry by then. */
+  delayMs: 20,
   /** How long a participant waits for the primary shard's record. */
   unrecordedMs: 250,
   /** How long a coordinator waits for a notice to take effect. */
