@@ -140,7 +140,7 @@ export const pipelineMutations: readonly Mutation[] = [
     name: 'crashed-coordinator-keeps-its-lease',
     reason: 'The locks of a node that refuses connections stay for their whole lease.',
     file: 'src/cluster/node/transactions/resolver.ts',
-    find: 'return this.crashed.some(node => isCoordinatedBy(id, node))',
+    find: 'return this.failed.some(node => isCoordinatedBy(id, node))',
     replace: 'return false',
     needsTransactions: true,
   },

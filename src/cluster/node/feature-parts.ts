@@ -71,6 +71,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     // A stopping node refuses connections, but still responds on the open ones.
     isGone: node => context.isSilent(node) && detector.view.member(node)?.isStopping !== true,
     hasRefused: node => reachability.hasRefused(node),
+    isOverdue: node => reachability.isOverdue(node),
     probe: node => heartbeats.probe(node),
     leaderWaits,
     catalog: (command, args, session) => fences.execute(command, args, session),

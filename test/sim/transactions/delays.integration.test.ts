@@ -59,6 +59,29 @@ describe('a slow transaction', () => {
     assert.deepEqual(await read(machines[1]!.node!), ['old', 'old'])
   })
 
+  for (const index of [0, 1, 2])
+    it(`keeps its locks for no longer than an election takes if node ${index + 1} freezes as its coordinator`, async () => {
+      const { cluster, call, read } = await start(3)
+      const { world, machines } = cluster
+      const frozen = machines[index]!
+      const { node } = machines[(index + 1) % 3]!
+      transactionLimits.abandonedMs = Number.MAX_SAFE_INTEGER
+      frozen.node!.router.transactions.coordinator.onStage = stage => {
+        if (stage !== 'committed') return
+        frozen.clock.isPaused = true
+        return new Promise(() => {})
+      }
+      void call(frozen.node!, 'MSET', locked, 'new', other, 'new')
+      await world.run(world.nowMs + 1_000, () => frozen.clock.isPaused)
+      const frozenMs = world.nowMs
+      const hasLeader = (shard: number) =>
+        machines.some(each => each !== frozen && each.node!.host.group(shard)!.isLeader)
+      await world.run(frozenMs + 5_000, () => hasLeader(0) && hasLeader(1))
+      const dueMs = Math.max(world.nowMs, frozenMs + 1_000)
+      assert.deepEqual(await read(node!), ['new', 'new'])
+      assert.ok(world.nowMs < dueMs + 300, `${world.nowMs - dueMs} ms late`)
+    })
+
   for (const words of [
     ['MSET', locked, 'new', other, 'new'],
     ['COPY', locked, other, 'REPLACE'],

@@ -120,6 +120,12 @@ export class Reachability {
     return calledTick !== null && this.options.ticks() >= calledTick + this.options.electionTicks / 2
   }
 
+  /** Whether it is late, and has been silent for the shortest election timeout, after which its followers may replace it. */
+  isOverdue(node: string): boolean {
+    const { ticks, electionTicks } = this.options
+    return this.isLate(node) && ticks() >= this.peerOf(node).heardTick + electionTicks
+  }
+
   /** Whether it has been called or has refused a connection since it was last heard from. */
   isInDoubt(node: string): boolean {
     const peer = this.peers.get(node)

@@ -24,6 +24,9 @@ const resolutionsInFlightMax = 1_000
 /** The age from which the status shows a lock. That of a crashed coordinator has normally been resolved by then. */
 const overdueMs = 3_000
 
+/** From this age of a piece on, its coordinator has to show that it is there. */
+const probeAfterMs = 300
+
 /** The IDs of the pieces that each shard holds. */
 type Lists = Map<number, Promise<string[]>>
 
@@ -38,7 +41,7 @@ interface PieceAge {
 }
 
 /**
- * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose coordinator has crashed or whose lease has run out (leases.ts),
+ * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose coordinator has failed or whose lease has run out (leases.ts),
  * and removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
  */
 export class Resolver {
@@ -58,8 +61,8 @@ export class Resolver {
   private hasNewPieces = true
   /** The replicas that have held a piece at two reviews. */
   private readonly withOldPieces = new Set<Replica>()
-  /** The nodes whose process is known to have ended. */
-  private crashed: readonly string[] = []
+  /** The nodes whose process has ended, or that are silent. Their locks last no longer than their leaderships. */
+  private failed: readonly string[] = []
   private isReviewDue = false
   private reviewedMs = 0
   private readonly resolving = new Set<string>()
@@ -103,7 +106,7 @@ export class Resolver {
   progressed(replica: Replica): void {
     if (replica.locks.size === 0) return
     this.hasNewPieces = true
-    if (this.crashed.length === 0 || !replica.isLeader) return
+    if (this.failed.length === 0 || !replica.isLeader) return
     const isNewOrphan = (id: string) =>
       this.pieces.get(`${replica.group} ${id}`)?.isDue !== true && this.isOrphan(id)
     if (replica.locks.holders.keys().some(isNewOrphan)) this.reviewSoon()
@@ -120,7 +123,7 @@ export class Resolver {
   }
 
   private isOrphan(id: string): boolean {
-    return this.crashed.some(node => isCoordinatedBy(id, node))
+    return this.failed.some(node => isCoordinatedBy(id, node))
   }
 
   /** Whether a replica on this node had held one of the keys locked for this long at the last review. */
@@ -144,11 +147,10 @@ export class Resolver {
 
   /** Must be called every few ticks. */
   review(): void {
-    const { clock, host, metadata, hasRefused, isGone } = this.steps.options
+    const { clock, host, metadata, nodeId, hasRefused, isGone, isOverdue, probe } = this.steps.options
     const nowMs = clock.now()
-    this.crashed = (metadata()?.nodes ?? [])
-      .map(({ nodeId }) => nodeId)
-      .filter(id => hasRefused(id) && isGone(id))
+    const others = (metadata()?.nodes ?? []).map(each => each.nodeId).filter(id => id !== nodeId)
+    this.failed = others.filter(id => (hasRefused(id) ? isGone(id) : isOverdue?.(id)))
     const isForgetDue = nowMs - this.forgottenMs >= transactionLimits.forgetMs
     if (isForgetDue) this.forgottenMs = nowMs
     // A node that was stalled could not receive renewals, so a long interval counts only in part.
@@ -175,6 +177,8 @@ export class Resolver {
         if (age.seenMs < nowMs) this.withOldPieces.add(replica)
         // The pieces of a large transaction take turns (width.ts), so the calls that wait for its locks are in a queue that moves.
         if (this.renewed.has(id) && holder.writeBytes >= transactionLimits.largePieceBytes) replica.noteBusy()
+        if (age.silentMs >= probeAfterMs)
+          for (const node of others) if (isCoordinatedBy(id, node)) probe?.(node)
         age.isDue = replica.isLeader && (age.silentMs >= transactionLimits.abandonedMs || this.isOrphan(id))
         if (age.isDue) void this.resolve(name, replica.group, id, holder)
       }

@@ -53,6 +53,8 @@ const workName = 'a transaction across shards'
 export interface TransactionOptions extends ShardCallsOptions, Pick<SizeCheckOptions, 'evictor'> {
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs?: () => number
+  /** Whether the node has not responded to `probe` for so long that it may lose its shards to an election. */
+  readonly isOverdue?: (node: string) => boolean
   readonly recentWritesBytesMax?: number | undefined
   /** Whether a watch or a blocked pop on any node may be waiting for changes of the shard. */
   readonly isWatched?: (shard: number) => boolean
