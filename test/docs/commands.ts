@@ -26,22 +26,12 @@ function usageOf({ info: { name, arity }, subcommands }: OwnCommand): string {
   return usage
 }
 
-/** Redis's manual describes its commands. These behave differently, so they get a description. */
-const unlikeRedis = new Set(['FLUSHALL', 'OBJECT'])
+/** Redis's manual describes its commands. These are newer than Redis 7.4 or behave differently, so they get a description. */
+const unlikeRedis = new Set(['FLUSHALL', 'OBJECT', 'MEMORY', 'HGETDEL', 'HGETEX', 'HSETEX', 'SCRIPT'])
 /** The groups in which the protocol's own commands behave as in Redis. */
 const ownLikeRedis = new Set(['connection', 'list', 'sorted-set', 'pubsub', 'transactions'])
-/** Such commands of other groups. docs/reference/redis.md has their missing subcommands and smaller differences. */
-const namesLikeRedis = new Set([
-  'acl',
-  'cluster',
-  'command',
-  'config',
-  'info',
-  'latency',
-  'role',
-  'slowlog',
-  'time',
-])
+/** The protocol's commands that need only their syntax, which shows the supported subcommands. */
+const plainCommands = new Set(['acl', 'cluster', 'command', 'info', 'latency', 'role', 'slowlog', 'time'])
 
 interface Entry {
   readonly family: string
@@ -79,7 +69,7 @@ function entries(): Entry[] {
         familyOf({ dataKind: 'key', redis: { group } }),
       name: name.toUpperCase(),
       form: `${name.toUpperCase()} ${usageOf(command)}`.trim(),
-      summary: ownLikeRedis.has(group) || namesLikeRedis.has(name) ? null : summary,
+      summary: ownLikeRedis.has(group) ? null : plainCommands.has(name) ? '' : summary,
       protocols: 'redis',
     }
   })

@@ -59,7 +59,7 @@ function valuesOf({ name, accepted }: Form<unknown>): string {
   if (['a path', 'true or false', 'an integer from 0 to 65535'].includes(accepted)) return ''
   if (accepted.startsWith('a reachable host:port')) return ''
   if (!['integer', 'duration', 'size', 'address'].includes(name))
-    return ` Accepted: ${accepted.replace('comma-separated list', 'list')}.`
+    return ` Accepted: ${accepted.replace('comma-separated list', 'list').replace(/, such as [^(]*$/, '')}.`
   const short = accepted
     .replace(/^(an integer|a duration|a size) from /, '')
     .replace(/, such as [^;(]*[^;( ]/, '')
@@ -75,7 +75,8 @@ const plainMetrics = new Set(
   connections connections_limit connections_refused_total connection_buffer_bytes slow_subscribers_total memory_limit_bytes
   stream_batches_total stream_records_total stream_reads_total stream_maintenance_failing blocked_pops watches lock_waits_total
   cluster_backup_failed cluster_database_limit_bytes cluster_database_evicted_keys_total cluster_archive_failing cluster_shards
-  cluster_shards_without_leader cluster_replicas_to_move cluster_doubling_copied_ratio`
+  cluster_shards_without_leader cluster_replicas_to_move cluster_doubling_copied_ratio ready cluster_shards_to_add
+  connections_overflowed_total messages_received_total cold_loaded_bytes_total transactions_retried_total`
     .split(/\s+/)
     .map(name => `roundhouse_${name}`),
 )

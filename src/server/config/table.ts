@@ -237,7 +237,7 @@ export const table = {
     'machine',
     text('at most 253 letters, digits, dots, dashes or underscores', /^[A-Za-z0-9._-]{0,253}$/),
     '',
-    'Name of the machine that this node runs on. With three or more machines, none holds a majority of a shard’s voters.',
+    'Name of the machine that this node runs on. A shard’s voters are spread over machines.',
     { fallbackText: 'the host name' },
   ),
   shardCount: setting(
