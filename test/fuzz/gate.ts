@@ -17,6 +17,7 @@ import { Keyspace } from '../../src/core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../src/core/keyspace/rows/memory-rows.ts'
 import { prefixes } from '../../src/core/keyspace/rows/rows.ts'
 import { trustedPrincipal } from '../../src/wire/auth/principal.ts'
+import { Serving } from '../../src/wire/grpc/serving.ts'
 import { PeerHandlers, type PeerHandlersOptions } from '../../src/wire/peer/service.ts'
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
 import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
@@ -53,11 +54,11 @@ export function unaryNow(handler: unknown, method: RawMethod, bytes: Uint8Array)
 /** The handlers that `create` creates, with every call made by a caller that may do everything on `service`. */
 export function handlersOn(
   service: NodeService,
-  create: (options: ProtocolOptions) => object,
+  create: (serving: Serving) => object,
   peerService: PeerService = new FakePeerService(),
 ): Record<string, unknown> {
   const principal = trustedPrincipal({ service, peerService })
-  const bound = Object.entries(create(gateOptions(service))).map(([name, handler]) => [
+  const bound = Object.entries(create(new Serving(gateOptions(service)))).map(([name, handler]) => [
     name,
     (call: object, respond: unknown) =>
       handler(Object.assign(call, { principal, memory: uncounted, connection: unpaced }), respond),
@@ -210,7 +211,7 @@ export class FakeStream extends EventEmitter {
 export function peerHandlers(service: PeerService, statusOf: PeerHandlersOptions['statusOf']) {
   return handlersOn(
     new FakeService(),
-    ({ clock }) => new PeerHandlers({ statusOf, clock }).handlers(),
+    ({ options: { clock } }) => new PeerHandlers({ statusOf, clock }).handlers(),
     service,
   )
 }

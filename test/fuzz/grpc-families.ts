@@ -291,7 +291,7 @@ const heartbeats: Family = {
       detector.tick(now)
       return { clusterId, view: detector.payload(), wallMs: 1, clusterMs: 1 }
     }
-    const handlers = handlersOn(service, options => new ClusterNodeHandlers(options).handlers())
+    const handlers = handlersOn(service, serving => new ClusterNodeHandlers(serving).handlers())
     return {
       run: each => {
         const response = unaryNow(handlers.heartbeat, clusterNodeMethods.heartbeat, mutator.next(each))
@@ -443,8 +443,8 @@ const unaryCommands: Family = {
     return {
       run: each => {
         if (inputs++ % inputsOfOneShard === 0)
-          handler = handlersOn(new OneShard(random), options =>
-            new ClusterNodeHandlers(options).handlers(),
+          handler = handlersOn(new OneShard(random), serving =>
+            new ClusterNodeHandlers(serving).handlers(),
           ).runCommand
         const bytes = requestBytes(each, mutator)
         return unaryLater(handler, clusterNodeMethods.runCommand, bytes).then(response => {
@@ -470,8 +470,8 @@ const streamedCommands: Family = {
     return {
       run: async each => {
         if (inputs++ % inputsOfOneShard === 0) {
-          const handlers = handlersOn(new OneShard(random), options =>
-            new ClusterNodeHandlers(options).handlers(),
+          const handlers = handlersOn(new OneShard(random), serving =>
+            new ClusterNodeHandlers(serving).handlers(),
           )
           open = handlers.streamCommand as unknown as typeof open
         }

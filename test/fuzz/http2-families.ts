@@ -8,6 +8,7 @@ import { ClientConnection } from '../../src/base/net/http2/client-connection.ts'
 import { headerOf } from '../../src/base/net/http2/hpack.ts'
 import { GrpcCalls } from '../../src/wire/grpc/calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
+import { Serving } from '../../src/wire/grpc/serving.ts'
 import type { Connection } from '../../src/wire/shared/connections.ts'
 import {
   ack,
@@ -128,7 +129,7 @@ const grpcCalls: Family = {
         if (inputs++ % inputsOfOneShard === 0) {
           calls = new GrpcCalls()
           service = new OneShard(random)
-          const handlers = new ClusterNodeHandlers(gateOptions(service))
+          const handlers = new ClusterNodeHandlers(new Serving(gateOptions(service)))
           calls.add(handlers.commandMethod())
           calls.addService(clusterNodeMethods, handlers.handlers())
         }

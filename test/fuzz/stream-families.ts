@@ -198,7 +198,7 @@ const logCalls: Family = {
     let handlers: Record<string, unknown>
     const start = async () => {
       service = new FakeService()
-      handlers = handlersOn(service, options => new LogHandlers(options).handlers())
+      handlers = handlersOn(service, serving => new LogHandlers(serving).handlers())
       const retention = { retentionMs: null, retentionBytes: null }
       await service.streams.create({ name: 'orders', partitions: 3, ...retention, ifMissing: true })
     }
@@ -344,7 +344,7 @@ const atomicRequests: Family = {
     let handler: unknown
     const start = async () => {
       service = new OneShard(random)
-      handler = handlersOn(service, options => new ClusterNodeHandlers(options).handlers()).atomic
+      handler = handlersOn(service, serving => new ClusterNodeHandlers(serving).handlers()).atomic
       const retention = { retentionMs: null, retentionBytes: null }
       await service.streams.create({ name: 'orders{u}', partitions: 2, ...retention, ifMissing: true })
     }
@@ -423,9 +423,9 @@ const streamsCalls: Family = {
     if (!(await cluster.boot(1))) throw new Error('the cluster does not come up')
     const { world } = cluster
     const { node } = cluster.machines[0]!
-    const handlers = handlersOn(node!, options => ({
-      ...streamsHandlers(options),
-      ...new LogHandlers(options).handlers(),
+    const handlers = handlersOn(node!, serving => ({
+      ...streamsHandlers(serving),
+      ...new LogHandlers(serving).handlers(),
     }))
     return {
       run: async each => {

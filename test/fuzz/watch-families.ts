@@ -8,7 +8,7 @@ import { decodeMessage, encodeMessage } from '../../src/base/net/grpc/proto-io.t
 import { parsePeerRequest } from '../../src/cluster/node/peer-methods.ts'
 import { readResponse } from '../../src/cluster/node/watch/changes-request.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
-import { WatchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
+import { watchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family } from './family.ts'
 import { FakeStream, handlersOn, throwUnexpected, unaryLater } from './gate.ts'
@@ -107,9 +107,7 @@ const calls: Family = {
     if (!(await cluster.boot(1))) throw new Error('the cluster does not come up')
     const { world } = cluster
     const { node } = cluster.machines[0]!
-    const open = handlersOn(node!, options => new WatchHandlers(options).handlers()).watch as unknown as (
-      stream: FakeStream,
-    ) => void
+    const open = handlersOn(node!, watchHandlers).watch as unknown as (stream: FakeStream) => void
     const handlers = handlersOn(node!, streamsHandlers)
     const alive = () => {
       const { ended } = cluster.machines[0]!

@@ -7,19 +7,14 @@ import {
 } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
-import { type Decoder, decodeMessage, encodeWith, strictReader } from '../../base/net/grpc/proto-io.ts'
+import { decodeMessage, encodeWith, strictReader } from '../../base/net/grpc/proto-io.ts'
 import { adminCalls } from '../admin/calls.ts'
 import type { Connections } from '../shared/connections.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
 import type { GrpcCalls } from './calls.ts'
-import { rawMethod, unaryOf } from './method.ts'
+import { decoderOf, rawMethod } from './method.ts'
+import type { Serving } from './serving.ts'
 
-export function addAdmin(
-  calls: GrpcCalls,
-  { onUnexpected }: ProtocolOptions,
-  connections: Connections,
-): void {
-  const unary = unaryOf(onUnexpected)
+export function addAdmin(calls: GrpcCalls, serving: Serving, connections: Connections): void {
   const encoders: Record<string, (response: never) => Buffer> = {
     readCopy: encodeCopyChunk,
     // The node does not know its connections.
@@ -31,12 +26,12 @@ export function addAdmin(
   }
   for (const [name, call] of adminCalls) {
     const rpc = AdminService[name]
-    // The generated function passes a reader on to the message's decoder.
-    const decoder = { decode: rpc.requestDeserialize } as Decoder<object>
     const method =
-      name === 'writeImage' ? { ...rawMethod(rpc, decodeChunk), isBulk: true } : rawMethod(rpc, decoder)
+      name === 'writeImage'
+        ? { ...rawMethod(rpc, decodeChunk), isBulk: true }
+        : rawMethod(rpc, decoderOf(rpc))
     const encode = encoders[name] ?? rpc.responseSerialize
-    const handler = unary<object>(async (request, _, principal, session) =>
+    const handler = serving.unary<object>(async (request, _, session, { principal }) =>
       encode((await principal.administer(call, request, session)) as never),
     )
     calls.addService({ method }, { method: handler }, call.need)

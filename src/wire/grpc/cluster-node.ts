@@ -6,7 +6,7 @@
 import { setMaxListeners } from 'node:events'
 import { crc32 } from '@node-rs/crc32'
 import { shardCountMax } from '../../base/api/slot.ts'
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { invalid, type RoundhouseError } from '../../base/errors.ts'
 import {
   AtomicResponse,
   ClusterNodeService,
@@ -19,7 +19,7 @@ import { disposable, dispose } from '../../base/lib/disposable.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import type { Respond } from '../../base/net/grpc/server-call.ts'
-import { factsOf, isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import { factsOf, isExpected } from '../../base/net/grpc/status.ts'
 import {
   type Call,
   type CallReceiver,
@@ -50,14 +50,14 @@ import type { CallMemory } from '../shared/connections.ts'
 import { mayBlock } from '../shared/lanes.ts'
 import { encodeInTurns, isLong } from '../shared/long-replies.ts'
 import { ShardFinder } from '../shared/look-ahead.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
 import { type ArrivedAtomic, decodeAtomic, executeBatch, readAtomic } from './atomic.ts'
 import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
 import { encodeAtomicResponse, encodeLongResponse } from './long-responses.ts'
-import { type Arrived, fail, rawMethod, respond, timeLeftMs, unaryOf } from './method.ts'
-import { OrderedWindow, type Sized } from './ordered-window.ts'
+import { type Arrived, rawMethod } from './method.ts'
+import { OrderedWindow } from './ordered-window.ts'
+import { type Serving, timeLeftMs } from './serving.ts'
 import { traceOf } from './trace.ts'
 
 export const clusterNodeMethods = {
@@ -81,29 +81,22 @@ interface StreamOrder {
 }
 
 export class ClusterNodeHandlers {
-  private readonly options: ProtocolOptions
+  private readonly serving: Serving
   private readonly shards: ShardFinder
-  private readonly streams = new Set<Pick<OrderedWindow<Sized>, 'finish'>>()
 
-  constructor(options: ProtocolOptions) {
-    this.options = options
-    this.shards = new ShardFinder(options.node)
+  constructor(serving: Serving) {
+    this.serving = serving
+    this.shards = new ShardFinder(serving.options.node)
   }
 
   handlers(): Handlers<typeof clusterNodeMethods> {
     return {
-      heartbeat: unaryOf(this.options.onUnexpected)(exchangeHeartbeats),
+      heartbeat: this.serving.unary(exchangeHeartbeats),
       runCommand: (call, callback) => this.runCommand(arrivalOf(call), callback),
-      atomic: (call, callback) => this.atomic(call, callback),
+      atomic: this.serving.admitted('ATOMIC', (message, call) => this.runAtomic(message, call)),
       streamAtomic: stream => this.streamAtomic(stream),
       streamCommand: stream => this.streamCommand(stream),
     }
-  }
-
-  /** Every open stream responds to the requests it has started, then ends with SHUTTING_DOWN. */
-  endStreams(): void {
-    const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
-    for (const window of this.streams) window.finish(status)
   }
 
   /** The fast path for uncompressed RunCommand calls. */
@@ -113,27 +106,27 @@ export class ClusterNodeHandlers {
   }
 
   private runCommand(arrival: UnaryArrival<CommandRequest>, reply: Respond): void {
-    const { onUnexpected, isKeyed } = this.options
+    const { serving } = this
     const { memory } = arrival
     const { service, caller } = arrival.principal
     const { message, error } = arrival.request
     if (message === null) {
-      fail(reply, memory, error, onUnexpected)
+      serving.fail(reply, memory, error)
       return
     }
     const run = () => {
       const end = (outcome: CallResult | Error) => {
         if (!(outcome instanceof Error) && isLong(outcome.reply)) {
-          respond(reply, memory, onUnexpected, () => this.encode(outcome, message.id, memory))
+          serving.respond(reply, memory, () => this.encode(outcome, message.id, memory))
           return memory.ended()
         }
         memory.ended()
-        if (outcome instanceof Error) return fail(reply, memory, outcome, onUnexpected)
+        if (outcome instanceof Error) return serving.fail(reply, memory, outcome)
         let bytes: Buffer
         try {
           bytes = encodeResponse(outcome, message.id)
         } catch (error) {
-          return fail(reply, memory, error, onUnexpected)
+          return serving.fail(reply, memory, error)
         }
         memory.responded(bytes.length)
         reply(null, bytes)
@@ -141,10 +134,10 @@ export class ClusterNodeHandlers {
       memory.markRunning()
       try {
         if (message.transfer !== undefined) throw misplacedTransfer()
-        const requested = readRequest(message, isKeyed)
+        const requested = readRequest(message, serving.options.isKeyed)
         requireForwarder(caller, requested)
         if (!arrival.isGokv) requireRedisForm(requested.command, requested.args)
-        const call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival, end)
+        const call = new UnaryCall(requested, serving.timeoutMs(arrival), arrival, end)
         call.callerTimeoutMs = callerTimeoutOf(arrival.deadlineMs, message.startWithinMs)
         service.submit(call, call)
       } catch (error) {
@@ -158,26 +151,9 @@ export class ClusterNodeHandlers {
     }
     arrival.lifetime = commands.get(name)?.access === 'read' ? 'client' : 'work'
     memory.admit(
-      this.timeoutMs(arrival.deadlineMs),
+      serving.timeoutMs(arrival),
       () => memory.takeShare(name, run),
-      rejection => fail(reply, memory, rejection, onUnexpected),
-    )
-  }
-
-  private atomic(grpcCall: Unary<ArrivedAtomic>, callback: Respond): void {
-    const { onUnexpected } = this.options
-    const { message, error } = grpcCall.request
-    const memory = grpcCall.memory
-    if (message === null) {
-      fail(callback, memory, error, onUnexpected)
-      return
-    }
-    grpcCall.lifetime = 'work'
-    const run = () => respond(callback, memory, onUnexpected, () => this.runAtomic(message, grpcCall))
-    memory.admit(
-      this.timeoutMs(grpcCall.deadlineMs),
-      () => memory.takeShare('ATOMIC', run),
-      rejection => fail(callback, memory, rejection, onUnexpected),
+      rejection => serving.fail(reply, memory, rejection),
     )
   }
 
@@ -187,18 +163,20 @@ export class ClusterNodeHandlers {
     const window = new OrderedWindow(stream, windowLimits, stream.memory, ({ message, error }) =>
       message === null ? inBand(error) : this.runAtomic(message, stream).catch(inBand),
     )
-    this.streams.add(window)
+    this.serving.endAtShutdown(stream, status => window.finish(status))
     stream.once('cancelled', () => window.abandon())
-    stream.once('close', () => this.streams.delete(window))
   }
 
   private async runAtomic(
     message: ArrivedAtomic,
-    { principal, deadlineMs, connection, memory, isGokv }: Unary<ArrivedAtomic>,
+    { principal, deadlineMs, connection, memory, isGokv }: GrpcCall<unknown>,
   ): Promise<Buffer> {
     const { service } = principal
-    const timeoutMs = Math.min(this.timeoutMs(deadlineMs), message.timeoutMs || Number.POSITIVE_INFINITY)
-    const { clock, isKeyed } = this.options
+    const timeoutMs = Math.min(
+      this.serving.timeoutMs({ deadlineMs }),
+      message.timeoutMs || Number.POSITIVE_INFINITY,
+    )
+    const { clock, isKeyed } = this.serving.options
     const requested = await readAtomic(message, service, turnBudgetOf(clock), isKeyed, isGokv)
     const { command, args, database, session } = requested
     const call: Call = {
@@ -222,7 +200,7 @@ export class ClusterNodeHandlers {
   private encode(result: CallResult, id: bigint, memory: CallMemory): Buffer | Promise<Buffer> {
     const { reply } = result
     if (!isLong(reply)) return encodeResponse(result, id)
-    return encodeInTurns(this.options.clock, memory, reply, encodeLongResponse(result, reply, id))
+    return encodeInTurns(this.serving.options.clock, memory, reply, encodeLongResponse(result, reply, id))
   }
 
   private streamCommand(stream: CommandStream): void {
@@ -243,13 +221,12 @@ export class ClusterNodeHandlers {
       )
     }
     const window = new OrderedWindow(stream, windowLimits, memory, handle, this.shardOf)
-    this.streams.add(window)
+    this.serving.endAtShutdown(stream, status => window.finish(status))
     stream.once('inputEnded', () => interrupt.abort())
     stream.once('cancelled', () => {
       window.abandon()
       abort.abort()
     })
-    stream.once('close', () => this.streams.delete(window))
   }
 
   private readonly shardOf = ({ message }: Arrived<CommandRequest>): number | null => {
@@ -268,7 +245,7 @@ export class ClusterNodeHandlers {
     order: StreamOrder,
     onWait?: () => void,
   ): Promise<Buffer> | Buffer {
-    const { isKeyed } = this.options
+    const { isKeyed } = this.serving.options
     const { service, caller } = stream.principal
     let chain: CallChain | undefined
     const fail = (error: unknown) => {
@@ -292,7 +269,7 @@ export class ClusterNodeHandlers {
         forward: requested.forward,
         hops: requested.hops,
         shard: requested.shard,
-        timeoutMs: this.timeoutMs(stream.deadlineMs),
+        timeoutMs: this.serving.timeoutMs(stream),
         callerTimeoutMs: callerTimeoutOf(stream.deadlineMs, message.startWithinMs),
         signal,
         onWait,
@@ -330,13 +307,9 @@ export class ClusterNodeHandlers {
   }
 
   private errorResponse(id: bigint, error: unknown): CommandResponse {
-    if (!isExpected(error)) this.options.onUnexpected(error)
+    if (!isExpected(error)) this.serving.options.onUnexpected(error)
     const { text, code, leader } = factsOf(error)
     return writeErrorResponse(id, text, code === '' ? 'INTERNAL' : code, leader)
-  }
-
-  private timeoutMs(deadlineMs: number): number {
-    return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
   }
 }
 
@@ -368,9 +341,14 @@ async function untilInputEnds(
   }
 }
 
-function exchangeHeartbeats(request: HeartbeatRequest, service: Service, { caller }: Principal): Buffer {
+function exchangeHeartbeats(
+  request: HeartbeatRequest,
+  service: Service,
+  _: unknown,
+  call: GrpcCall<unknown>,
+): Buffer {
   const { self, peers, clusterId, wallMs, clusterMs } = request
-  requireIdentity(caller, self?.nodeId ?? '')
+  requireIdentity(call.principal.caller, self?.nodeId ?? '')
   const view = readMembers(self, peers)
   requireRelease(view[0]?.version)
   const response = service.heartbeat({

@@ -7,62 +7,45 @@ import { randomUUID } from 'node:crypto'
 import { parseMembership } from '../../base/api/groups/membership.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import {
-  CommitGroupRequest,
-  CommitGroupResponse,
-  GroupHeartbeatRequest,
   type GroupMember,
-  GroupMembership,
+  type GroupMembership,
   type GroupOffset,
   type GroupStream,
   GroupsService,
-  JoinGroupRequest,
-  LeaveGroupRequest,
-  LeaveGroupResponse,
+  type JoinGroupRequest,
 } from '../../base/gen/roundhouse/v1/groups.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
-import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import { execute, plainCall } from '../../cluster/node/ports.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import { parseCall } from '../../core/commands/table.ts'
 import { limits } from '../../core/keyspace/limits.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
-import type { Handlers } from './call.ts'
-import { rawMethod, unaryOf } from './method.ts'
+import { rawMethods } from './method.ts'
+import type { Serving } from './serving.ts'
 
 const silentMsDefault = 15_000
 
-export const groupsMethods = {
-  join: rawMethod(GroupsService.join, JoinGroupRequest),
-  heartbeat: rawMethod(GroupsService.heartbeat, GroupHeartbeatRequest),
-  commit: rawMethod(GroupsService.commit, CommitGroupRequest),
-  leave: rawMethod(GroupsService.leave, LeaveGroupRequest),
-}
+export const groupsMethods = rawMethods(GroupsService)
 
-export function groupsHandlers({
-  onUnexpected,
-  messageTimeoutMs,
-}: ProtocolOptions): Handlers<typeof groupsMethods> {
-  const unary = unaryOf(onUnexpected)
-  const groupOf = (service: Service, name: string) => new Group(service, name, messageTimeoutMs)
-  return {
-    join: unary<JoinGroupRequest>(async (request, service) =>
-      encodeMessage(GroupMembership, await groupOf(service, request.group).join(request)),
-    ),
-    heartbeat: unary<GroupHeartbeatRequest>(async (request, service) => {
+export function groupsHandlers(serving: Serving) {
+  const groupOf = (service: Service, name: string) =>
+    new Group(service, name, serving.options.messageTimeoutMs)
+  return serving.unaries(GroupsService, {
+    join: (request, service) => groupOf(service, request.group).join(request),
+    heartbeat(request, service) {
       const member = memberOf(request)
-      return encodeMessage(GroupMembership, await groupOf(service, member.group).heartbeat(member))
-    }),
-    commit: unary<CommitGroupRequest>(async (request, service) => {
+      return groupOf(service, member.group).heartbeat(member)
+    },
+    async commit(request, service) {
       const member = memberOf(request)
       await groupOf(service, member.group).commit(member, request.offsets)
-      return encodeMessage(CommitGroupResponse, {})
-    }),
-    leave: unary<LeaveGroupRequest>(async (request, service) => {
+      return {}
+    },
+    async leave(request, service) {
       const { group, id, generation } = memberOf(request)
       await groupOf(service, group).run('LEAVE', [id, generation])
-      return encodeMessage(LeaveGroupResponse, {})
-    }),
-  }
+      return {}
+    },
+  })
 }
 
 function memberOf({ member }: { readonly member?: GroupMember | undefined }): GroupMember {

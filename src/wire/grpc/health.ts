@@ -4,13 +4,10 @@
  */
 import { createRequire } from 'node:module'
 import type { HealthImplementation } from 'grpc-health-check'
-import { RoundhouseError } from '../../base/errors.ts'
-import type { Clock } from '../../base/lib/clock.ts'
-import { statusOf } from '../../base/net/grpc/status.ts'
-import type { Call } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
 import { libraryServer } from './library-service.ts'
 import { grpcLimits } from './limits.ts'
+import type { Serving } from './serving.ts'
 
 type Library = typeof import('grpc-health-check')
 
@@ -23,18 +20,15 @@ const names = [
 ]
 
 export class Health {
-  private readonly isServing: () => boolean
-  private readonly clock: Clock
+  private readonly serving: Serving
   /** Null until the first call. */
   private implementation: HealthImplementation | null = null
-  private readonly openCalls = new Set<Call<unknown>>()
   private known: boolean | null = null
   private isClosing = false
   private cancelTimer: () => void = () => {}
 
-  constructor(isServing: () => boolean, clock: Clock) {
-    this.isServing = isServing
-    this.clock = clock
+  constructor(serving: Serving) {
+    this.serving = serving
     this.watch()
   }
 
@@ -48,8 +42,7 @@ export class Health {
     this.setStatus()
     const server = libraryServer(calls, call => {
       this.refresh()
-      this.openCalls.add(call)
-      call.once('close', () => this.openCalls.delete(call))
+      this.serving.endAtShutdown(call)
     })
     this.implementation.addToServer(server as Parameters<HealthImplementation['addToServer']>[0])
   }
@@ -61,18 +54,13 @@ export class Health {
     this.refresh()
   }
 
-  /** Ends the Watch calls, which never end by themselves. */
-  endStreams(): void {
-    for (const call of this.openCalls) call.fail(statusOf(new RoundhouseError('SHUTTING_DOWN', {})))
-  }
-
   private watch(): void {
     this.refresh()
-    this.cancelTimer = this.clock.after(grpcLimits.healthRefreshMs, () => this.watch())
+    this.cancelTimer = this.serving.options.clock.after(grpcLimits.healthRefreshMs, () => this.watch())
   }
 
   private refresh(): void {
-    const serves = !this.isClosing && this.isServing()
+    const serves = !this.isClosing && this.serving.options.node.isServing()
     if (serves === this.known) return
     this.known = serves
     this.setStatus()

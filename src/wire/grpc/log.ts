@@ -12,10 +12,11 @@ import {
   GetServersResponse,
   LogService,
 } from '../../base/gen/log/v1/log.ts'
-import { fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../base/lib/bytes.ts'
+import { fanOutLimits } from '../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
-import { type GrpcStatus, isExpected, statusOf } from '../../base/net/grpc/status.ts'
+import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import { execute, plainCall, type Session } from '../../cluster/node/ports.ts'
 import { CallOrder } from '../../cluster/node/routing/call-order.ts'
 import type { Service } from '../../cluster/node/service.ts'
@@ -24,10 +25,8 @@ import type { PartitionLocation } from '../../core/metadata/partition-slots.ts'
 import { defaultStream } from '../../core/metadata/streams.ts'
 import { callLimits } from '../peer/call-codec.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
-import { type Position, startOf } from '../shared/follow.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
-import type { Call, Handler, Handlers } from './call.ts'
-import { Consumer } from './consumer.ts'
+import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
+import type { Call, Handlers } from './call.ts'
 import { grpcLimits } from './limits.ts'
 import {
   type ArrivedBatch,
@@ -36,8 +35,10 @@ import {
   encodeRecordResponse,
   produceRequestType,
 } from './log-codec.ts'
-import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
+import { type Arrived, rawMethod } from './method.ts'
 import { OrderedWindow } from './ordered-window.ts'
+import { PacedWriter } from './paced-writer.ts'
+import type { Serving } from './serving.ts'
 import { traceOf } from './trace.ts'
 
 export const logMethods = {
@@ -63,73 +64,44 @@ const windowLimits = {
   responseBytes: 64,
 }
 
-type Unary<Message> = Call<Arrived<Message>>
 type ProduceStream = Call<Arrived<ArrivedBatch>>
-type ConsumeStream = Call<Arrived<ConsumeRequest>>
 
 export class LogHandlers {
-  private readonly options: ProtocolOptions
-  private readonly producers = new Set<OrderedWindow<Arrived<ArrivedBatch>>>()
-  private readonly consumers = new Set<Consumer>()
+  private readonly serving: Serving
+  private consumers = 0
 
-  constructor(options: ProtocolOptions) {
-    this.options = options
+  constructor(serving: Serving) {
+    this.serving = serving
   }
 
   handlers(): Handlers<typeof logMethods> {
     return {
-      produce: this.unary<ArrivedBatch>('Produce', (message, call) =>
+      produce: this.serving.admitted<ArrivedBatch>('Produce', (message, call) =>
         call.principal.service.streams
           .produce(this.batchOf(message, call, signalOf(call)))
           .then(encodeProduced),
       ),
-      consume: this.unary<ConsumeRequest>('Consume', (message, call) => this.consume(message, call)),
-      consumeStream: call => void this.consumeStream(call),
+      consume: this.serving.admitted<ConsumeRequest>('Consume', (message, call) =>
+        this.consume(message, call),
+      ),
+      consumeStream: this.serving.streaming((...args) => this.consumeStream(...args)),
       produceStream: stream => this.produceStream(stream),
-      getServers: this.unary<GetServersRequest>('GetServers', async ({ stream, partition }, call) => {
-        const { streams } = call.principal.service
-        // Looking up the leader of `default` must not create that stream.
-        const isDefault = (stream === '' || stream === defaultStream) && partition === 0
-        if (!isDefault) await streams.find(stream, partition)
-        return encodeMessage(GetServersResponse, {
-          servers: streams.servers(stream, partition).map(server => ({
-            id: server.nodeId,
-            rpcAddr: advertisedAddress(server, call.connection.addressKind),
-            isLeader: server.isLeader,
-          })),
-        })
-      }),
-    }
-  }
-
-  /**
-   * Ends all streaming calls with SHUTTING_DOWN. Producers first get the responses of the batches that have started.
-   */
-  endStreams(): void {
-    const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
-    for (const window of this.producers) window.finish(status)
-    for (const consumer of this.consumers) consumer.end(status)
-  }
-
-  private unary<Message>(
-    kind: string,
-    handle: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer,
-  ): Handler<Arrived<Message>> {
-    const { onUnexpected } = this.options
-    return (call, callback) => {
-      const { message, error } = call.request
-      const memory = call.memory
-      if (message === null) {
-        fail(callback, memory, error, onUnexpected)
-        return
-      }
-      call.lifetime = 'work'
-      const run = () => respond(callback, memory, onUnexpected, () => handle(message, call))
-      memory.admit(
-        this.timeoutMs(call),
-        () => memory.takeShare(kind, run),
-        rejection => fail(callback, memory, rejection, onUnexpected),
-      )
+      getServers: this.serving.admitted<GetServersRequest>(
+        'GetServers',
+        async ({ stream, partition }, call) => {
+          const { streams } = call.principal.service
+          // Looking up the leader of `default` must not create that stream.
+          const isDefault = (stream === '' || stream === defaultStream) && partition === 0
+          if (!isDefault) await streams.find(stream, partition)
+          return encodeMessage(GetServersResponse, {
+            servers: streams.servers(stream, partition).map(server => ({
+              id: server.nodeId,
+              rpcAddr: advertisedAddress(server, call.connection.addressKind),
+              isLeader: server.isLeader,
+            })),
+          })
+        },
+      ),
     }
   }
 
@@ -139,7 +111,7 @@ export class LogHandlers {
     const { stream, partition, records, acks } = message
     if (acks !== 0)
       throw invalid(`acks ${acks}`, '0 (ALL), which acknowledges a record once it is durable on a majority')
-    const timeoutMs = this.timeoutMs(call)
+    const timeoutMs = this.serving.timeoutMs(call)
     const trace = traceOf(call)
     const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal, trace }
     return order === undefined ? batch : { ...batch, order }
@@ -159,8 +131,7 @@ export class LogHandlers {
     let isGone = false
     const reject = (number: number, error: unknown): GrpcStatus => {
       failedAt = Math.min(failedAt, number)
-      if (!isExpected(error)) this.options.onUnexpected(error)
-      return statusOf(error)
+      return this.serving.statusOf(error)
     }
     const memory = stream.memory
     const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
@@ -182,19 +153,18 @@ export class LogHandlers {
         return reject(number, rejection)
       }
     })
-    this.producers.add(window)
+    this.serving.endAtShutdown(stream, status => window.finish(status))
     stream.once('cancelled', () => {
       isGone = true
       window.abandon()
       abort.abort()
     })
-    stream.once('close', () => this.producers.delete(window))
   }
 
   // --- Consuming ----------------------------------------------------------------------------------------------------
 
   /** Reads once. Only the leader may report that there is no record, because another replica may lag. */
-  private async consume(message: ConsumeRequest, call: Unary<ConsumeRequest>): Promise<Buffer> {
+  private async consume(message: ConsumeRequest, call: Call<unknown>): Promise<Buffer> {
     const { service } = call.principal
     const { streams } = service
     const location = await locationOf(service, message)
@@ -204,7 +174,7 @@ export class LogHandlers {
     const signal = signalOf(call)
     const { linearizable: isLinearizable } = message
     const found = await call.connection.pacedRead(bytesWanted, signal, async bytesMax => {
-      const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal, trace }
+      const options = { bytesMax, timeoutMs: this.serving.timeoutMs(call), signal, trace }
       const first = await streams.read(location, from, { ...options, isLinearizable })
       if (first.stored.length > 0 || isLinearizable) return first
       return await streams.read(location, from, { ...options, isLinearizable: true })
@@ -221,60 +191,60 @@ export class LogHandlers {
     return encodeBatchResponse(stored.views(max === 0 ? stored.length : max), offsetOf, around)
   }
 
-  private async consumeStream(call: ConsumeStream): Promise<void> {
-    const { message, error } = call.request
-    const end = (cause: unknown) => {
-      if (!isExpected(cause)) this.options.onUnexpected(cause)
-      call.fail(statusOf(cause))
-    }
-    if (message === null) {
-      end(error)
-      return
-    }
+  /** Follows a partition as fast as the client reads. */
+  private async consumeStream(
+    message: ConsumeRequest,
+    call: Call<unknown>,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { consumersMax } = logLimits
-    if (this.consumers.size >= consumersMax) {
-      end(new RoundhouseError('OVERLOADED', { what: 'consumers at this node', max: consumersMax }))
-      return
+    if (this.consumers >= consumersMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'consumers at this node', max: consumersMax })
+    this.consumers++
+    signal.addEventListener('abort', () => this.consumers--)
+    const { service } = call.principal
+    const { streams } = service
+    const position = this.positionOf(service, message)
+    const recordsMax = toSafeInteger(message.maxRecords, 'max_records') || Number.POSITIVE_INFINITY
+    const writer = new PacedWriter(call, true)
+    const location = await locationOf(service, message)
+    const reading = {
+      streams,
+      budget: turnBudgetOf(this.serving.options.clock),
+      signal,
+      pacedRead: call.connection.pacedRead,
+      bytesMax: readBytesOf(message),
+      timeoutMs: this.serving.options.messageTimeoutMs,
+      newTrace: () => traceOf(call),
+      idleMs: message.idleMs ?? null,
+      // Everything that was acknowledged before the call lies below this offset.
+      promisedEnd: message.linearizable ? (await streams.rangeOf(location)).visibleEnd : 0,
     }
-    const memory = call.memory
-    memory.markRunning()
-    const abort = new AbortController()
-    // This event also fires at the normal end of a call.
-    call.once('cancelled', () => abort.abort())
-    let consumer: Consumer | null = null
-    call.once('close', () => {
-      if (consumer !== null) this.consumers.delete(consumer)
-    })
-    try {
-      const created = new Consumer({
-        stream: call,
-        streams: call.principal.service.streams,
-        budget: turnBudgetOf(this.options.clock),
-        signal: abort.signal,
-        find: () => locationOf(call.principal.service, message),
-        position: this.positionOf(call.principal.service, message),
-        bytesMax: readBytesOf(message),
-        recordsMax: toSafeInteger(message.maxRecords, 'max_records') || Number.POSITIVE_INFINITY,
-        idleMs: message.idleMs ?? null,
-        isLinearizable: message.linearizable,
-        isBatched: message.batches,
-        timeoutMs: this.options.messageTimeoutMs,
-      })
-      consumer = created
-      this.consumers.add(created)
-      await created.run()
-    } catch (cause) {
-      if (!abort.signal.aborted) end(cause)
+    let sent = 0
+    for await (const next of follow(reading, location, await startOf(streams, location, position))) {
+      if (next.kind === 'gap') {
+        // Retention may have run since the start was looked up. Any other gap is the client's to handle.
+        if (sent === 0 && position.kind === 'earliest') continue
+        throw next.error
+      }
+      const stored = next.found.stored.views(recordsMax - sent)
+      const { start, visibleEnd: end, lagMs } = next.found
+      const partition = { start, end, lagMs, streamId: location.id }
+      if (message.batches) await writer.write(encodeBatchResponse(stored, next.offsetOf, partition))
+      else
+        await writeEach(call, writer, reading, stored, i =>
+          encodeRecordResponse(stored[i]!, next.offsetOf(i), partition),
+        )
+      sent += stored.length
+      if (sent >= recordsMax) break
     }
-    memory.ended()
-    if (consumer !== null) this.consumers.delete(consumer)
   }
 
   /** If the request names a group and no position, reading starts at the group's offset. Throws INVALID_ARGUMENT. */
   private positionOf(service: Service, message: ConsumeRequest): Position {
     const { group, from, offset } = message
     if (group === '' || from !== From.OFFSET || offset !== 0n) return positionOf(message)
-    const { messageTimeoutMs } = this.options
+    const { messageTimeoutMs } = this.serving.options
     return {
       kind: 'committed',
       offsetOf: async ({ id, partition }) => {
@@ -286,9 +256,26 @@ export class LogHandlers {
       },
     }
   }
+}
 
-  private timeoutMs({ deadlineMs }: Call<unknown>): number {
-    return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
+/** Sends one message per record. The records that wait meanwhile count toward the call's memory. */
+async function writeEach(
+  { memory }: Call<unknown>,
+  writer: PacedWriter,
+  { budget, signal }: FollowOptions,
+  stored: readonly Bytes[],
+  encode: (i: number) => Buffer,
+): Promise<void> {
+  let restBytes = stored.reduce((sum, { length }) => sum + length, 0)
+  for (let i = 0; i < stored.length && !signal.aborted; i++) {
+    const hasCapacity =
+      writer.write(encode(i)) ??
+      ((i + 1) % fanOutLimits.incrementItems === 0 ? budget.pause('sending records') : null)
+    restBytes -= stored[i]!.length
+    if (hasCapacity === null) continue
+    memory.add(restBytes)
+    await hasCapacity
+    memory.add(-restBytes)
   }
 }
 
@@ -333,7 +320,7 @@ function readBytesOf({ maxBytes }: ConsumeRequest): number {
   return maxBytes === 0 ? logLimits.readBytes : Math.min(maxBytes, logLimits.readBytesMax)
 }
 
-function signalOf(call: Unary<unknown>): AbortSignal {
+function signalOf(call: Call<unknown>): AbortSignal {
   const controller = new AbortController()
   if (call.isCanceled) controller.abort()
   else call.once('cancelled', () => controller.abort())

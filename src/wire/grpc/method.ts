@@ -1,20 +1,13 @@
 /**
- * What all gRPC handlers share. A request arrives with its size, and with an error instead of a message if it is malformed,
+ * Decodes requests. A request arrives with its size, and with an error instead of a message if it is malformed,
  * so that a streaming handler can report that error in band.
  */
 
-import { parseSession, sessionHeader } from '../../base/api/sessions.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { type Decoder, decodeMessage, hasMoreFields } from '../../base/net/grpc/proto-io.ts'
-import type { Respond, ServerMethod } from '../../base/net/grpc/server-call.ts'
-import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
-import type { Session } from '../../cluster/node/ports.ts'
-import type { Service } from '../../cluster/node/service.ts'
-import type { Principal } from '../auth/principal.ts'
+import type { ServerMethod } from '../../base/net/grpc/server-call.ts'
 import { callLimits } from '../peer/call-codec.ts'
-import type { CallMemory } from '../shared/connections.ts'
-import type { Call, Handler } from './call.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
 
@@ -27,6 +20,10 @@ export type Arrived<Message> = Sized &
 
 /** The limit of protobuf fields in a request. It exceeds the limit of arguments, which has a more specific error. */
 const fieldsMax = callLimits.argumentsMax + 100
+
+export interface GeneratedMethod<Request, Response> extends ServerMethod<Request> {
+  readonly responseSerialize: (response: Response) => Buffer
+}
 
 type Decode<Message> = (bytes: Bytes) => Message
 
@@ -72,78 +69,23 @@ function arrive<Message>(
   }
 }
 
-export type OnUnexpected = (error: unknown) => void
-
-/** Ends a unary call with an error. An unexpected error is reported, and its text is not sent to the client. */
-export function fail(
-  callback: Respond,
-  memory: CallMemory,
-  error: unknown,
-  onUnexpected: OnUnexpected,
-): void {
-  if (!isExpected(error)) onUnexpected(error)
-  const status = statusOf(error)
-  memory.responded(status.details.length)
-  callback(status)
+export type RawMethods<Service> = {
+  readonly [Name in keyof Service]: Service[Name] extends GeneratedMethod<infer Request, never>
+    ? ServerMethod<Arrived<Request>>
+    : never
 }
 
-/** Runs `handle` and sends its encoded result or its error. */
-export function respond(
-  callback: Respond,
-  memory: CallMemory,
-  onUnexpected: OnUnexpected,
-  handle: () => Promise<Buffer> | Buffer,
-): void {
-  const send = (bytes: Buffer) => {
-    memory.ended()
-    memory.responded(bytes.length)
-    callback(null, bytes)
-  }
-  const reject = (error: unknown) => {
-    memory.ended()
-    fail(callback, memory, error, onUnexpected)
-  }
-  memory.markRunning()
-  let responded: Promise<Buffer> | Buffer
-  try {
-    responded = handle()
-  } catch (error) {
-    reject(error)
-    return
-  }
-  if (responded instanceof Promise) responded.then(send, reject)
-  else send(responded)
+/** Describes all methods of a generated service. */
+export function rawMethods<Service extends Record<string, GeneratedMethod<unknown, never>>>(
+  service: Service,
+) {
+  const methods = Object.entries(service).map(([name, method]) => [
+    name,
+    rawMethod(method, decoderOf(method)),
+  ])
+  return Object.fromEntries(methods) as RawMethods<Service>
 }
 
-/** Creates handlers from functions that return the encoded response. `service` is the node as the caller may use it. */
-export function unaryOf(onUnexpected: OnUnexpected) {
-  return <Message>(
-    handle: (
-      message: Message,
-      service: Service,
-      principal: Principal,
-      session: Session | null,
-      call: Call<unknown>,
-    ) => Promise<Buffer> | Buffer,
-  ): Handler<Arrived<Message>> =>
-    (call, callback) =>
-      respond(callback, call.memory, onUnexpected, () => {
-        const { request, principal, sessionText } = call
-        if (request.message === null) throw request.error
-        // It has started, and a change is completed even if its call is canceled.
-        call.lifetime = 'client'
-        return handle(request.message, principal.service, principal, sessionOf(sessionText), call)
-      })
-}
-
-function sessionOf(text: string | undefined): Session | null {
-  const session = text === undefined ? null : parseSession(text)
-  if (text === undefined || session !== null) return session
-  throw invalid(`metadata ${sessionHeader}`, 'ID:SEQUENCE:ACKED_BELOW, with an ID of 32 hexadecimal digits')
-}
-
-/** The time left until the caller's deadline, at most `timeoutMsMax`. */
-export function timeLeftMs(deadlineMs: number, timeoutMsMax: number): number {
-  if (deadlineMs === Number.POSITIVE_INFINITY) return timeoutMsMax
-  return Math.max(1, Math.min(timeoutMsMax, deadlineMs - Date.now()))
-}
+/** The generated function passes a reader on to the message's decoder. */
+export const decoderOf = (method: GeneratedMethod<unknown, never>) =>
+  ({ decode: method.requestDeserialize }) as Decoder<object>

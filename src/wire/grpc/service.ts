@@ -3,7 +3,6 @@
  * health, reflection.
  */
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js'
-import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
 import type { HeaderList } from '../../base/net/http2/hpack.ts'
 import type { Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import { PeerHandlers, peerMethods } from '../peer/service.ts'
@@ -18,11 +17,12 @@ import { groupsHandlers, groupsMethods } from './groups.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
-import { PubSubHandlers, pubsubMethods } from './pubsub.ts'
+import { pubsubHandlers, pubsubMethods } from './pubsub.ts'
 import { addReflection } from './reflection.ts'
+import { Serving } from './serving.ts'
 import { ShardsHandlers, shardsMethods } from './shards.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
-import { WatchHandlers, watchMethods } from './watch.ts'
+import { watchHandlers, watchMethods } from './watch.ts'
 
 // grpc-js prints errors that it also returns. They are logged where they are handled instead.
 setLogVerbosity(logVerbosity.NONE)
@@ -31,45 +31,37 @@ export class GrpcService implements RequestService {
   private readonly calls: GrpcCalls
   private readonly health: Health
   private readonly peers: PeerHandlers
-  /** The services that have calls that never end by themselves. */
-  private readonly streaming: readonly { endStreams(): void }[]
+  private readonly serving: Serving
+  private readonly shards: ShardsHandlers
 
   constructor(options: ProtocolOptions, connections: Connections) {
-    const { node, clock, onUnexpected } = options
+    const { node, clock } = options
+    const serving = new Serving(options)
+    this.serving = serving
     this.calls = new GrpcCalls(
       clusterCheckOf(() => node.status().clusterId),
       options.identity,
       options.onDeniedHeartbeat,
     )
-    this.health = new Health(() => node.isServing(), clock)
-    const clusterNode = new ClusterNodeHandlers(options)
-    const log = new LogHandlers(options)
-    const watches = new WatchHandlers(options)
-    const pubsub = new PubSubHandlers(options)
-    const shards = new ShardsHandlers(options)
-    this.peers = new PeerHandlers({
-      statusOf: error => {
-        if (!isExpected(error)) onUnexpected(error)
-        return statusOf(error)
-      },
-      clock,
-    })
+    this.health = new Health(serving)
+    this.shards = new ShardsHandlers(serving)
+    this.peers = new PeerHandlers({ statusOf: serving.statusOf, clock })
+    const clusterNode = new ClusterNodeHandlers(serving)
     this.calls.add(clusterNode.commandMethod())
     this.calls.addService(clusterNodeMethods, clusterNode.handlers())
-    addAdmin(this.calls, options, connections)
-    this.calls.addService(shardsMethods, shards.handlers())
-    this.calls.addService(logMethods, log.handlers())
-    this.calls.addService(streamsMethods, streamsHandlers(options))
-    this.calls.addService(groupsMethods, groupsHandlers(options))
-    this.calls.addService(watchMethods, watches.handlers())
-    this.calls.addService(pubsubMethods, pubsub.handlers())
+    addAdmin(this.calls, serving, connections)
+    this.calls.addService(shardsMethods, this.shards.handlers())
+    this.calls.addService(logMethods, new LogHandlers(serving).handlers())
+    this.calls.addService(streamsMethods, streamsHandlers(serving))
+    this.calls.addService(groupsMethods, groupsHandlers(serving))
+    this.calls.addService(watchMethods, watchHandlers(serving))
+    this.calls.addService(pubsubMethods, pubsubHandlers(serving))
     this.calls.addService(peerMethods, {
       ...this.peers.handlers(),
       calls: stream => new PeerCalls(stream, options).serve(),
     })
     this.health.addTo(this.calls)
     addReflection(this.calls)
-    this.streaming = [shards, clusterNode, log, watches, pubsub, this.health]
   }
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {
@@ -79,7 +71,8 @@ export class GrpcService implements RequestService {
   /** Ends the streaming calls of clients and makes the health service report NOT_SERVING. */
   endStreams(): void {
     this.health.close()
-    for (const each of this.streaming) each.endStreams()
+    this.shards.endStreams()
+    this.serving.endStreams()
   }
 
   close(): void {

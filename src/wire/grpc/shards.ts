@@ -1,20 +1,17 @@
 /** roundhouse.v1.Shards: the shard map, at once or when the cluster has a node that the caller does not know. */
 import { needsFixedCount, withFirstCount } from '../../base/api/fixed-count.ts'
 import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
-import { MapRequest, MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
-import { NextMapRequest, ShardsService } from '../../base/gen/roundhouse/v1/shards.ts'
+import { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
+import { type NextMapRequest, ShardsService } from '../../base/gen/roundhouse/v1/shards.ts'
 import { encodeMessage } from '../../base/net/grpc/proto-io.ts'
 import type { Respond } from '../../base/net/grpc/server-call.ts'
 import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
 import { mapMessage } from '../admin/status-messages.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handlers } from './call.ts'
-import { type Arrived, fail, rawMethod, respond, unaryOf } from './method.ts'
+import { type Arrived, rawMethods } from './method.ts'
+import type { Serving } from './serving.ts'
 
-export const shardsMethods = {
-  map: rawMethod(ShardsService.map, MapRequest),
-  nextMap: rawMethod(ShardsService.nextMap, NextMapRequest),
-}
+export const shardsMethods = rawMethods(ShardsService)
 
 /** All waiting calls share one status per interval. A node that stops responds at once, so none misses its successor. */
 const checkMs = 2_000
@@ -32,17 +29,17 @@ function encodeMap(status: ClusterStatus, isFixed: boolean): Buffer {
 }
 
 export class ShardsHandlers {
-  private readonly options: ProtocolOptions
+  private readonly serving: Serving
   private readonly waiters = new Set<Waiter>()
   private isCheckScheduled = false
 
-  constructor(options: ProtocolOptions) {
-    this.options = options
+  constructor(serving: Serving) {
+    this.serving = serving
   }
 
   handlers(): Handlers<typeof shardsMethods> {
     return {
-      map: unaryOf(this.options.onUnexpected)((_, service, _principal, _session, { userAgent }) =>
+      map: this.serving.unary((_, service, _session, { userAgent }) =>
         encodeMap(service.status(), needsFixedCount(userAgent)),
       ),
       nextMap: (call, callback) => this.wait(call, callback),
@@ -55,17 +52,17 @@ export class ShardsHandlers {
   }
 
   private wait(call: Call<Arrived<NextMapRequest>>, callback: Respond): void {
-    const { clock, onUnexpected } = this.options
+    const { serving } = this
     const { request, memory } = call
     if (request.message === null) {
-      fail(callback, memory, request.error, onUnexpected)
+      serving.fail(callback, memory, request.error)
       return
     }
     const waiter: Waiter = {
       known: new Set(request.message.knownAddresses),
-      untilMs: clock.now() + nextMapWaitMs,
+      untilMs: serving.options.clock.now() + nextMapWaitMs,
       isFixed: needsFixedCount(call.userAgent),
-      respond: map => respond(callback, memory, onUnexpected, map),
+      respond: map => serving.respond(callback, memory, map),
     }
     this.waiters.add(waiter)
     call.once('cancelled', () => this.waiters.delete(waiter))
@@ -75,7 +72,7 @@ export class ShardsHandlers {
   private scheduleCheck(): void {
     if (this.isCheckScheduled || this.waiters.size === 0) return
     this.isCheckScheduled = true
-    const { clock } = this.options
+    const { clock } = this.serving.options
     clock.after(checkMs, () => {
       this.isCheckScheduled = false
       this.check(clock.now())
@@ -86,7 +83,7 @@ export class ShardsHandlers {
   private check(nowMs: number): void {
     if (this.waiters.size === 0) return
     try {
-      const status = this.options.node.status()
+      const status = this.serving.options.node.status()
       const addresses = addressesIn(status.nodes)
       const maps: Buffer[] = []
       for (const waiter of this.waiters) {

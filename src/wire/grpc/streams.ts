@@ -4,190 +4,112 @@ import { compressionField } from '../../base/api/streams/compression.ts'
 import type { HiddenTail } from '../../base/api/streams/hidden-tail.ts'
 import { partitionerField } from '../../base/api/streams/partitioner.ts'
 import { invalid } from '../../base/errors.ts'
-import {
-  ChangeStreamRequest,
-  ChangeStreamResponse,
-  CopyBatchesRequest,
-  CopyBatchesResponse,
-  CopyStreamRequest,
-  CopyStreamResponse,
-  CreateStreamRequest,
-  CreateStreamResponse,
-  DeleteStreamRequest,
-  DeleteStreamResponse,
-  DescribeStreamRequest,
-  DescribeStreamResponse,
-  ListStreamsRequest,
-  ListStreamsResponse,
-  type Stream as ProtoStream,
-  StreamsService,
-  TruncateStreamRequest,
-  TruncateStreamResponse,
-} from '../../base/gen/roundhouse/v1/streams.ts'
-import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
+import { type Stream as ProtoStream, StreamsService } from '../../base/gen/roundhouse/v1/streams.ts'
+import { toSafeInteger } from '../../base/net/grpc/proto-io.ts'
 import { kafkaLimits } from '../../cluster/node/streams/batch.ts'
 import type { PartitionStatus } from '../../cluster/node/streams/ports.ts'
 import type { StreamService } from '../../cluster/node/streams/streams.ts'
 import { checkedPartitioner } from '../../core/metadata/streams.ts'
 import { compressionOf, configsField, withCompression } from '../../core/metadata/topic-configs.ts'
 import { expand } from '../kafka/memory-lines.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
-import type { Handlers } from './call.ts'
 import { runsOf } from './copy-batches.ts'
 import { producedRecordOf } from './log-codec.ts'
-import { rawMethod, unaryOf } from './method.ts'
+import { rawMethods } from './method.ts'
+import type { Serving } from './serving.ts'
 
 type StreamRecord = ReturnType<StreamService['list']>[number]
 
-export const streamsMethods = {
-  create: rawMethod(StreamsService.create, CreateStreamRequest),
-  list: rawMethod(StreamsService.list, ListStreamsRequest),
-  describe: rawMethod(StreamsService.describe, DescribeStreamRequest),
-  change: rawMethod(StreamsService.change, ChangeStreamRequest),
-  delete: rawMethod(StreamsService.delete, DeleteStreamRequest),
-  truncate: rawMethod(StreamsService.truncate, TruncateStreamRequest),
-  copy: rawMethod(StreamsService.copy, CopyStreamRequest),
-  copyBatches: rawMethod(StreamsService.copyBatches, CopyBatchesRequest),
-}
+export const streamsMethods = rawMethods(StreamsService)
 
-export function streamsHandlers({ onUnexpected, clock }: ProtocolOptions): Handlers<typeof streamsMethods> {
-  const unary = unaryOf(onUnexpected)
-
-  return {
-    create: unary<CreateStreamRequest>(
-      async (
-        {
-          name,
-          partitions,
-          ifMissing,
-          compactAfterMs,
-          leastId,
-          firstPartitions,
-          placement,
-          partitioner,
-          compression,
-          kafkaConfigs: configs,
-          ...retention
-        },
-        { streams },
-        _,
-        session,
-      ) => {
-        const stream = await streams.create(
-          {
-            name,
-            partitions: partitions || 1,
-            retentionMs: amountOf(retention.retentionMs, 'retention_ms') ?? null,
-            retentionBytes: amountOf(retention.retentionBytes, 'retention_bytes') ?? null,
-            ...(compactAfterMs === undefined
-              ? {}
-              : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
-            ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
-            ...(firstPartitions === undefined ? {} : { firstPartitions }),
-            ...(placement === undefined ? {} : { slots: placement.slots }),
-            ...checkedPartitioner(partitioner),
-            ...configsField(compression === undefined ? configs : withCompression({ configs }, compression)),
-            ifMissing,
-          },
-          session,
-        )
-        return encodeMessage(CreateStreamResponse, { stream: writeStream(stream) })
-      },
-    ),
-    list: unary<ListStreamsRequest>(async ({ name, allowStale }, { streams }) => {
+export function streamsHandlers(serving: Serving) {
+  return serving.unaries(StreamsService, {
+    async create(request, { streams }, session) {
+      const {
+        compactAfterMs,
+        leastId,
+        firstPartitions,
+        placement,
+        compression,
+        kafkaConfigs: configs,
+      } = request
+      const options = {
+        name: request.name,
+        partitions: request.partitions || 1,
+        retentionMs: amountOf(request.retentionMs, 'retention_ms') ?? null,
+        retentionBytes: amountOf(request.retentionBytes, 'retention_bytes') ?? null,
+        ...(compactAfterMs === undefined
+          ? {}
+          : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
+        ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
+        ...(firstPartitions === undefined ? {} : { firstPartitions }),
+        ...(placement === undefined ? {} : { slots: placement.slots }),
+        ...checkedPartitioner(request.partitioner),
+        ...configsField(compression === undefined ? configs : withCompression({ configs }, compression)),
+        ifMissing: request.ifMissing,
+      }
+      return { stream: writeStream(await streams.create(options, session)) }
+    },
+    async list({ name, allowStale }, { streams }) {
       const isStale = !allowStale && !(await streams.catchUp())
       const found = name === undefined ? streams.list() : [streams.known(name) ?? []].flat()
-      return encodeMessage(ListStreamsResponse, {
+      return {
         streams: found.map(writeStream),
         isStale: isStale || undefined,
         auditStream: streams.auditStream,
-      })
-    }),
-    describe: unary<DescribeStreamRequest>(async ({ name }, { streams }) => {
+      }
+    },
+    async describe({ name }, { streams }) {
       await streams.catchUp()
       const { stream, partitions } = await streams.describe(name)
-      return encodeMessage(DescribeStreamResponse, {
-        stream: writeStream(stream),
-        partitions: partitions.map(writePartition),
-      })
-    }),
-    change: unary<ChangeStreamRequest>(
-      async (
-        { name, compression, partitions, force, kafkaConfigs, ifId, ifRevision, ...retention },
-        { streams },
-        _,
-        session,
-      ) => {
-        const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
-        const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
-        const compactAfterMs = amountOf(retention.compactAfterMs, 'compact_after_ms')
-        const stream = await streams.change(
-          name,
-          {
-            ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
-            ...(retentionMs === undefined ? {} : { retentionMs }),
-            ...(retentionBytes === undefined ? {} : { retentionBytes }),
-            ...(compression === undefined ? {} : { compression }),
-            ...(partitions === undefined ? {} : { partitions }),
-            ...(force === true ? { force } : {}),
-            ...(ifId === undefined ? {} : { ifId: toSafeInteger(ifId, 'if_id') }),
-            ...(ifRevision === undefined ? {} : { ifRevision: toSafeInteger(ifRevision, 'if_revision') }),
-            ...(kafkaConfigs === undefined ? {} : { configs: kafkaConfigs.configs }),
-          },
-          session,
-        )
-        return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
-      },
-    ),
-    delete: unary<DeleteStreamRequest>(({ name }, { streams }, _, session) =>
-      streams.delete(name, undefined, undefined, session).then(() => encodeMessage(DeleteStreamResponse, {})),
-    ),
-    truncate: unary<TruncateStreamRequest>(
-      async ({ name, partition, beforeOffset }, { streams }, _, session) => {
-        const before = toSafeInteger(beforeOffset, 'before_offset')
-        const start = await streams.truncate(name, partition, before, undefined, session)
-        return encodeMessage(TruncateStreamResponse, { startOffset: BigInt(start) })
-      },
-    ),
-    copy: unary<CopyStreamRequest>(
-      async ({ name, partition, offset, records, offsets, endOffset }, { streams }) => {
-        const copied = records.map(record => ({
-          ...producedRecordOf(record),
-          timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
-        }))
-        if (offsets.length > 0 && offsets.length !== records.length)
-          throw invalid(`${offsets.length} offsets`, `one for each of ${records.length} records, or none`)
-        const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
-        const until = endOffset === undefined ? undefined : toSafeInteger(endOffset, 'end_offset')
-        const end = await streams.copy(
-          name,
-          partition,
-          toSafeInteger(offset, 'offset'),
-          copied,
-          positions,
-          until,
-        )
-        return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })
-      },
-    ),
-
-    copyBatches: unary<CopyBatchesRequest>(
-      async ({ name, partition, offset, batches, endOffset }, { streams }) => {
-        const request = {
-          name,
-          batches,
-          from: toSafeInteger(offset, 'offset'),
-          to: toSafeInteger(endOffset, 'end_offset'),
-        }
-        const start = () => runsOf(streams, request)
-        const decode = () =>
-          expand(clock, { name: 'the batches of a copy', bytes: kafkaLimits.batchBytesMax, start })
-        return encodeMessage(CopyBatchesResponse, {
-          endOffset: BigInt(await streams.copyRuns(name, partition, decode)),
-        })
-      },
-    ),
-  }
+      return { stream: writeStream(stream), partitions: partitions.map(writePartition) }
+    },
+    async change(request, { streams }, session) {
+      const { name, compression, partitions, force, kafkaConfigs, ifId, ifRevision } = request
+      const retentionMs = amountOf(request.retentionMs, 'retention_ms')
+      const retentionBytes = amountOf(request.retentionBytes, 'retention_bytes')
+      const compactAfterMs = amountOf(request.compactAfterMs, 'compact_after_ms')
+      const changes = {
+        ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+        ...(retentionMs === undefined ? {} : { retentionMs }),
+        ...(retentionBytes === undefined ? {} : { retentionBytes }),
+        ...(compression === undefined ? {} : { compression }),
+        ...(partitions === undefined ? {} : { partitions }),
+        ...(force === true ? { force } : {}),
+        ...(ifId === undefined ? {} : { ifId: toSafeInteger(ifId, 'if_id') }),
+        ...(ifRevision === undefined ? {} : { ifRevision: toSafeInteger(ifRevision, 'if_revision') }),
+        ...(kafkaConfigs === undefined ? {} : { configs: kafkaConfigs.configs }),
+      }
+      return { stream: writeStream(await streams.change(name, changes, session)) }
+    },
+    async delete({ name }, { streams }, session) {
+      await streams.delete(name, undefined, undefined, session)
+      return {}
+    },
+    async truncate({ name, partition, beforeOffset }, { streams }, session) {
+      const before = toSafeInteger(beforeOffset, 'before_offset')
+      return { startOffset: BigInt(await streams.truncate(name, partition, before, undefined, session)) }
+    },
+    async copy({ name, partition, offset, records, offsets, endOffset }, { streams }) {
+      const copied = records.map(record => ({
+        ...producedRecordOf(record),
+        timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
+      }))
+      if (offsets.length > 0 && offsets.length !== records.length)
+        throw invalid(`${offsets.length} offsets`, `one for each of ${records.length} records, or none`)
+      const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
+      const until = endOffset === undefined ? undefined : toSafeInteger(endOffset, 'end_offset')
+      const from = toSafeInteger(offset, 'offset')
+      return { endOffset: BigInt(await streams.copy(name, partition, from, copied, positions, until)) }
+    },
+    async copyBatches({ name, partition, offset, batches, endOffset }, { streams }) {
+      const from = toSafeInteger(offset, 'offset')
+      const to = toSafeInteger(endOffset, 'end_offset')
+      const start = () => runsOf(streams, { name, batches, from, to })
+      const work = { name: 'the batches of a copy', bytes: kafkaLimits.batchBytesMax, start }
+      const end = await streams.copyRuns(name, partition, () => expand(serving.options.clock, work))
+      return { endOffset: BigInt(end) }
+    },
+  })
 }
 
 /** In a request, 0 means no limit. That becomes null. */

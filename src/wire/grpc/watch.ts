@@ -1,33 +1,23 @@
-/**
- * roundhouse.v1.Watch: one call is one watch. Changes are read only as fast as the client takes them, so a client that
- * stops reading costs a message or two.
- *
- * A client that has fallen too far behind gets a last message with a cursor, and then a COMPACTED status. grpc-js drops
- * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch. Before a
- * retryable status, the last message has the cursor to resume from.
- */
-import { setMaxListeners } from 'node:events'
-import { invalid, isError, isTransient, RoundhouseError } from '../../base/errors.ts'
+import { invalid, isError, isTransient } from '../../base/errors.ts'
 import {
   type WatchChange,
   WatchChange_Kind,
   WatchService as WatchContract,
   type WatchCursor,
-  WatchRequest,
+  type WatchRequest,
   WatchResponse,
 } from '../../base/gen/roundhouse/v1/watch.ts'
 import { fromLatin1 } from '../../base/lib/bytes.ts'
 import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { encodeMessage, toSafeInteger } from '../../base/net/grpc/proto-io.ts'
-import { isExpected, statusOf } from '../../base/net/grpc/status.ts'
 import type { Service } from '../../cluster/node/service.ts'
 import type { OpenWatch, WatchOptions, WatchResult } from '../../cluster/node/watch/ports.ts'
-import type { ProtocolOptions } from '../shared/options.ts'
-import type { Call, Handlers } from './call.ts'
-import { type Arrived, rawMethod } from './method.ts'
+import type { Handlers } from './call.ts'
+import { rawMethods } from './method.ts'
 import { PacedWriter } from './paced-writer.ts'
+import type { Serving } from './serving.ts'
 
-export const watchMethods = { watch: rawMethod(WatchContract.watch, WatchRequest) }
+export const watchMethods = rawMethods(WatchContract)
 
 export const watchStreamLimits = {
   /** The approximate size limit of a message. A longer entry is split over several. */
@@ -49,63 +39,19 @@ const kinds = {
   expire: WatchChange_Kind.EXPIRE,
 } as const
 
-type Stream = Call<Arrived<WatchRequest>>
 type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
 
-export class WatchHandlers {
-  private readonly options: ProtocolOptions
-  /** For each open call, the function that ends it with an error. */
-  private readonly ends = new Set<(error: unknown) => void>()
-
-  constructor(options: ProtocolOptions) {
-    this.options = options
-  }
-
-  /** Ends all watches with SHUTTING_DOWN. */
-  endStreams(): void {
-    for (const end of [...this.ends]) end(new RoundhouseError('SHUTTING_DOWN', {}))
-  }
-
-  handlers(): Handlers<typeof watchMethods> {
-    return { watch: stream => void this.watch(stream) }
-  }
-
-  private async watch(stream: Stream): Promise<void> {
-    const abort = new AbortController()
-    // A watch of all shards queries every leader, and each query listens.
-    setMaxListeners(0, abort.signal)
-    let watch: OpenWatch | null = null
-    const over = () => {
-      this.ends.delete(end)
-      abort.abort()
-      watch?.close()
-    }
-    const end = (cause: unknown) => {
-      if (abort.signal.aborted) return
-      over()
-      if (!isExpected(cause)) this.options.onUnexpected(cause)
-      stream.fail(statusOf(cause))
-    }
-    this.ends.add(end)
-    // This event also fires at the normal end of a call.
-    stream.once('cancelled', over)
-    const memory = stream.memory
-    memory.markRunning()
-    try {
-      const { message, error } = stream.request
-      if (message === null) throw error
+export function watchHandlers(serving: Serving): Handlers<typeof watchMethods> {
+  const budget = turnBudgetOf(serving.options.clock)
+  return {
+    watch: serving.streaming(async (message, call, signal) => {
       const progressMs = progressOf(message)
-      const writer = new PacedWriter(stream, true)
-      watch = await open(stream.principal.service, message, abort.signal, () => writer.isWaiting)
-      if (abort.signal.aborted) return
-      const budget = turnBudgetOf(this.options.clock)
-      await new Watching(watch, writer, budget, abort.signal, message.values, progressMs).run()
-    } catch (cause) {
-      end(cause)
-    } finally {
-      memory.ended()
-      watch?.close()
-    }
+      const writer = new PacedWriter(call, true)
+      const watch = await open(call.principal.service, message, signal, () => writer.isWaiting)
+      if (signal.aborted) return watch.close()
+      signal.addEventListener('abort', () => watch.close())
+      await new Watching(watch, writer, budget, signal, message.values, progressMs).run()
+    }),
   }
 }
 
