@@ -13,7 +13,6 @@ import { type FinalReads, readEverything } from '../../src/tools/bench/verify/fi
 
 import type { Kind, Outcome, Verdicts } from '../../src/tools/bench/verify/ledger.ts'
 import { type Verification, verifyHistory } from '../../src/tools/bench/verify/verdict.ts'
-import { Workload } from '../../src/tools/bench/verify/workload.ts'
 import { programPath } from '../support/cluster-program.ts'
 import { Secured } from '../support/secured.ts'
 import { Bank } from './bank.ts'
@@ -22,6 +21,7 @@ import { Members } from './members.ts'
 import { type FaultKind, faultKinds, Nemesis, Plan } from './nemesis.ts'
 import { PipelineLoad } from './pipelines.ts'
 import { RecordLoad } from './records.ts'
+import { ShardWorkload } from './shard-workload.ts'
 
 export interface ChaosOptions {
   readonly seed: number
@@ -127,7 +127,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     for (const { id, process: its } of members.all) writeFileSync(join(directory, `${id}.log`), its.output)
   }
   process.once('exit', writeLogs)
-  let workload: Workload | null = null
+  let workload: ShardWorkload | null = null
   let nemesis: Nemesis | null = null
   let records: RecordLoad | null = null
   let bank: Bank | null = null
@@ -143,7 +143,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       now,
       write: line => writeFileSync(history, line),
     })
-    workload = new Workload({
+    workload = new ShardWorkload({
       store: {
         pick: members.pick,
         addresses: () => members.addresses,
@@ -303,8 +303,8 @@ type Rest = Pick<
   | 'checkedOperations'
 >
 
-function resultOf(options: ChaosOptions, workload: Workload, nemesis: Nemesis, rest: Rest): ChaosResult {
-  const { ledger, gaps } = workload
+function resultOf(options: ChaosOptions, workload: ShardWorkload, nemesis: Nemesis, rest: Rest): ChaosResult {
+  const { ledger, longestGapMs, worstGap } = workload
   const recoveries = [...nemesis.recoveriesMs].sort((a, b) => a - b)
   return {
     seed: options.seed,
@@ -317,9 +317,9 @@ function resultOf(options: ChaosOptions, workload: Workload, nemesis: Nemesis, r
       faultKinds.flatMap(kind => (nemesis.counts.has(kind) ? [[kind, nemesis.counts.get(kind)!]] : [])),
     ),
     unavailableMs: {
-      anywhere: Math.round(gaps.anywhereMs),
-      worstShard: Math.round(gaps.shardMs),
-      shard: gaps.shard,
+      anywhere: Math.round(longestGapMs),
+      worstShard: Math.round(worstGap.ms),
+      shard: worstGap.shard,
     },
     recoveryMs: {
       median: Math.round(recoveries[recoveries.length >> 1] ?? 0),

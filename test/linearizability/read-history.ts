@@ -10,10 +10,10 @@ import {
   HistoryError,
   type HistoryEvent,
 } from '../../src/tools/bench/linearizability/event.ts'
-import { parseEvent, parseHeader } from '../../src/tools/bench/linearizability/json-lines.ts'
 import { kvModel } from '../../src/tools/bench/linearizability/kv-model.ts'
 import type { Model } from '../../src/tools/bench/linearizability/model.ts'
 import type { Operation, Value } from '../../src/tools/bench/linearizability/operation.ts'
+import { parseEvent, parseHeader } from './json-lines.ts'
 import { registerModel } from './register-model.ts'
 
 /** A history format of another program, with one event per line. */

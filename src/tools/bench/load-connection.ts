@@ -14,7 +14,6 @@ import { Fifo } from '../../base/lib/fifo.ts'
 import type { Security } from '../../client/core/tls.ts'
 import { type ActiveCall, NodeConnection } from './node-connection.ts'
 import type { CallKind } from './ports.ts'
-import { RawClient } from './raw-client.ts'
 
 /** Receives a failure message, or null on success. */
 export type Callback = (failure: string | null) => void
@@ -67,13 +66,13 @@ export const openProduceConnection = opener(batches)
 function opener<Request, Response>(contract: Contract<Request, Response>) {
   return (address: string, kind: CallKind, security: Security): LoadConnection<Request> =>
     kind === 'unary'
-      ? unaryConnection(contract, new RawClient(address, security))
+      ? unaryConnection(contract, new NodeConnection(address, security))
       : pipelinedConnection(contract, new NodeConnection(address, security))
 }
 
 function unaryConnection<Request, Response>(
   { unary, errorOf }: Contract<Request, Response>,
-  client: RawClient,
+  client: NodeConnection,
 ): LoadConnection<Request> {
   return {
     send: (request, callback) =>
@@ -120,7 +119,7 @@ class RequestStream<Request, Response> {
     const { stream, errorOf } = this.contract
     let call: ActiveCall | null = null
     let hasEnded = false
-    call = this.connection.call(stream.path, {
+    call = this.connection.open(stream.path, {
       message: bytes => this.waiting.shift()?.(errorOf(stream.responseDeserialize(bytes))),
       end: failure => {
         hasEnded = true

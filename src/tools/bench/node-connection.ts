@@ -1,7 +1,7 @@
 /**
  * A lightweight gRPC connection to one node. It is built on net/http2, because CPU that the client uses is lost to
  * nodes on the same machine. It dials on first use and redials after a failure, at most once per `redialMs`. Calls made
- * in between fail immediately.
+ * in between fail immediately. Both sides of a comparison use it, so only the servers differ.
  */
 import type { Socket } from 'node:net'
 import { dial } from '../../base/net/dial.ts'
@@ -25,6 +25,10 @@ export interface Receiver {
   message(bytes: Buffer): void
   end(failure: string | null): void
 }
+
+export type RawCallback = (failure: string | null, response: Buffer) => void
+
+const nothing = Buffer.alloc(0)
 
 /** A call in flight. */
 export interface ActiveCall {
@@ -53,7 +57,7 @@ export class NodeConnection {
     this.security = security
   }
 
-  call(path: string, receiver: Receiver): ActiveCall {
+  open(path: string, receiver: Receiver): ActiveCall {
     const call = new Call(this.blockOf(path), receiver, () => this.admit(), this.waiting)
     if (this.isClosed) call.fail('closed')
     else if (this.connection === null && this.cancelDial === null && !this.mayDial()) call.fail(this.failure)
@@ -63,6 +67,36 @@ export class NodeConnection {
       this.admit()
     }
     return call
+  }
+
+  /** Makes a unary call, which is not retried. */
+  send(path: string, message: Uint8Array, respond: RawCallback, msMax?: number): void {
+    let response: Buffer = nothing
+    const call = this.open(path, {
+      message: bytes => {
+        response = bytes
+      },
+      end: failure => {
+        clearTimeout(timer)
+        respond(failure, failure === null ? response : nothing)
+      },
+    })
+    const late = () => {
+      call.cancel()
+      respond(`DEADLINE_EXCEEDED: no response within ${msMax} ms`, nothing)
+    }
+    const timer = msMax === undefined ? undefined : setTimeout(late, msMax)
+    call.send(message)
+    call.finish()
+  }
+
+  /** Rejects with the server's error. */
+  call(path: string, message: Uint8Array, msMax: number): Promise<Uint8Array> {
+    return new Promise((resolve, reject) => {
+      const end: RawCallback = (failure, response) =>
+        failure === null ? resolve(response) : reject(new Error(failure))
+      this.send(path, message, end, msMax)
+    })
   }
 
   close(): void {

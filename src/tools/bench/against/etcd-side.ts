@@ -5,6 +5,7 @@
 import { join } from 'node:path'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { securityOf } from '../../../client/core/tls.ts'
+import { NodeConnection } from '../node-connection.ts'
 import {
   inPath,
   OwnProcess,
@@ -13,7 +14,6 @@ import {
   temporaryDirectory,
   untilReady,
 } from '../own-process.ts'
-import { RawClient } from '../raw-client.ts'
 import { etcdPaths, putRequest, rangeRequest, rangeValue, statusOf } from './etcd-messages.ts'
 import type { CallName } from './ports.ts'
 import type { NodeReading, Side } from './side.ts'
@@ -34,7 +34,7 @@ export function etcdBinary(path?: string): string {
 interface Member {
   readonly id: string
   readonly address: string
-  readonly client: RawClient
+  readonly client: NodeConnection
   readonly command: readonly string[]
   process: OwnProcess
   /** The etcd member ID. */
@@ -76,7 +76,7 @@ export class EtcdSide implements Side {
           command,
           number: 0n,
           process: side.process(id, command),
-          client: new RawClient(address, securityOf(false)),
+          client: new NodeConnection(address, securityOf(false)),
         })
       }
       await side.ready()
@@ -128,7 +128,7 @@ export class EtcdSide implements Side {
     return rangeValue(response)
   }
 
-  client(nodeId: string): RawClient {
+  client(nodeId: string): NodeConnection {
     return this.member(nodeId).client
   }
 

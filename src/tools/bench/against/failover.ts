@@ -8,8 +8,8 @@
  */
 
 import { Prng } from '../../../base/lib/prng.ts'
+import type { NodeConnection } from '../node-connection.ts'
 import { untilReady } from '../own-process.ts'
-import type { RawClient } from '../raw-client.ts'
 import type { Kill } from './ports.ts'
 import type { Side } from './side.ts'
 
@@ -59,12 +59,12 @@ class Probe {
   gapMs: number | null = null
   isSteady = false
   private readonly path: string
-  private readonly clients: readonly RawClient[]
+  private readonly clients: readonly NodeConnection[]
   private readonly message: Uint8Array
   private pending = 0
   private turn = 0
 
-  constructor(side: Side, clients: readonly RawClient[], message: Uint8Array) {
+  constructor(side: Side, clients: readonly NodeConnection[], message: Uint8Array) {
     this.path = side.path('set')
     this.clients = clients
     this.message = message

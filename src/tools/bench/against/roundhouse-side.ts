@@ -5,8 +5,8 @@ import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { CommandRequest, CommandResponse, Read } from '../../../base/gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
+import { NodeConnection } from '../node-connection.ts'
 import { OwnCluster, type OwnClusterOptions } from '../own-cluster.ts'
-import { RawClient } from '../raw-client.ts'
 import type { BenchCluster } from '../shared/ports.ts'
 import type { CallName } from './ports.ts'
 import type { NodeReading, Side, SideNode } from './side.ts'
@@ -20,7 +20,7 @@ export class RoundhouseSide implements Side {
   private readonly cluster: BenchCluster
   private readonly own: OwnCluster | null
   private map: MapResponse
-  private readonly clients = new Map<string, RawClient>()
+  private readonly clients = new Map<string, NodeConnection>()
 
   private constructor(cluster: BenchCluster, own: OwnCluster | null, map: MapResponse) {
     this.cluster = cluster
@@ -87,12 +87,12 @@ export class RoundhouseSide implements Side {
     return reply?.$case === 'value' ? reply.value : null
   }
 
-  client(nodeId: string): RawClient {
+  client(nodeId: string): NodeConnection {
     const known = this.clients.get(nodeId)
     if (known !== undefined) return known
     const node = this.nodes.find(each => each.id === nodeId)
     if (node === undefined) throw new Error(`unknown node ${nodeId}`)
-    const client = new RawClient(node.address, this.cluster.security)
+    const client = new NodeConnection(node.address, this.cluster.security)
     this.clients.set(nodeId, client)
     return client
   }

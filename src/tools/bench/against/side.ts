@@ -1,6 +1,6 @@
 /** The interface that both compared stores implement: nodes, a leader per key, writes and linearizable reads. */
 
-import type { RawClient } from '../raw-client.ts'
+import type { NodeConnection } from '../node-connection.ts'
 import type { CallName, SideName } from './ports.ts'
 
 export interface Side {
@@ -17,7 +17,7 @@ export interface Side {
   message(call: CallName, key: string, value: Uint8Array): Uint8Array
   /** Extracts the value from a get response, or returns null if there is none. */
   valueIn(response: Uint8Array): Uint8Array | null
-  client(nodeId: string): RawClient
+  client(nodeId: string): NodeConnection
   /** Reads the current counters of every node, with null for a node that did not respond. */
   read(): Promise<readonly (NodeReading | null)[]>
   /** Works only on nodes that were started for the comparison. */

@@ -5,7 +5,6 @@ import type { Ledger, Series, SeriesKind } from './ledger.ts'
 
 export interface WorkloadOptions extends Omit<CallerOptions, 'onFailure'> {
   readonly recorder: Recorder
-  readonly shardCount: number
   readonly clients: number
   /** Number of registers, counters and lists in use at a time. It must be at least 4. */
   readonly keys: number

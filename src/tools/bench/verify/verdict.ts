@@ -8,7 +8,7 @@ import { createReadStream } from 'node:fs'
 import { linesOf } from '../../../base/lib/saved-text.ts'
 import { check } from '../linearizability/check.ts'
 import { HistoryBuilder } from '../linearizability/event.ts'
-import { parseEvent, parseHeader } from '../linearizability/json-lines.ts'
+import { eventOfLine } from '../linearizability/json-lines.ts'
 import { kvModel } from '../linearizability/kv-model.ts'
 import type { Window } from '../linearizability/window.ts'
 import type { FinalReads } from './final-reads.ts'
@@ -46,10 +46,9 @@ export async function verifyHistory(
   const model = kvModel(null)
   const history = new HistoryBuilder(model)
   let number = 0
+  // The first line is the header.
   for await (const lines of linesOf(createReadStream(path), { lineBytesMax }))
-    for (const line of lines)
-      if (++number === 1) parseHeader(line.toString())
-      else history.add(parseEvent(line.toString()), number)
+    for (const line of lines) if (++number > 1) history.add(eventOfLine(line.toString()), number)
   const operations = history.operations()
   const found = check(operations, model, {
     timeoutMs: options.timeoutMs,

@@ -83,7 +83,6 @@ async function load(
   const startMs = performance.now()
   const now = () => performance.now() - startMs
   const random = new Prng(randomBytes(4).readUInt32LE())
-  const { shardCount } = liveNodes.map
   const store = {
     pick: () => liveNodes.pick(random.next()),
     addresses: () => liveNodes.addresses(),
@@ -103,7 +102,6 @@ async function load(
     random: random.fork(),
     now,
     wall: Date.now,
-    shardCount,
     prefix,
     clients,
     keys,
@@ -160,7 +158,7 @@ async function tryFirst({ run }: VerifyCluster, liveNodes: LiveNodes, prefix: st
 
 /** Deletes all keys and returns the number that may remain. */
 async function clear(workload: Workload, meter: Meter): Promise<number> {
-  const keys = [...workload.keys()]
+  const keys = [...workload.ledger.keys()]
   let done = 0
   let left = 0
   await inParallel([...partsOf(keys, clearKeys)], clearConcurrency, async part => {
@@ -219,7 +217,7 @@ function resultOf(
     operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
     retried: ledger.retried,
     failedAttempts: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),
-    longestGapMs: Math.round(workload.gaps.anywhereMs),
+    longestGapMs: Math.round(workload.longestGapMs),
     longestCallMs: Math.round(workload.longestCallMs),
     found: ledger.verdicts,
     keysRead: finalReads.keys,

@@ -69,7 +69,7 @@ export async function benchAgainst(
   input: Input,
   shell: Shell,
   loadBench: () => Promise<RunBench>,
-  clusterOf: () => { readonly cluster: BenchCluster; close(): void },
+  clusterOf: () => BenchCluster & { close(): void },
 ): Promise<number> {
   const plan = againstPlanOf(input)
   const isNamed = input.options.node !== undefined || (shell.env.ROUNDHOUSE_NODE ?? '') !== ''
@@ -83,7 +83,7 @@ export async function benchAgainst(
       { ...plan, mayUseH2load: isPlain },
       {
         program: shell.program,
-        running: running?.cluster ?? null,
+        running,
         onProgress: ({ text, done }) =>
           bar.show({ phase: 'measure', label: text, done, operationsPerSecond: null }),
         signal: shell.signal,

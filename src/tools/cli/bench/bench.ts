@@ -69,23 +69,12 @@ export function benchSubcommand(
       'records per second unless --rate is given. If the client and the nodes run on one machine, the CPU columns show how ' +
       `they share it.\n\n${againstNotes}\n\n${verifyNotes}`,
     async run(input, shell) {
-      if (input.options.against !== undefined) {
-        return await benchAgainst(input, shell, loadBench, () => {
-          const named = Nodes.from(input, { ...shell, signal: new AbortController().signal })
-          const cluster = clusterOf(named, input, shell)
-          const close = () => {
-            cluster.close()
-            named.close()
-          }
-          return { cluster, close }
-        })
-      }
+      if (input.options.against !== undefined)
+        return await benchAgainst(input, shell, loadBench, () => clusterOf(input, shell))
       if (input.options.verify === true) return await benchVerify(input, shell, loadVerify)
       const plan = planOf(input)
-      // Ctrl-C stops the load but not the cleanup, so these calls must not be aborted.
-      const nodes = Nodes.from(input, { ...shell, signal: new AbortController().signal })
       const bar = new BenchBar(shell)
-      const cluster = clusterOf(nodes, input, shell)
+      const cluster = clusterOf(input, shell)
       try {
         const runBench = await loadBench()
         const left: { readonly description: string; readonly reason: Error }[] = []
@@ -103,13 +92,14 @@ export function benchSubcommand(
       } finally {
         bar.stop()
         cluster.close()
-        nodes.close()
       }
     },
   }
 }
 
-function clusterOf(nodes: Nodes, input: Input, shell: Shell): BenchCluster & { close(): void } {
+function clusterOf(input: Input, shell: Shell): BenchCluster & { close(): void } {
+  // Ctrl-C stops the load but not the cleanup, so these calls must not be aborted.
+  const nodes = Nodes.from(input, { ...shell, signal: new AbortController().signal })
   // Connections stay open, because connecting first would delay a sample.
   const open = new Map<string, Nodes>()
   const nodeAt = (address: string) => {
@@ -133,7 +123,7 @@ function clusterOf(nodes: Nodes, input: Input, shell: Shell): BenchCluster & { c
       await nodes.call('write', StreamsClient, streams => streams.delete, { name })
     },
     close: () => {
-      for (const node of open.values()) node.close()
+      for (const node of [nodes, ...open.values()]) node.close()
     },
   }
 }

@@ -11,8 +11,8 @@ import {
 } from '../../../../src/base/gen/log/v1/log.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { Batches, BenchStream } from '../../../../src/tools/bench/bench-stream.ts'
+import { NodeConnection } from '../../../../src/tools/bench/node-connection.ts'
 import type { OwnCluster } from '../../../../src/tools/bench/own-cluster.ts'
-import { RawClient } from '../../../../src/tools/bench/raw-client.ts'
 import { progressReporter } from './suite.ts'
 
 export const recordBytes = 1_024
@@ -95,7 +95,7 @@ export class Records {
   }
 
   private async write(goesOn: (failure: string | null) => boolean | Promise<boolean>): Promise<void> {
-    const client = new RawClient(this.cluster.nodes[0]!.address, this.cluster.bench.security)
+    const client = new NodeConnection(this.cluster.nodes[0]!.address, this.cluster.bench.security)
     const work = async (partition: number) => {
       let failure: string | null = null
       for (let turn = 0; await goesOn(failure); turn++) {
