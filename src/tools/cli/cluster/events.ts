@@ -10,9 +10,9 @@ import { isTransient } from '../../../base/errors.ts'
 import type { ListEventsRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, type Nodes } from '../core/connection.ts'
 import { countText, isJson, printJson } from '../core/print.ts'
-import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { pollMs, WaitingNotes } from './waiting.ts'
 
@@ -20,7 +20,7 @@ const metaShard = 4096
 const kindWidth = Math.max(...eventKindNames.map(kind => kind.length))
 const noQuorum = 'the responding node has no quorum, so it may lack events'
 
-export const eventsSubcommand: Subcommand = {
+export const eventsSubcommand = clusterSubcommand({
   path: ['events'],
   whenOutputCloses: () => 'stop',
   maySucceedAfterSignal: ({ options }) => options.follow === true,
@@ -46,8 +46,6 @@ export const eventsSubcommand: Subcommand = {
     limit: { kind: 'text', describe: 'Show only this many of the latest events', elsewhere: ['max', 'tail'] },
     all: { kind: 'boolean', describe: 'List each move, snapshot and flush instead of summaries' },
     follow: { kind: 'boolean', alias: 'f', describe: 'Keep printing new events', elsewhere: ['watch'] },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['events --since 12h', 'oldest first, with times in UTC'],
@@ -56,20 +54,18 @@ export const eventsSubcommand: Subcommand = {
     ['events --follow -o json', 'prints one JSON object per line'],
   ],
   notes: `Any node responds, even without a quorum. The kinds are ${eventKindNames.join(', ')}.`,
-  run: (input, shell) => {
+  async run(nodes, input, shell) {
     const request = requestOf(input)
-    return withNodes(input, shell, async nodes => {
-      const page = await fetchPage(nodes, request)
-      const isFollowing = input.options.follow === true
-      if (isJson(input) && !isFollowing) return printJson(shell.stdout, page)
-      if (page.omitted > 0) shell.stderr.write(`${countText(page.omitted, 'earlier event')} not shown\n`)
-      if (page.events.length === 0 && !isFollowing) shell.stdout.write('no events\n')
-      print(page.events, input, shell)
-      if (isFollowing) await follow(nodes, request, page, input, shell)
-      else if (!page.current) shell.stderr.write(`${noQuorum}\n`)
-    })
+    const page = await fetchPage(nodes, request)
+    const isFollowing = input.options.follow === true
+    if (isJson(input) && !isFollowing) return printJson(shell.stdout, page)
+    if (page.omitted > 0) shell.stderr.write(`${countText(page.omitted, 'earlier event')} not shown\n`)
+    if (page.events.length === 0 && !isFollowing) shell.stdout.write('no events\n')
+    print(page.events, input, shell)
+    if (isFollowing) await follow(nodes, request, page, input, shell)
+    else if (!page.current) shell.stderr.write(`${noQuorum}\n`)
   },
-}
+})
 
 /** Reads an option that is an age or a time, in ms since 1970. */
 export function timeOf(options: Input['options'], name: string): bigint | undefined {

@@ -1,13 +1,13 @@
 import { lagByNode, lagText } from '../../../base/api/health/lag.ts'
 import { pause } from '../../../base/lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
-import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, type Nodes } from '../core/connection.ts'
 import { printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
-import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, type Input, type Shell, UsageError } from '../core/shell.ts'
 import { pollMs, WaitingNotes } from './waiting.ts'
 
-export const leaveSubcommand: Subcommand = {
+export const leaveSubcommand = clusterSubcommand({
   path: ['leave'],
   summary: 'Move the replicas of a node to the other nodes, then remove it',
   positionals: [{ name: 'node', kind: 'required', describe: 'The node ID, as shown by status' }],
@@ -21,8 +21,6 @@ export const leaveSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Keep a node that is leaving; it takes its share of the replicas again',
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['leave node4', 'shows progress until node4 has left; its process then exits with status 0'],
@@ -30,20 +28,19 @@ export const leaveSubcommand: Subcommand = {
   ],
   notes:
     '"rebalance plan --remove NODE" shows the cost and any broken rule first. The node keeps its vote in a shard until a majority of the remaining voters is in sync. Ctrl-C stops the progress display; the node continues to leave.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const node = input.positionals[0]!
-      if (input.options.cancel === true) return await cancelLeave(nodes, node, input, shell)
-      const replicas = await prepareRemoval(nodes, node)
-      const request = {
-        nodeId: node,
-        allowUnderReplicated: input.options['allow-under-replicated'] === true,
-        force: input.options.force === true,
-      }
-      await nodes.admin('leave', request)
-      return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
-    }),
-}
+  async run(nodes, input, shell) {
+    const node = input.positionals[0]!
+    if (input.options.cancel === true) return await cancelLeave(nodes, node, input, shell)
+    const replicas = await prepareRemoval(nodes, node)
+    const request = {
+      nodeId: node,
+      allowUnderReplicated: input.options['allow-under-replicated'] === true,
+      force: input.options.force === true,
+    }
+    await nodes.admin('leave', request)
+    return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
+  },
+})
 
 /** Returns the number of the node's replicas. It cannot report that it has left, so this adds the others' addresses. */
 export async function prepareRemoval(nodes: Nodes, node: string): Promise<number> {

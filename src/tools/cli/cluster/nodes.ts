@@ -3,19 +3,18 @@ import type { NodeStatus, StatsResponse } from '../../../base/gen/roundhouse/v1/
 import { bytesText, secondsText } from '../../../base/lib/units.ts'
 import { fetchStats, fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, Nodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
-import type { Input, Shell, Subcommand } from '../core/shell.ts'
+import type { Input, Shell } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { nodeCells, nodeHeads, sortedByName } from './status-view.ts'
 
 /** A node that does not respond within this time is listed without its metrics. */
 const statsMsMax = 2_000
 
-export const nodesSubcommand: Subcommand = {
+export const nodesSubcommand = clusterSubcommand({
   path: ['nodes'],
   summary: 'List the nodes: state, zone, replicas, leaders, memory, CPU time',
-  options: { ...outputOption, ...connectionOptions },
   examples: [
     ['nodes', 'UP, CPU and MEMORY show - for a node that is unreachable from here'],
     [
@@ -23,30 +22,29 @@ export const nodesSubcommand: Subcommand = {
       'the addresses of the live nodes',
     ],
   ],
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const status = await fetchStatus(nodes)
-      const all = await Promise.all(
-        sortedByName(status.nodes).map(async node => ({ node, stats: await statsOf(node, input, shell) })),
-      )
-      const colors = colorsFor(shell.stdout, shell.env)
-      const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY', 'VERSION']
-      const lines = all.map(({ node, stats }) => [
-        ...nodeCells(colors, node),
-        node.featureLevel,
-        ...(stats === null
-          ? ['-', '-', '-']
-          : [
-              secondsText(Math.floor(stats.uptimeS)),
-              secondsText(stats.cpuS),
-              bytesText(Number(stats.rssBytes)),
-            ]),
-        node.version ?? '-',
-      ])
-      const json = all.map(({ node, stats }) => ({ ...nodeJson(node), ...statsJson(stats) }))
-      printResult(input, shell, json, table(colors, head, lines))
-    }),
-}
+  async run(nodes, input, shell) {
+    const status = await fetchStatus(nodes)
+    const all = await Promise.all(
+      sortedByName(status.nodes).map(async node => ({ node, stats: await statsOf(node, input, shell) })),
+    )
+    const colors = colorsFor(shell.stdout, shell.env)
+    const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY', 'VERSION']
+    const lines = all.map(({ node, stats }) => [
+      ...nodeCells(colors, node),
+      node.featureLevel,
+      ...(stats === null
+        ? ['-', '-', '-']
+        : [
+            secondsText(Math.floor(stats.uptimeS)),
+            secondsText(stats.cpuS),
+            bytesText(Number(stats.rssBytes)),
+          ]),
+      node.version ?? '-',
+    ])
+    const json = all.map(({ node, stats }) => ({ ...nodeJson(node), ...statsJson(stats) }))
+    printResult(input, shell, json, table(colors, head, lines))
+  },
+})
 
 /** Returns null if the node does not respond. */
 async function statsOf(node: NodeStatus, input: Input, shell: Shell): Promise<StatsResponse | null> {

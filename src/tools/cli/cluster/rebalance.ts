@@ -12,11 +12,11 @@ import { amount } from '../../../base/lib/plural.ts'
 import { secondsText } from '../../../base/lib/units.ts'
 import { fetchStatus, withRetries } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, type Nodes } from '../core/connection.ts'
 import { columnsOf } from '../core/fit.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
-import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
 import { fetchRecentMoves, recentMovesJson, recentSummary } from './recent-moves.ts'
 import { fullSpeedText, nodesTable, rebalanceText, verdictText } from './status-view.ts'
@@ -26,7 +26,7 @@ import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 const settledMs = 4_000
 const steadyMs = 2_500
 
-export const rebalanceSubcommand: Subcommand = {
+export const rebalanceSubcommand = clusterSubcommand({
   path: ['rebalance'],
   summary: 'Show, watch, plan, pause or resume rebalancing',
   positionals: [
@@ -52,36 +52,32 @@ export const rebalanceSubcommand: Subcommand = {
       describe: 'Do not slow moves down for clients, until --full-speed=false',
     },
     ...planOptions,
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['rebalance --watch --nodes 4', 'wait for a fourth node and follow the rebalancing'],
     ['rebalance plan --add node4:zone-a', 'show what a new node would receive, without changing anything'],
     ['rebalance pause', 'finish the moves in progress and start no new ones'],
   ],
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const nodeCount = nodeCountOf(input, 'watch')
-      const action = (input.positionals[0] ?? 'show') as 'show' | 'plan' | 'pause' | 'resume'
-      const foreign = (action === 'plan' ? ['watch', 'full-speed'] : Object.keys(planOptions)).find(
-        option => option in input.options,
-      )
-      if (foreign !== undefined)
-        throw new UsageError([`--${foreign} does not apply to "rebalance ${action}"`])
-      if (action === 'plan') return await showPlan(nodes, input, shell)
-      const isFullSpeed = input.options['full-speed']
-      if (isFullSpeed !== undefined)
-        await nodes.admin('rebalance', { action: isFullSpeed ? 'full-speed' : 'yield' })
-      if (action !== 'show' || input.options.watch !== true) {
-        const state = (await nodes.admin('rebalance', { action })).rebalance ?? RebalanceStatus.create()
-        const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
-        printResult(input, shell, rebalanceJson(state), text)
-      }
-      if (nodeCount > 0) await watchGrowth(nodes, nodeCount, input, shell)
-      else if (input.options.watch === true) await watchRebalance(nodes, isJson(input), shell)
-    }),
-}
+  async run(nodes, input, shell) {
+    const nodeCount = nodeCountOf(input, 'watch')
+    const action = (input.positionals[0] ?? 'show') as 'show' | 'plan' | 'pause' | 'resume'
+    const foreign = (action === 'plan' ? ['watch', 'full-speed'] : Object.keys(planOptions)).find(
+      option => option in input.options,
+    )
+    if (foreign !== undefined) throw new UsageError([`--${foreign} does not apply to "rebalance ${action}"`])
+    if (action === 'plan') return await showPlan(nodes, input, shell)
+    const isFullSpeed = input.options['full-speed']
+    if (isFullSpeed !== undefined)
+      await nodes.admin('rebalance', { action: isFullSpeed ? 'full-speed' : 'yield' })
+    if (action !== 'show' || input.options.watch !== true) {
+      const state = (await nodes.admin('rebalance', { action })).rebalance ?? RebalanceStatus.create()
+      const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
+      printResult(input, shell, rebalanceJson(state), text)
+    }
+    if (nodeCount > 0) await watchGrowth(nodes, nodeCount, input, shell)
+    else if (input.options.watch === true) await watchRebalance(nodes, isJson(input), shell)
+  },
+})
 
 /** Shows progress until there is nothing to move and `isReady` holds, or until `isEnough` holds. */
 export async function watchRebalance(

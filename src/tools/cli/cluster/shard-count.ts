@@ -5,12 +5,12 @@ import type { StatusResponse } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { parseInteger } from '../../../base/lib/units.ts'
 import { fetchStatus } from '../core/calls.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
-import { exitCodes, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, UsageError } from '../core/shell.ts'
 import { exitCodeAfter, followChange } from './follow-change.ts'
 
-export const shardCountSubcommand: Subcommand = {
+export const shardCountSubcommand = clusterSubcommand({
   path: ['shard-count'],
   summary: 'Show or raise the number of shards',
   positionals: [
@@ -22,8 +22,6 @@ export const shardCountSubcommand: Subcommand = {
   ],
   options: {
     cancel: { kind: 'boolean', describe: 'Stop the doubling in progress, and keep the current count' },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['shard-count 32', 'doubles the shards until there are 32, and shows the progress'],
@@ -31,43 +29,41 @@ export const shardCountSubcommand: Subcommand = {
   ],
   notes:
     'Shards never merge. "rebalance plan --shard-count 32" shows the cost first. Ctrl-C stops the progress display; the change continues.',
-  run(input, shell) {
+  async run(nodes, input, shell) {
     const [text] = input.positionals
     const isCancel = input.options.cancel === true
     if (isCancel && text !== undefined) throw new UsageError(['--cancel takes no count'])
     const given = text === undefined || text === 'auto' ? text : shardCountOf(text, 'count', ', or auto')
-    return withNodes(input, shell, async nodes => {
-      if (given === undefined && !isCancel) {
-        const status = await fetchStatus(nodes)
-        printResult(input, shell, countJson(status), countText(status))
-        return exitCodes.done
-      }
-      const before = await nodes.admin('status', { current: true })
-      if (isCancel && before.rebalance?.doubling === undefined) {
-        shell.stderr.write('no doubling is in progress\n')
-        return exitCodes.failed
-      }
-      const previous = before.shards.length
-      const wanted = given ?? previous
-      await nodes.admin(
-        'setShardCount',
-        wanted === 'auto' ? { auto: true } : { shardCount: wanted, auto: false },
-      )
-      let last = before
-      const unfinished = await followChange(nodes, input, shell, {
-        label: `shard count ${wanted}`,
-        unit: null,
-        progressOf(status) {
-          last = status
-          return progressOf(status, previous, wanted)
-        },
-      })
-      const result = { ...countJson(last), previous, complete: unfinished === null }
-      printResult(input, shell, result, unfinished ?? countText(last))
-      return exitCodeAfter(unfinished, shell)
+    if (given === undefined && !isCancel) {
+      const status = await fetchStatus(nodes)
+      printResult(input, shell, countJson(status), countText(status))
+      return exitCodes.done
+    }
+    const before = await nodes.admin('status', { current: true })
+    if (isCancel && before.rebalance?.doubling === undefined) {
+      shell.stderr.write('no doubling is in progress\n')
+      return exitCodes.failed
+    }
+    const previous = before.shards.length
+    const wanted = given ?? previous
+    await nodes.admin(
+      'setShardCount',
+      wanted === 'auto' ? { auto: true } : { shardCount: wanted, auto: false },
+    )
+    let last = before
+    const unfinished = await followChange(nodes, input, shell, {
+      label: `shard count ${wanted}`,
+      unit: null,
+      progressOf(status) {
+        last = status
+        return progressOf(status, previous, wanted)
+      },
     })
+    const result = { ...countJson(last), previous, complete: unfinished === null }
+    printResult(input, shell, result, unfinished ?? countText(last))
+    return exitCodeAfter(unfinished, shell)
   },
-}
+})
 
 export function shardCountOf(text: unknown, name: string, alternative = ''): number {
   const count = parseInteger(String(text), 1, shardCountMax)

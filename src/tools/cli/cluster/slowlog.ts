@@ -3,9 +3,9 @@ import { mainParts, partsOf, slowCallSorts, slowCallsLimit } from '../../../base
 import type { SlowCall } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { parseDuration } from '../../../base/lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand } from '../core/connection.ts'
 import { printResult, quoted } from '../core/print.ts'
-import { type Subcommand, UsageError } from '../core/shell.ts'
+import { UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf } from '../streams/streams.ts'
 import { timeOf } from './events.ts'
@@ -14,7 +14,7 @@ const head = ['TIME', 'NODE', 'PROTOCOL', 'COMMAND', 'KEY', 'RESULT', 'MS', 'PAR
 const keyBytesMax = 32
 const defaultLimit = '20'
 
-export const slowlogSubcommand: Subcommand = {
+export const slowlogSubcommand = clusterSubcommand({
   path: ['slowlog'],
   summary: 'List the latest slow calls of all nodes and protocols, and where their time went',
   options: {
@@ -36,15 +36,13 @@ export const slowlogSubcommand: Subcommand = {
       fallback: 'time',
       describe: 'Show the newest or the slowest calls first',
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['slowlog', 'newest first, with times in milliseconds'],
     ['slowlog --since 1h --sort duration', 'the slowest calls of the last hour'],
     ["slowlog --limit 1000 -o json | jq -r '.calls[].reason' | sort | uniq -c", 'count the reasons'],
   ],
-  run: (input, shell) => {
+  async run(nodes, input, shell) {
     const limit = integerOf(input.options.limit ?? defaultLimit, '--limit', 1, slowCallsLimit.max)
     const { of = '', min = '0', sort = 'time' } = input.options
     const minMs = parseDuration(String(min))
@@ -52,15 +50,13 @@ export const slowlogSubcommand: Subcommand = {
       throw new UsageError([`--min: ${JSON.stringify(min)} is not a duration, such as 500ms or 2s`])
     const [sinceMs, minUs] = [timeOf(input.options, 'since') ?? 0n, BigInt(Math.round(minMs * 1_000))]
     const request = { nodeId: String(of), limit, sinceMs, minUs, sort: String(sort) }
-    return withNodes(input, shell, async nodes => {
-      const log = await nodes.admin('slowLog', request)
-      const colors = colorsFor(shell.stdout, shell.env)
-      const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))
-      printResult(input, shell, slowLogJson(log), text)
-      for (const node of log.missingNodes) shell.stderr.write(missingCallsText(node))
-    })
+    const log = await nodes.admin('slowLog', request)
+    const colors = colorsFor(shell.stdout, shell.env)
+    const text = log.calls.length === 0 ? 'no slow calls' : table(colors, head, log.calls.map(cellsOf))
+    printResult(input, shell, slowLogJson(log), text)
+    for (const node of log.missingNodes) shell.stderr.write(missingCallsText(node))
   },
-}
+})
 
 export const missingCallsText = (node: string): string =>
   `the calls of ${node} are missing: it did not respond\n`

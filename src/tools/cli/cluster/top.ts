@@ -4,10 +4,10 @@ import { topDurationMs, topRows, topSorts, topViews } from '../../../base/api/to
 import type { TopRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { formatDuration, parseDuration } from '../../../base/lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand } from '../core/connection.ts'
 import { columnsOf, linesOf } from '../core/fit.ts'
 import { clearScreen, isJson, printResult } from '../core/print.ts'
-import { type Input, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { missingCallsText } from './slowlog.ts'
 import { topText } from './top-view.ts'
@@ -15,7 +15,7 @@ import { topText } from './top-view.ts'
 const durations = `from ${formatDuration(topDurationMs.min)} to ${formatDuration(topDurationMs.max)}`
 const defaultDuration = formatDuration(topDurationMs.fallback)
 
-export const topSubcommand: Subcommand = {
+export const topSubcommand = clusterSubcommand({
   path: ['top'],
   summary: 'Show the keys, partitions, clients or commands that make the cluster busy',
   maySucceedAfterSignal: () => true,
@@ -39,8 +39,6 @@ export const topSubcommand: Subcommand = {
       fallback: String(topRows.fallback),
       describe: `The number of rows, at most ${topRows.max}`,
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['top', 'the busiest keys, geo namespaces and channels'],
@@ -50,27 +48,25 @@ export const topSubcommand: Subcommand = {
   ],
   notes:
     'In a terminal, the table refreshes until Ctrl-C, and omits what does not fit. Rates are estimates. TIME/S is processor time without any wait, so 1000 ms are one core. CALLED is the node that clients called most, with its share if there are others. A call with several keys counts for each of them, and its bytes and time are divided evenly. A batch of records is one call. A client is its user with its Redis name, Kafka client ID or host.',
-  run: (input, shell) => {
+  async run(nodes, input, shell) {
     const request = requestOf(input)
     const { stdout, stderr, signal } = shell
     const isLive = stdout.isTerminal && !isJson(input)
-    return withNodes(input, shell, async nodes => {
-      if (isLive) stdout.write(`sampling for ${formatDuration(request.durationMs)}…\n`)
-      do {
-        const top = await nodes.admin('top', request).catch(error => {
-          if (!isLive || !signal.aborted) throw error
-        })
-        if (top === undefined) return
-        const screen = { columns: columnsOf(stdout), lines: linesOf(stdout) }
-        const text = topText(colorsFor(stdout, shell.env), top, request.shard, screen)
-        printResult(input, shell, topJson(top), isLive ? clearScreen + text : text)
-        // A terminal has these in the text.
-        if (isLive) continue
-        for (const node of top.missingNodes) stderr.write(missingCallsText(node))
-      } while (isLive && !signal.aborted)
-    })
+    if (isLive) stdout.write(`sampling for ${formatDuration(request.durationMs)}…\n`)
+    do {
+      const top = await nodes.admin('top', request).catch(error => {
+        if (!isLive || !signal.aborted) throw error
+      })
+      if (top === undefined) return
+      const screen = { columns: columnsOf(stdout), lines: linesOf(stdout) }
+      const text = topText(colorsFor(stdout, shell.env), top, request.shard, screen)
+      printResult(input, shell, topJson(top), isLive ? clearScreen + text : text)
+      // A terminal has these in the text.
+      if (isLive) continue
+      for (const node of top.missingNodes) stderr.write(missingCallsText(node))
+    } while (isLive && !signal.aborted)
   },
-}
+})
 
 function requestOf({ options }: Input): TopRequest {
   const { by = '', sort = '', duration = defaultDuration, shard, limit = topRows.fallback } = options

@@ -37,7 +37,7 @@ import { ProcessSessions } from '../../../client/core/shared-session.ts'
 import { authorizationOf, type Security, securityWith } from '../../../client/core/tls.ts'
 import { executeCommand } from '../../../client/pubsub/execute.ts'
 import { errorOf, shellError } from './remote-error.ts'
-import { exitCodes, type Input, type OptionSpec, type Shell, UsageError } from './shell.ts'
+import { exitCodes, type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from './shell.ts'
 import { sourceTlsOf, tlsOf, tlsOptionSpecs } from './tls.ts'
 
 const defaultTimeoutMs = 15_000
@@ -387,6 +387,20 @@ export async function withNodes(
     throw shellError(error, shell.signal)
   } finally {
     nodes.close()
+  }
+}
+
+interface ClusterSubcommand extends Omit<Subcommand, 'run'> {
+  /** May return the exit status. */
+  run(nodes: Nodes, input: Input, shell: Shell): Promise<unknown>
+}
+
+/** Defines a subcommand that connects to a cluster. It gets the options for the connection and the output. */
+export function clusterSubcommand({ options, run, ...description }: ClusterSubcommand): Subcommand {
+  return {
+    ...description,
+    options: { ...options, ...outputOption, ...connectionOptions },
+    run: (input, shell) => withNodes(input, shell, nodes => run(nodes, input, shell)),
   }
 }
 

@@ -9,36 +9,34 @@ import { amount } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
 import { confirmed } from '../core/confirm.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
-import { exitCodes, type Input, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodes, type Input, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf } from '../streams/streams.ts'
 
-const list: Subcommand = {
+const list = clusterSubcommand({
   path: ['database', 'list'],
   summary: 'Show the keys, size, limit and evictions of each database in use',
   positionals: [],
-  options: { ...outputOption, ...connectionOptions },
   examples: [['database list', 'shows how full each cache is']],
   notes: 'A size with ~ is estimated from random keys. It is exact once the database has a limit.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const response = await nodes.admin('listDatabases', {})
-      const rows = response.databases.map(each => [
-        each.database,
-        String(each.keys),
-        sizeText(each),
-        each.maxBytes === 0n ? 'none' : bytesText(Number(each.maxBytes)),
-        each.eviction,
-        String(each.evictedKeys),
-      ])
-      const head = ['DATABASE', 'KEYS', 'SIZE', 'LIMIT', 'POLICY', 'EVICTIONS']
-      printResult(input, shell, snakeJson(response), table(colorsFor(shell.stdout, shell.env), head, rows))
-    }),
-}
+  async run(nodes, input, shell) {
+    const response = await nodes.admin('listDatabases', {})
+    const rows = response.databases.map(each => [
+      each.database,
+      String(each.keys),
+      sizeText(each),
+      each.maxBytes === 0n ? 'none' : bytesText(Number(each.maxBytes)),
+      each.eviction,
+      String(each.evictedKeys),
+    ])
+    const head = ['DATABASE', 'KEYS', 'SIZE', 'LIMIT', 'POLICY', 'EVICTIONS']
+    printResult(input, shell, snakeJson(response), table(colorsFor(shell.stdout, shell.env), head, rows))
+  },
+})
 
-const change: Subcommand = {
+const change = clusterSubcommand({
   path: ['database', 'change'],
   summary: 'Change the size limit or the eviction policy of a database',
   positionals: [
@@ -56,40 +54,36 @@ const change: Subcommand = {
       elsewhere: ['maxmemory-policy', 'policy'],
     },
     yes: { kind: 'boolean', describe: 'Do not ask for confirmation' },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['database change 2 --max-size 10GiB --eviction allkeys-lru', 'makes database 2 a cache'],
     ['database change 2 --max-size none', 'removes its limit'],
   ],
   notes: 'An option that is left out keeps its value. Removing the limit needs no confirmation.',
-  run(input, shell) {
+  async run(nodes, input, shell) {
     const request = requestOf(input)
     const { database } = request
-    return withNodes(input, shell, async nodes => {
-      if (input.options.yes !== true && request.maxBytes !== 0n) {
-        const found = (await nodes.admin('listDatabases', {})).databases.find(
-          each => each.database === database,
-        )
-        const now = found ?? { database, maxBytes: 0n, eviction: 'noeviction' }
-        const content =
-          found === undefined ? 'no keys' : `${amount(Number(found.keys), 'key')} in ${sizeText(found)}`
-        shell.stderr.write(
-          `database ${database} has ${content}\nnow:   ${limitText(now)}\nafter: ${limitText({ ...now, ...request })}\n`,
-        )
-        if (!(await confirmed('change', shell))) {
-          shell.stderr.write('nothing was changed\n')
-          return exitCodes.failed
-        }
+    if (input.options.yes !== true && request.maxBytes !== 0n) {
+      const found = (await nodes.admin('listDatabases', {})).databases.find(
+        each => each.database === database,
+      )
+      const now = found ?? { database, maxBytes: 0n, eviction: 'noeviction' }
+      const content =
+        found === undefined ? 'no keys' : `${amount(Number(found.keys), 'key')} in ${sizeText(found)}`
+      shell.stderr.write(
+        `database ${database} has ${content}\nnow:   ${limitText(now)}\nafter: ${limitText({ ...now, ...request })}\n`,
+      )
+      if (!(await confirmed('change', shell))) {
+        shell.stderr.write('nothing was changed\n')
+        return exitCodes.failed
       }
-      const response = await nodes.admin('changeDatabase', request)
-      printResult(input, shell, snakeJson(response), `database ${database}: ${limitText(response)}`)
-      if (response.warning !== undefined) shell.stderr.write(`warning: ${response.warning}\n`)
-      return exitCodes.done
-    })
+    }
+    const response = await nodes.admin('changeDatabase', request)
+    printResult(input, shell, snakeJson(response), `database ${database}: ${limitText(response)}`)
+    if (response.warning !== undefined) shell.stderr.write(`warning: ${response.warning}\n`)
+    return exitCodes.done
   },
-}
+})
 
 export const databaseSubcommands = [list, change]
 

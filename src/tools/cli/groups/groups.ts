@@ -9,16 +9,16 @@ import { offsetOf } from '../../../client/streams/position.ts'
 import type { StreamDescription } from '../../../client/streams/streams.ts'
 import type { DescribedGroup } from '../../../core/commands/groups/group-describe.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, type Nodes } from '../core/connection.ts'
 import { printResult } from '../core/print.ts'
-import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { positionAccepted, positionOf, timeAccepted } from '../streams/position.ts'
 import { integerOf, streamOf } from '../streams/streams.ts'
 
 const resetAccepted = `none, ${positionAccepted}`
 
-export const groupsSubcommand: Subcommand = {
+export const groupsSubcommand = clusterSubcommand({
   path: ['stream', 'groups'],
   summary: 'Show the members, offsets and lag of consumer groups, or reset their offsets',
   group: 'streams',
@@ -41,8 +41,6 @@ export const groupsSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'Reset even if the group has active members; they are removed and rejoin',
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['stream groups orders', 'lists all current and past groups of the stream'],
@@ -51,13 +49,12 @@ export const groupsSubcommand: Subcommand = {
   ],
   notes:
     'LAG is the number of records after the committed offset. A group without members keeps its offsets for 30 days.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const described = await (await nodes.client()).streams.describe(streamOf(input))
-      if (input.options.reset !== undefined) await reset(input, shell, nodes, described)
-      await show(input, shell, nodes, described)
-    }),
-}
+  async run(nodes, input, shell) {
+    const described = await (await nodes.client()).streams.describe(streamOf(input))
+    if (input.options.reset !== undefined) await reset(input, shell, nodes, described)
+    await show(input, shell, nodes, described)
+  },
+})
 
 async function reset(input: Input, shell: Shell, nodes: Nodes, stream: StreamDescription) {
   const { group, partition, force } = input.options

@@ -1,13 +1,13 @@
 /** `consume STREAM`: prints or passes on the records of one partition, of all, or of those that a consumer group assigns. */
 
 import type { ConsumeOptions, Position } from '../../../client/streams/consume-options.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { clusterSubcommand } from '../core/connection.ts'
+import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { CommandFailed, outputOf } from './consume-output.ts'
 import { positionAccepted, positionOf } from './position.ts'
 import { integerOf, streamOf } from './streams.ts'
 
-export const consumeSubcommand: Subcommand = {
+export const consumeSubcommand = clusterSubcommand({
   path: ['consume'],
   maySucceedAfterSignal: ({ options }) => options.follow === true && options.max === undefined,
   summary: 'Print the records of a stream, and optionally follow it',
@@ -58,8 +58,6 @@ export const consumeSubcommand: Subcommand = {
       kind: 'boolean',
       describe: 'List records that were deleted before they were read and continue, instead of failing',
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['consume orders', 'prints all current records'],
@@ -76,40 +74,39 @@ export const consumeSubcommand: Subcommand = {
     'Text output is one value per line. Records are ordered only within a partition. An offset applies to every partition;\n' +
     'partitions that have not reached it are awaited with --follow, and otherwise skipped and listed. A group cannot\n' +
     'see whether the reader of a pipe has succeeded, so use --exec or --produce if no record may be lost.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const { stdout, stderr, signal } = shell
-      const { group, max } = input.options
-      const options = optionsOf(input, shell)
-      const send = outputOf(input, shell)
-      let left = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
-      const stream = streamOf(input)
-      const client = await nodes.listening()
-      const consumer = client.consume(stream, options)
-      const close = () => void consumer.close()
-      signal.addEventListener('abort', close, { once: true })
-      if (signal.aborted) close()
-      try {
-        for await (const batch of consumer.batches()) {
-          const taken = batch.slice(0, left)
-          await send(taken, client)
-          left -= taken.length
-          if (left > 0) continue
-          if (group !== undefined) await consumer.commit(taken)
-          break
-        }
-      } catch (error) {
-        if (stdout.closed?.aborted === true) return
-        if (!(error instanceof CommandFailed)) throw error
-        stderr.write(`${error.message}\n`)
-        return 1
-      } finally {
-        signal.removeEventListener('abort', close)
+  async run(nodes, input, shell) {
+    const { stdout, stderr, signal } = shell
+    const { group, max } = input.options
+    const options = optionsOf(input, shell)
+    const send = outputOf(input, shell)
+    let left = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
+    const stream = streamOf(input)
+    const client = await nodes.listening()
+    const consumer = client.consume(stream, options)
+    const close = () => void consumer.close()
+    signal.addEventListener('abort', close, { once: true })
+    if (signal.aborted) close()
+    try {
+      for await (const batch of consumer.batches()) {
+        const taken = batch.slice(0, left)
+        await send(taken, client)
+        left -= taken.length
+        if (left > 0) continue
+        if (group !== undefined) await consumer.commit(taken)
+        break
       }
-      if (group !== undefined && Object.keys(consumer.positions).length === 0 && !signal.aborted)
-        stderr.write(`other members of ${group} read all partitions of ${stream}\n`)
-    }),
-}
+    } catch (error) {
+      if (stdout.closed?.aborted === true) return
+      if (!(error instanceof CommandFailed)) throw error
+      stderr.write(`${error.message}\n`)
+      return 1
+    } finally {
+      signal.removeEventListener('abort', close)
+    }
+    if (group !== undefined && Object.keys(consumer.positions).length === 0 && !signal.aborted)
+      stderr.write(`other members of ${group} read all partitions of ${stream}\n`)
+  },
+})
 
 /** Throws UsageError. */
 function optionsOf({ options }: Input, { stdout, stderr }: Shell): ConsumeOptions {

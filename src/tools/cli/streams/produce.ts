@@ -14,11 +14,11 @@ import { CallError } from '../../../client/core/call-error.ts'
 import { Partitions } from '../../../client/streams/partitions.ts'
 import { bytesOf } from '../../../client/streams/record.ts'
 import { encodeBatch, produceLimits } from '../../../cluster/node/streams/batch.ts'
-import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand, delayedSignal, type Nodes } from '../core/connection.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
 import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
-import { exitCodeOf, type Input, reportOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { exitCodeOf, type Input, reportOf, type Shell, UsageError } from '../core/shell.ts'
 import { isTombstone, withoutBlankEnd } from './deletions.ts'
 import { headersOf, recordOfLine } from './record-text.ts'
 import { integerOf, streamOf } from './streams.ts'
@@ -33,7 +33,7 @@ const limits = {
   jsonBytesPerByte: 6,
 } as const
 
-export const produceSubcommand: Subcommand = {
+export const produceSubcommand = clusterSubcommand({
   path: ['produce'],
   summary: 'Append lines from standard input to a stream, one record per line',
   group: 'streams',
@@ -55,8 +55,6 @@ export const produceSubcommand: Subcommand = {
       describe: 'Split lines only at LF, and change no bytes',
     },
     file: { kind: 'text', alias: 'f', describe: 'Read from a file', isFile: true },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['produce orders --key u42 < file', 'exits once every record is durable'],
@@ -67,17 +65,16 @@ export const produceSubcommand: Subcommand = {
     'record is appended twice. On any exit, the command reports how many records were acknowledged and how many have an\n' +
     'unknown outcome (records and unknown with -o json). In a compacted stream, a blank line deletes the --key, unless it\n' +
     'ends the input after a value. Deletions are counted on standard error.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const run = new ProduceRun(input, shell, nodes)
-      try {
-        await run.all()
-      } catch (error) {
-        return run.fail(shellError(error, shell.signal))
-      }
-      run.report()
-    }),
-}
+  async run(nodes, input, shell) {
+    const run = new ProduceRun(input, shell, nodes)
+    try {
+      await run.all()
+    } catch (error) {
+      return run.fail(shellError(error, shell.signal))
+    }
+    run.report()
+  },
+})
 
 /** What the options give every record. */
 type CommonFields = Omit<GivenRecord, 'value'>

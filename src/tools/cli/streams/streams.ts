@@ -11,9 +11,9 @@ import {
 import { RemoteError } from '../../../base/errors.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { bytesText, formatDuration, formatSize, parseDuration, parseSize } from '../../../base/lib/units.ts'
-import type { PartitionInfo, StreamInfo, Streams } from '../../../client/streams/streams.ts'
+import type { PartitionInfo, StreamInfo } from '../../../client/streams/streams.ts'
 import { type Colors, colorsFor } from '../core/colors.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { clusterSubcommand } from '../core/connection.ts'
 import { columnsOf, fittedTable, wrapped } from '../core/fit.ts'
 import { printResult } from '../core/print.ts'
 import { type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
@@ -38,7 +38,7 @@ const compression = {
 } as const
 const group = 'streams'
 
-const create: Subcommand = {
+const create = clusterSubcommand({
   path: ['stream', 'create'],
   summary: 'Create a stream',
   group,
@@ -72,65 +72,60 @@ const create: Subcommand = {
       describe: 'Succeed if the stream already exists',
       elsewhere: ['if-not-exists'],
     },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['stream create orders --partitions 8', 'keeps records forever'],
     ['stream create audit --retention 7d --retention-bytes 1GiB', 'applies whichever limit is reached first'],
     ['stream create prices --compact', 'keeps the last record of each key'],
   ],
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      const { partitions = '1', 'if-missing': ifMissing = false } = input.options
-      const options = {
-        partitions: integerOf(partitions, '--partitions', 1, 1024),
-        partitioner: partitionerOf(input),
-        ifMissing: ifMissing === true,
-        ...retentionOf(input),
-        ...compactionOf(input),
-        ...compressionIn(input),
-      }
-      showChanged(input, shell, await streams.create(streamOf(input), options))
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    const { partitions = '1', 'if-missing': ifMissing = false } = input.options
+    const options = {
+      partitions: integerOf(partitions, '--partitions', 1, 1024),
+      partitioner: partitionerOf(input),
+      ifMissing: ifMissing === true,
+      ...retentionOf(input),
+      ...compactionOf(input),
+      ...compressionIn(input),
+    }
+    showChanged(input, shell, await streams.create(streamOf(input), options))
+  },
+})
 
-const list: Subcommand = {
+const list = clusterSubcommand({
   path: ['stream', 'list'],
   summary: 'List all streams',
   group,
-  options: { ...outputOption, ...connectionOptions },
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      const all = await streams.list()
-      const head = ['NAME', 'ID', 'PARTITIONS', 'KEPT FOR', 'KEPT BYTES', 'MADE']
-      const rows = all.map(each => [printable(each.name), each.id, each.partitions, ...retentionCells(each)])
-      const text =
-        all.length === 0
-          ? 'no streams; create one with "roundhouse stream create NAME"'
-          : table(colorsFor(shell.stdout, shell.env), head, rows)
-      printResult(input, shell, all.map(streamJson), text)
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    const all = await streams.list()
+    const head = ['NAME', 'ID', 'PARTITIONS', 'KEPT FOR', 'KEPT BYTES', 'MADE']
+    const rows = all.map(each => [printable(each.name), each.id, each.partitions, ...retentionCells(each)])
+    const text =
+      all.length === 0
+        ? 'no streams; create one with "roundhouse stream create NAME"'
+        : table(colorsFor(shell.stdout, shell.env), head, rows)
+    printResult(input, shell, all.map(streamJson), text)
+  },
+})
 
-const describe: Subcommand = {
+const describe = clusterSubcommand({
   path: ['stream', 'describe'],
   summary: 'Show a stream and the location and contents of its partitions',
   group,
   positionals: [name],
   options: {
     all: { kind: 'boolean', describe: 'On a terminal, show every partition and column, as in a pipe' },
-    ...outputOption,
-    ...connectionOptions,
   },
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      const { parts, ...stream } = await streams.describe(streamOf(input))
-      const columns = input.options.all === true ? Number.POSITIVE_INFINITY : columnsOf(shell.stdout)
-      const text = descriptionText(colorsFor(shell.stdout, shell.env), stream, parts, columns)
-      printResult(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    const { parts, ...stream } = await streams.describe(streamOf(input))
+    const columns = input.options.all === true ? Number.POSITIVE_INFINITY : columnsOf(shell.stdout)
+    const text = descriptionText(colorsFor(shell.stdout, shell.env), stream, parts, columns)
+    printResult(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
+  },
+})
 
 /** A terminal of 24 rows has space for this many partitions, with the heading and the prompt. */
 const shownPartitionsMax = 16
@@ -180,7 +175,7 @@ function hiddenText({ partition, end, hidden }: PartitionInfo): string[] {
   ]
 }
 
-const change: Subcommand = {
+const change = clusterSubcommand({
   path: ['stream', 'change'],
   summary: 'Change the settings of a stream, or add partitions',
   group,
@@ -194,47 +189,44 @@ const change: Subcommand = {
     },
     ...retentionOptions,
     compression,
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['stream change audit --retention 30d --retention-bytes none', 'an omitted limit stays unchanged'],
     ['stream change orders --partitions 16', 'keys then map to other partitions'],
   ],
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      const { partitions } = input.options
-      const settings = {
-        ...(partitions === undefined ? {} : { partitions: integerOf(partitions, '--partitions', 1, 1024) }),
-        ...retentionOf(input),
-        ...compressionIn(input),
-      }
-      if (Object.keys(settings).length === 0)
-        throw new UsageError(['--partitions, --retention, --retention-bytes or --compression is required'])
-      showChanged(
-        input,
-        shell,
-        await streams.change(streamOf(input), { ...settings, force: input.options.force === true }),
-      )
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    const { partitions } = input.options
+    const settings = {
+      ...(partitions === undefined ? {} : { partitions: integerOf(partitions, '--partitions', 1, 1024) }),
+      ...retentionOf(input),
+      ...compressionIn(input),
+    }
+    if (Object.keys(settings).length === 0)
+      throw new UsageError(['--partitions, --retention, --retention-bytes or --compression is required'])
+    showChanged(
+      input,
+      shell,
+      await streams.change(streamOf(input), { ...settings, force: input.options.force === true }),
+    )
+  },
+})
 
-const remove: Subcommand = {
+const remove = clusterSubcommand({
   path: ['stream', 'delete'],
   summary: 'Delete a stream and all its records',
   group,
   isWrite: true,
   positionals: [name],
-  options: { ...outputOption, ...connectionOptions },
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      await streams.delete(streamOf(input))
-      const name = streamOf(input)
-      printResult(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    await streams.delete(streamOf(input))
+    const name = streamOf(input)
+    printResult(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
+  },
+})
 
-const truncate: Subcommand = {
+const truncate = clusterSubcommand({
   path: ['stream', 'truncate'],
   summary: 'Delete the records of a partition before an offset',
   group,
@@ -243,25 +235,23 @@ const truncate: Subcommand = {
   options: {
     before: { kind: 'text', describe: 'The first offset to keep', elsewhere: ['offset', 'to'] },
     partition: { kind: 'text', describe: 'Partition number', fallback: '0' },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [['stream truncate orders --partition 3 --before 1000', 'deletes offsets 0 to 999']],
-  run: (input, shell) =>
-    withStreams(input, shell, async streams => {
-      const { before, ...options } = input.options
-      if (before === undefined) throw new UsageError(['--before is missing: the first offset to keep'])
-      const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
-      const start = await streams.truncate(streamOf(input), {
-        partition,
-        before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER),
-      })
-      const json = { outcome: 'applied', partition, start }
-      printResult(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
-    }),
-}
+  async run(nodes, input, shell) {
+    const { streams } = await nodes.client()
+    const { before, ...options } = input.options
+    if (before === undefined) throw new UsageError(['--before is missing: the first offset to keep'])
+    const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
+    const start = await streams.truncate(streamOf(input), {
+      partition,
+      before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER),
+    })
+    const json = { outcome: 'applied', partition, start }
+    printResult(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
+  },
+})
 
-const abort: Subcommand = {
+const abort = clusterSubcommand({
   path: ['stream', 'abort'],
   summary: 'Abort the oldest open Kafka transaction of a partition',
   group,
@@ -269,36 +259,33 @@ const abort: Subcommand = {
   positionals: [name],
   options: {
     partition: { kind: 'text', describe: 'Partition number', fallback: '0' },
-    ...outputOption,
-    ...connectionOptions,
   },
   examples: [
     ['stream abort orders --partition 3', 'aborts it in all its partitions, and invalidates its producer'],
   ],
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const stream = streamOf(input)
-      const { parts } = await (await nodes.client()).streams.describe(stream)
-      const partition = integerOf(input.options.partition ?? '0', '--partition', 0, parts.length - 1)
-      const { hidden, error } = parts[partition]!
-      if (error !== null) throw new RemoteError('NOT_READY', `cannot read partition ${partition}: ${error}`)
-      const oldest = hidden?.oldest ?? null
-      if (oldest === null)
-        return printResult(
-          input,
-          shell,
-          { aborted: false, transactional_id: null },
-          `${stream}/${partition} has no open transaction`,
-        )
-      const { aborted } = await nodes.admin('abortTransaction', {
-        stream,
-        partition,
-        firstOffset: BigInt(oldest.first),
-      })
-      const text = `the transaction of ${printable(oldest.id)} ${aborted ? 'was aborted' : 'has already ended'}`
-      printResult(input, shell, { aborted, transactional_id: oldest.id }, text)
-    }),
-}
+  async run(nodes, input, shell) {
+    const stream = streamOf(input)
+    const { parts } = await (await nodes.client()).streams.describe(stream)
+    const partition = integerOf(input.options.partition ?? '0', '--partition', 0, parts.length - 1)
+    const { hidden, error } = parts[partition]!
+    if (error !== null) throw new RemoteError('NOT_READY', `cannot read partition ${partition}: ${error}`)
+    const oldest = hidden?.oldest ?? null
+    if (oldest === null)
+      return printResult(
+        input,
+        shell,
+        { aborted: false, transactional_id: null },
+        `${stream}/${partition} has no open transaction`,
+      )
+    const { aborted } = await nodes.admin('abortTransaction', {
+      stream,
+      partition,
+      firstOffset: BigInt(oldest.first),
+    })
+    const text = `the transaction of ${printable(oldest.id)} ${aborted ? 'was aborted' : 'has already ended'}`
+    printResult(input, shell, { aborted, transactional_id: oldest.id }, text)
+  },
+})
 
 export const streamSubcommands: readonly Subcommand[] = [
   create,
@@ -309,10 +296,6 @@ export const streamSubcommands: readonly Subcommand[] = [
   truncate,
   abort,
 ]
-
-function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Promise<void>): Promise<number> {
-  return withNodes(input, shell, async nodes => work((await nodes.client()).streams))
-}
 
 function showChanged(input: Input, shell: Shell, stream: StreamInfo): void {
   const json = { outcome: 'applied', ...streamJson(stream) }
