@@ -9,7 +9,6 @@ import { systemRandom } from '../base/lib/prng.ts'
 import { turnBudgetOf } from '../base/lib/turn-budget.ts'
 import { programVersion } from '../base/lib/version.ts'
 import { firstExpiryMs } from '../base/net/tls/node-certificates.ts'
-import { lowerHelperPriority } from '../base/system/priority.ts'
 import { busyLoadMin } from '../cluster/node/control/next-loads.ts'
 import { sizedBytesMin } from '../cluster/node/control/next-sizes.ts'
 import { createNode, type Node } from '../cluster/node/node.ts'
@@ -51,10 +50,9 @@ export interface LocalNode extends RunningNode, Pick<Node, 'isServing'> {
 /** The memory of this process. A node that rejoins its cluster starts again in the same process. */
 let ownMemory: Memory | null = null
 
-/** Starts the only node of this process, which may therefore control the process's memory and threads. */
+/** Starts the only node of this process, which may therefore control the process's memory. */
 export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
   if (ownMemory === null) {
-    lowerHelperPriority()
     const limitBytes = memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())
     log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
     const plan = planMemory(limitBytes)

@@ -44,7 +44,6 @@ export class Http1Protocol implements Protocol {
   readonly name = 'http'
   readonly alpn = ['http/1.1']
   readonly admitsPerRequest = true
-  readonly outlivesClient = true
   private readonly options: ExchangeOptions
   private readonly server: Server
   private readonly sessions = new WeakMap<object, Http1Session>()

@@ -7,7 +7,6 @@ import { KafkaConnection, requestBytesMax } from './connection.ts'
 export class KafkaProtocol implements Protocol {
   readonly name = 'kafka'
   readonly alpn = []
-  readonly outlivesClient = true
   readonly rejectsPerRequest = true
   private readonly options: ProtocolOptions
 

@@ -14,7 +14,6 @@ export class RespProtocol implements Protocol {
   readonly alpn = []
   /** Connection pools open connections long before they use them. */
   readonly allowsSilence = true
-  readonly outlivesClient = true
   private readonly dispatcher: Dispatcher
   private readonly mode: RedisMode
 

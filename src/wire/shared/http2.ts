@@ -60,7 +60,6 @@ export class Http2Protocol implements Protocol {
   readonly name = 'http2'
   readonly alpn = ['h2']
   readonly admitsPerRequest = true
-  readonly outlivesClient = true
   private readonly services: readonly RequestService[]
 
   constructor(services: readonly RequestService[]) {

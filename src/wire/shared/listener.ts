@@ -12,9 +12,7 @@ import { setImmediate } from 'node:timers/promises'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import { RoundhouseError } from '../../base/errors.ts'
 import type { Clock } from '../../base/lib/clock.ts'
-import { type TurnBudget, turnBudgetOf } from '../../base/lib/turn-budget.ts'
 import { joinAddress } from '../../base/net/address.ts'
-import { departureOf } from '../../base/net/departure.ts'
 import { addressesOf } from '../../base/net/names.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
@@ -44,8 +42,6 @@ export interface Protocol {
   readonly admitsPerRequest?: true
   /** It has errors only as responses, so it gets a connection that failed authentication, whose principal rejects each request. */
   readonly rejectsPerRequest?: true
-  /** It runs the requests of a client that has gone, with base/net/departure.ts. */
-  readonly outlivesClient?: true
   /** What the listener sends before it closes such a connection. */
   rejection?(error: RoundhouseError): Buffer
   /**
@@ -82,12 +78,9 @@ export class Listener {
   private readonly connections: Connections
   private readonly authenticate: Authenticate
   private readonly clock: Clock
-  private readonly budget: TurnBudget
   private readonly certificates: CertificateWatch<NodeCertificates> | null
   private readonly servers = new Set<Server>()
   private readonly sessions = new Map<Session, Connection>()
-  /** Starts the connections that wait for a later turn. */
-  private readonly deferred = new Set<() => void>()
   private readonly revocations: Revocations
   private isDraining = false
   private whenEmpty: () => void = () => {}
@@ -103,7 +96,6 @@ export class Listener {
     this.connections = connections
     this.authenticate = authenticate
     this.clock = clock
-    this.budget = turnBudgetOf(clock)
     this.certificates = certificates
     this.revocations = new Revocations(clock)
     this.cancelTick = this.tickLater()
@@ -161,11 +153,6 @@ export class Listener {
   /** Stops accepting and drains the open connections. Resolves when only those of other nodes are left. */
   async drain(): Promise<void> {
     this.stopListening()
-    // These clients have sent a call, and could not know that it was dropped. It starts once their sockets have resumed.
-    while (this.deferred.size > 0) {
-      for (const start of this.deferred) start()
-      await setImmediate()
-    }
     this.isDraining = true
     const isEmpty = new Promise<void>(resolve => {
       this.whenEmpty = resolve
@@ -263,23 +250,11 @@ export class Listener {
       }
       socket.pause()
       socket.unshift(head)
-      this.serveInTurn(connection, protocol)
+      this.serve(connection, protocol)
+      socket.resume()
     }
     socket.on('end', end)
     socket.on('data', take)
-  }
-
-  /** A pool can open hundreds of connections at once, and each costs as much as many calls. The socket must be paused. */
-  private serveInTurn(connection: Connection, protocol: Protocol): void {
-    const start = () => {
-      if (!this.deferred.delete(start) || connection.socket.destroyed) return
-      this.serve(connection, protocol)
-      connection.socket.resume()
-    }
-    this.deferred.add(start)
-    if (protocol.outlivesClient) departureOf(connection.socket)
-    if (this.budget.isSpent) this.budget.later('a new connection', start)
-    else start()
   }
 
   private serve(connection: Connection, protocol: Protocol): void {

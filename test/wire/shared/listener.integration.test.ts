@@ -3,7 +3,6 @@ import { connect, type Socket } from 'node:net'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { connect as connectTls } from 'node:tls'
 import { systemClock } from '../../../src/base/lib/clock.ts'
-import { TurnBudget } from '../../../src/base/lib/turn-budget.ts'
 import { type Rejection, RejectionReporter } from '../../../src/base/net/rejections.ts'
 import type { Connection } from '../../../src/wire/shared/connections.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
@@ -69,33 +68,6 @@ describe('a port with several protocols', () => {
     client.socket.on('close', () => (client.isClosed = true))
     return client
   }
-
-  it('serves a new connection in a later turn if this one is spent, with all that it has sent by then', async t => {
-    const deferred: (() => void)[] = []
-    t.mock.getter(TurnBudget.prototype, 'isSpent', () => true)
-    t.mock.method(TurnBudget.prototype, 'later', (_: string, start: () => void) => deferred.push(start))
-    const client = open()
-    client.socket.write('apple one\n')
-    await until('the connection is deferred', () => deferred.length === 1)
-    client.socket.end('two\n')
-    assert.equal(client.received, '')
-    deferred[0]!()
-    await until('the connection is closed', () => client.isClosed)
-    assert.equal(client.received.replaceAll('apple: ', ''), 'apple one\ntwo\n')
-  })
-
-  it('responds to the first request of such a connection before it drains it', async t => {
-    const draining = new Listener(connections, () => openCredentials(), systemClock, null)
-    const client = open(await draining.listen('127.0.0.1', 0, [apple]))
-    t.mock.getter(TurnBudget.prototype, 'isSpent', () => true)
-    const later = t.mock.method(TurnBudget.prototype, 'later', () => {}).mock
-    client.socket.write('apple one\n')
-    await until('the connection is deferred', () => later.callCount() === 1)
-    await draining.drain()
-    await until('the connection is closed', () => client.isClosed)
-    draining.close()
-    assert.equal(client.received, 'apple: apple one\napple ends')
-  })
 
   it('selects the protocol by the first bytes and passes all of them on, however they are split', async () => {
     const whole = open()
