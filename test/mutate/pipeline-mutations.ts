@@ -132,8 +132,8 @@ export const pipelineMutations: readonly Mutation[] = [
     name: 'write-passes-inherited-piece',
     reason: 'A new leader proposes a write ahead of a batch that was acknowledged under its predecessor.',
     file: gate,
-    find: 'if (this.inherited.isDeferring(replica) && this.defer(replica, call)) return',
-    replace: '',
+    find: 'this.inherited.isDeferring(replica) ? changeIdOf(call.located) : null',
+    replace: 'null as string | null',
     needsTransactions: true,
   },
   {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { runPipelineRules } from './pipeline-rules.ts'
 
-for (let seed = 10; seed < 15; seed++)
+// In seed 27, a FINISH reaches a new leader before that has applied its piece.
+for (const seed of [10, 11, 12, 13, 14, 27])
   it(`pipelines keep their changes apart, share commits and wait only for what they need (seed ${seed})`, async () => {
     assert.equal(await runPipelineRules(seed), null)
   })

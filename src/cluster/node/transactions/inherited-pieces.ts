@@ -1,7 +1,9 @@
 /**
  * A leader proposes the FINISH of an acknowledged batch ahead of later writes (finisher.ts), but its successor does not know which
- * of the pieces that it inherits were acknowledged. It therefore defers all changes of keys until those pieces are finished. That
+ * of the pieces that it inherits were acknowledged. It therefore finishes those pieces first, and defers all other changes of keys. That
  * takes a few round trips, also if their coordinator has crashed (resolver.ts). Only the order of changes depends on this.
+ *
+ * The pieces are finished in the order of their PREPAREs: a batch that was acknowledged before another was sent was also prepared first.
  */
 import { bufferOf } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
@@ -15,10 +17,16 @@ const searchedBytesMax = 256 * 1024
 
 interface Succession {
   readonly term: number
-  /** The inherited transactions. Null until the leader has applied the entries of earlier terms. */
-  ids: readonly string[] | null
-  /** Null once it is over. */
-  deferred: (() => void)[] | null
+  /** The inherited transactions that are still to be finished, in order. Null until the leader has applied the entries of earlier terms. */
+  ids: string[] | null
+  /** In order of arrival. Null once the succession is over. */
+  deferred: Deferred[] | null
+}
+
+interface Deferred {
+  /** The change's transaction, or ''. */
+  readonly id: string
+  readonly resume: () => void
 }
 
 /** A new leader may have prepared pieces in its log that it has not applied yet. */
@@ -35,23 +43,18 @@ export class InheritedPieces {
   /** Called when the replica has applied entries, or its role has changed. */
   progressed(replica: Replica): void {
     const succession = this.successionOf(replica)
-    if (succession?.deferred == null) return
-    if (isCaughtUp(replica)) succession.ids ??= replica.locks.holders.keys()
-    if (!replica.isLeader || succession.ids?.every(id => !replica.locks.holders.has(id)) === true)
-      void Promise.resolve().then(() => end(succession))
+    if (succession?.deferred != null) void Promise.resolve().then(() => advance(replica, succession))
   }
 
   isDeferring(replica: Replica): boolean {
     return this.successionOf(replica)?.deferred != null
   }
 
-  /** Returns false if the change may proceed now. `id` is its transaction, or ''. */
-  defer(replica: Replica, id: string, resume: () => void): boolean {
-    const succession = this.successionOf(replica)
-    if (succession?.deferred == null) return false
-    const isInherited = succession.ids?.includes(id) ?? replica.locks.holders.has(id)
-    if (!isInherited) succession.deferred.push(resume)
-    return !isInherited
+  /** Calls `resume` when it is the change's turn, which may be at once. The replica must be deferring. */
+  defer(replica: Replica, change: Deferred): void {
+    const succession = this.successionOf(replica)!
+    succession.deferred!.push(change)
+    if (change.id !== '') advance(replica, succession)
   }
 
   private successionOf(replica: Replica): Succession | undefined {
@@ -77,8 +80,34 @@ function mayHaveUnappliedPiece(replica: Replica): boolean {
   return entries.some(({ data }) => bufferOf(data).includes(prepare.name))
 }
 
+function advance(replica: Replica, succession: Succession): void {
+  if (!replica.isLeader) end(succession)
+  if (succession.deferred === null || !isCaughtUp(replica)) return
+  const { holders } = replica.locks
+  succession.ids ??= holders
+    .entries()
+    .filter(([, { writeBytes }]) => writeBytes > 0)
+    .sort(([, a], [, b]) => a.revision - b.revision)
+    .map(([id]) => id)
+  const { ids } = succession
+  // A FINISH that has been resumed precedes all later requests in the log.
+  while (ids.length > 0 && (!holders.has(ids[0]!) || hasRequest(succession, ids[0]!)))
+    resume(succession, ids.shift()!)
+  if (ids.length === 0) end(succession)
+}
+
+const hasRequest = ({ deferred }: Succession, id: string) => deferred?.some(each => each.id === id) === true
+
+function resume(succession: Succession, id: string): void {
+  const { deferred } = succession
+  if (deferred === null) return
+  succession.deferred = deferred.filter(each => each.id !== id)
+  for (const each of deferred) if (each.id === id) each.resume()
+}
+
 function end(succession: Succession): void {
+  for (const id of succession.ids?.splice(0) ?? []) resume(succession, id)
   const { deferred } = succession
   succession.deferred = null
-  for (const resume of deferred ?? []) resume()
+  for (const each of deferred ?? []) each.resume()
 }

@@ -102,22 +102,15 @@ export class LockGate {
   }
 
   enter(replica: Replica, call: GatedCall): void {
-    if (this.inherited.isDeferring(replica) && this.defer(replica, call)) return
-    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this)
-    this.queues.set(replica, queue)
-    queue.enter(call)
+    const id = this.inherited.isDeferring(replica) ? changeIdOf(call.located) : null
+    if (id === null) this.queueOf(replica).enter(call)
+    else this.inherited.defer(replica, { id, resume: () => this.queueOf(replica).enter(call) })
   }
 
-  private defer(replica: Replica, call: GatedCall): boolean {
-    const { command, args, readSession } = call.located
-    const request =
-      command === finish ? decodeFinish(args) : command === commit ? pieceRequestOf(call.located) : null
-    // A read that is sent with writes has its place among them.
-    const isChange =
-      request !== null && 'verdict' in request
-        ? request.verdict === 'commit'
-        : changesKeys(command) || readSession !== null
-    return isChange && this.inherited.defer(replica, request?.id ?? '', () => this.enter(replica, call))
+  private queueOf(replica: Replica): ShardQueue {
+    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this)
+    this.queues.set(replica, queue)
+    return queue
   }
 
   /** Called when the replica has applied entries. */
@@ -126,8 +119,9 @@ export class LockGate {
     if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
   }
 
+  /** A FINISH that was held back during a succession would lose its place among the deferred changes. */
   hasWaiters(replica: Replica): boolean {
-    return this.queues.get(replica)?.hasWaiters === true
+    return this.queues.get(replica)?.hasWaiters === true || this.inherited.isDeferring(replica)
   }
 
   /** The IDs of the transactions whose PREPARE has had to wait in the shard and is not settled yet. */
@@ -149,6 +143,16 @@ const lockConflict = (): Failure => ({ status: 'rejected', error: conflict('a ke
 /** PREPARE changes no key yet. FINISH does unless it drops its piece. */
 const changesKeys = (command: Command) =>
   command.access === 'write' && (command === commit || !stepsByName.has(command.name))
+
+/** Returns the transaction of a request that changes keys, '' if it has none, and null for any other request. */
+function changeIdOf(located: LocatedCall): string | null {
+  const { command, args, readSession } = located
+  if (command === commit) return pieceRequestOf(located)!.id
+  // A read that is sent with writes has its place among them.
+  if (command !== finish) return changesKeys(command) || readSession !== null ? '' : null
+  const { id, verdict } = decodeFinish(args)
+  return verdict === 'commit' ? id : null
+}
 
 class ShardQueue {
   readonly delayedPrepares = new Set<Waiter>()
