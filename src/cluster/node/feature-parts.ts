@@ -228,7 +228,6 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
       shards: router.shards,
       splits,
       pause: callPause,
-      longCalls: router.longCalls,
       archives: cluster.archives,
     }),
   }

@@ -92,7 +92,7 @@ function handlersOf(parts: NodeParts): Handlers {
     }),
 
     doubling: () => parts.splits.report(),
-    'await-long-calls': () => parts.router.longCalls.wait(),
+    'await-long-calls': () => parts.callPause.prepare(),
     'pause-calls': request => parts.callPause.start(request),
     'renew-leases': ({ ids }) => parts.router.transactions.resolver.renew(ids),
 

@@ -170,6 +170,8 @@ export interface ReplicaState extends RowStore {
  * of records may throw. Writes are ignored.
  */
 export interface RowProbe extends RowStore {
+  /** Notes what is missing of the first `rowsMax` rows of [from, to), without reading them. */
+  expect(from: string, to: string, rowsMax: number): void
   /** Ends the probe. Returns false if it has missed nothing. Otherwise it loads that data, and calls `done` later. */
   load(done: () => void): boolean
 }

@@ -175,6 +175,15 @@ class LayeredState implements ReplicaState {
     this.record = base.record(replica)
     this.indexBudget = indexBudget
     this.keys = new KeyIndex(indexBudget, this.record === null)
+    if (this.isFilling) this.keys.clear()
+  }
+
+  /**
+   * It is a child of a doubling that is being filled. Its key index stays empty, and so claims nothing, because each growth of an
+   * index stalls the thread.
+   */
+  private get isFilling(): boolean {
+    return this.record?.index === 0
   }
 
   get checkpointed(): CheckpointMeta | null {
@@ -394,7 +403,7 @@ class LayeredState implements ReplicaState {
     this.memtable.set(key, value)
     this.memtable.limitUnordered()
     this.longRows.note(key, value)
-    if (isHeaderRow(key)) this.keys.note(key, value && bytesOf(value, true))
+    if (isHeaderRow(key) && !this.isFilling) this.keys.note(key, value && bytesOf(value, true))
     this.listener?.(key)
   }
 
@@ -437,6 +446,10 @@ class LayeredState implements ReplicaState {
     return this.mergedRange(from, to, (start, end, rowsMax) => {
       if (!cache.hasRange(this.replica, start, end, rowsMax)) throw probeEnded
     })
+  }
+
+  checkRange(cache: BaseCache, from: string, to: string, rowsMax: number): void {
+    cache.hasRange(this.replica, from, to, rowsMax)
   }
 
   /** Whether `isBeyondBase` can run without waiting for the disk. */
@@ -580,7 +593,11 @@ class LayeredState implements ReplicaState {
   }
 
   private showRecord(expected: CheckpointMeta): void {
+    const wasFilling = this.isFilling
     this.record = this.base.record(this.replica)
+    if (this.isFilling) this.keys.clear()
+    // The scan that completes an index leaves out the rows of the memtable.
+    else if (wasFilling && this.memtable.size === 0) this.keys = new KeyIndex(this.indexBudget, false)
     this.lastRows.clear()
     assert(
       this.record?.index === expected.index && this.record.term === expected.term,

@@ -8,14 +8,14 @@ import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { LongCalls } from '../routing/long-calls.ts'
+import type { LongCalls, LongCallsWait } from '../routing/long-calls.ts'
 import type { Splits } from './splits.ts'
 
 export interface CallPauseOptions
   extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
   readonly clients: Pick<ClientHold, 'pause'>
   readonly gate: CallGate
-  readonly longCalls: Pick<LongCalls, 'release'>
+  readonly longCalls: Pick<LongCalls, 'wait' | 'release'>
   readonly splits: Pick<Splits, 'isSwitching'>
 }
 
@@ -23,6 +23,8 @@ export interface CallPauseOptions
 const drainMsMax = 0.6 * holdMsMax
 /** If the meta shard neither decides nor releases, or a child gets no leader, the node serves what it can after this long. */
 const pauseMsMax = 3 * holdMsMax
+/** How long a node waits for a checkpoint in progress before a hold. */
+export const checkpointMsMax = 5_000
 const pollMs = 2
 
 export class CallPause {
@@ -33,6 +35,16 @@ export class CallPause {
 
   constructor(options: CallPauseOptions) {
     this.options = options
+  }
+
+  /** Waits for what would prolong a pause: long calls, and a checkpoint, behind which those of the children would queue. */
+  async prepare(): Promise<LongCallsWait> {
+    const { clock, host, longCalls } = this.options
+    const untilMs = clock.now() + checkpointMsMax
+    for (; ; await sleep(clock, pollMs)) {
+      host.checkpointer.postpone(pauseMsMax)
+      if (!host.checkpointer.isRunning || clock.now() >= untilMs) return await longCalls.wait()
+    }
   }
 
   /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */

@@ -19,9 +19,9 @@ import type { Archives } from '../archive/archives.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { type LongCalls, longCallLimits } from '../routing/long-calls.ts'
+import { longCallLimits } from '../routing/long-calls.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
-import type { CallPause } from './call-pause.ts'
+import { type CallPause, checkpointMsMax } from './call-pause.ts'
 import type { DoublingReport } from './ports.ts'
 import type { Splits } from './splits.ts'
 
@@ -29,8 +29,7 @@ export interface DriverOptions extends NodeContext {
   readonly execute: <Response>(command: string, request: unknown) => Promise<Response>
   readonly shards: Pick<ShardCalls, 'call'>
   readonly splits: Pick<Splits, 'report'>
-  readonly pause: Pick<CallPause, 'start'>
-  readonly longCalls: Pick<LongCalls, 'wait'>
+  readonly pause: Pick<CallPause, 'prepare' | 'start'>
   readonly archives: Pick<Archives, 'delaysFinish'>
 }
 
@@ -42,6 +41,8 @@ const recordMs = 1_000
 const retryMs = { min: 1_000, max: 60_000 }
 /** How long the parents are retained for running nodes that have not split yet. Those then need snapshots. */
 const stragglersMsMax = 10_000
+/** The parents are always retained this long, so that their destruction does not delay the elections and the calls that have waited. */
+const settleMs = 1_000
 const closePollMs = 5
 /** A long call can start while the nodes wait for another one, so the next round waits again. */
 const longCallWaitsMax = 3
@@ -159,11 +160,11 @@ export class Driver {
 
   /** A pause beside a long call would fail, after all clients have waited for it. */
   private async attempt(metadata: ClusterMetadata): Promise<void> {
-    const { nodeId, longCalls } = this.options
+    const { nodeId, pause } = this.options
     const nodes = this.running(metadata)
-    const timeoutMs = longCallLimits.waitMsMax + reportMsMax
+    const timeoutMs = checkpointMsMax + longCallLimits.waitMsMax + reportMsMax
     const waitAt = (node: string) =>
-      node === nodeId ? longCalls.wait() : callNode(this.options, node, 'await-long-calls', {}, timeoutMs)
+      node === nodeId ? pause.prepare() : callNode(this.options, node, 'await-long-calls', {}, timeoutMs)
     const waits = await Promise.all(nodes.map(waitAt))
     const extraMs = (this.failure?.delayMs ?? 0) < patience.delayMsMin ? 0 : patience.extraMs
     const busy = nodes.find((_, i) => waits[i]!.state !== 'none' && waits[i]!.waitedMs >= extraMs)
@@ -179,6 +180,8 @@ export class Driver {
     const untilMs = clock.now() + holdMsMax + extraMs
     const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', { doublings: metadata.doublings ?? 0 })
     if (hold === 0) return
+    // A record would prolong the pause, in which it is normal for a child to lack a quorum.
+    this.recordedMs = clock.now()
     // The nodes come first, so that their transactions finish instead of meeting a closed shard.
     const why =
       (await this.pauseNodes(metadata, { hold, extraMs })) ??
@@ -249,7 +252,7 @@ export class Driver {
     const hasStragglers = dataShards(metadata).some(([, { voters, unfit }]) =>
       voters.some(each => !hasStarted(each) && !isDown(each.node) && !unfit.includes(each.replica)),
     )
-    if (hasStragglers && clock.now() < this.quorumsSinceMs + stragglersMsMax) return
+    if (clock.now() < this.quorumsSinceMs + (hasStragglers ? stragglersMsMax : settleMs)) return
     if (this.options.archives.delaysFinish())
       return await this.record(metadata, 100, 'an archive to catch up')
     await execute('META.DOUBLING.FINISH', { doublings: metadata.doublings })

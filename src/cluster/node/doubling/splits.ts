@@ -37,6 +37,7 @@ export class Splits {
   private readonly retiring = new Set<number>()
   /** The term in which a leader has last proposed a step, and that step. */
   private readonly proposed = new WeakMap<Replica, string>()
+  private sinceMs = 0
   private lackingBytes = 0
   private retryAtMs = Number.NEGATIVE_INFINITY
 
@@ -144,12 +145,12 @@ export class Splits {
 
   private build(metadata: ClusterMetadata, wanted: ReadonlyMap<Replica, number>): void {
     const { clock, spareBytes } = this.options
-    let neededBytes = 0
-    for (const { id, state } of wanted.keys())
-      neededBytes +=
-        spaceFactor * (state.storedBytes - state.recordBytes) * (1 - (this.building.get(id)?.progress ?? 0))
     // Clients need the space more than a doubling that can still wait.
     const isPreparing = metadata.doubling?.phase === 'preparing'
+    let neededBytes = 0
+    for (const { id, state } of isPreparing ? wanted.keys() : [])
+      neededBytes +=
+        spaceFactor * (state.storedBytes - state.recordBytes) * (1 - (this.building.get(id)?.progress ?? 0))
     this.lackingBytes =
       isPreparing && wanted.size > 0 ? Math.max(0, Math.floor(neededBytes - spareBytes()) + 1) : 0
     for (const children of this.building.values()) {
@@ -167,7 +168,8 @@ export class Splits {
 
   private async start(metadata: ClusterMetadata, parent: Replica, firstId: number): Promise<void> {
     const { host, clock, log, onFatal } = this.options
-    const children = host.childrenOf(parent, firstId, () => this.review())
+    if (this.building.size === 0) this.sinceMs = clock.now()
+    const children = host.childrenOf(parent, firstId, this.sinceMs, () => this.review())
     const { shardCount } = metadata.settings
     this.building.set(parent.id, children)
     try {
@@ -209,6 +211,8 @@ export class Splits {
         .filter(({ node, replica }) => node === nodeId && !record.unfit.includes(replica))
         .map(({ replica }) => ({ shard, replica }))
     })
+    // Each destruction takes syncs of the journal and of the state, for which writes would otherwise wait in a row.
+    if (this.retiring.size > 0 && missing.every(({ replica }) => host.replicas.has(replica))) return
     this.retiring.add(id)
     const work = async () => {
       await Promise.all(host.recovery.erasures)

@@ -7,12 +7,13 @@
 
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import { sleep } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { restMsAfter } from '../../../base/transfer/bulk-share.ts'
 import { Halves } from '../../../core/keyspace/doubling/halves.ts'
-import { dividerOf, neither } from '../../../core/keyspace/doubling/rules.ts'
+import { dividerOf, neither, type Parent } from '../../../core/keyspace/doubling/rules.ts'
 import type { ChildMembers } from '../../../core/keyspace/doubling/steps.ts'
 import { endOf, prefixes } from '../../../core/keyspace/rows/rows.ts'
+import { ChangeRing } from '../../../core/keyspace/watch/changes.ts'
 import type { HostOptions, Loop } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import type { ReplicaState } from '../ports.ts'
@@ -27,22 +28,33 @@ import type { BackgroundBudget } from '../upkeep/background.ts'
 import type { Checkpointer } from '../upkeep/checkpointer.ts'
 
 export const childLimits = {
-  /** The rows of one increment. It takes up to `backlogSteps` times as many while the parent's writes are ahead. */
-  stepRows: 400,
+  /**
+   * The rows of one increment, which the first three chunks of a range cover (storage/state/row-ranges.ts). It takes up to
+   * `backlogSteps` times as many while the parent's writes are ahead.
+   */
+  stepRows: 320,
+  /** The changes that one increment takes from each history of watches. */
+  stepChanges: 2_000,
   /** The children that are being filled are checkpointed at this size. The others share it, so that little is left for the pause. */
   memtablesBytesMax: 4 * 1024 * 1024,
 }
-const backlogSteps = 16
+const backlogSteps = 20
+/** Each round loads one level of the parent's tree. */
+const loadRoundsMax = 4
+/** Beside clients, a node's share for the copying starts low and rises, because V8 has yet to compile that code. */
+const slowStart = { shareMin: 0.1, riseMs: 10_000 }
 /** Children that are up to date check for new rows this often. */
 const idleMs = 50
-/** The leader of the parent repeats its campaign at this interval, because the other nodes start the children a little later. */
-const campaigns = { everyMs: 10, countMax: 100 }
 
 export interface ChildrenOptions extends HostOptions {
   readonly loop: Loop
   readonly replicas: Replicas
   readonly background: BackgroundBudget
   readonly checkpointer: Checkpointer
+  /** Keeps the first messages for a replica that does not run yet. The returned function delivers them, if it runs by then. */
+  readonly expect: (id: number) => () => void
+  /** When the node started to build its first children of this doubling. */
+  readonly sinceMs: number
   readonly onFilled: () => void
 }
 
@@ -87,22 +99,28 @@ export class Children {
   }
 
   /** Resolves when the children run. If it rejects, nothing is left of them. `shardCount` is the parent's. */
-  async build(shardCount: number): Promise<void> {
-    const { parent, firstId } = this
+  build(shardCount: number): Promise<void> {
+    const ids = [this.firstId, this.firstId + 1] as const
+    // Another node may start its children first. Its votes and entries would otherwise have to wait for a timeout.
+    const deliveries = ids.map(this.options.expect)
+    return this.run(ids, shardCount).finally(() => {
+      for (const deliver of deliveries) deliver()
+    })
+  }
+
+  private async run(ids: readonly [number, number], shardCount: number): Promise<void> {
+    const { parent } = this
     const { replicas, state } = this.options
-    const ids = [firstId, firstId + 1] as const
     await Promise.all(ids.map(id => replicas.markDestroyed(id, parent.group)))
     const states = [state.open(ids[0]), state.open(ids[1])] as const
+    const place = { shard: parent.group, shardCount, doublings: parent.doublings }
+    const histories = historiesOf(parent, place)
     let configurations: Configuration[]
     try {
-      const halves = new Halves(parent.state, states, {
-        shard: parent.group,
-        shardCount,
-        doublings: parent.doublings,
-      })
+      const halves = new Halves(parent.state, states, place)
       this.halves = halves
       parent.state.observe(row => (row === null ? this.drop() : halves.note(row)))
-      const members = await this.follow(halves, states)
+      const members = await this.follow(halves, histories, states)
       halves.finish()
       // After a crash, the parent would otherwise write again to the record files that it shares with its children.
       if (this.hasRecords) await this.options.checkpointer.cover(parent, parent.appliedIndex, 1)
@@ -125,14 +143,23 @@ export class Children {
     const started = await Promise.all(
       ids.map((id, half) => replicas.start(id, configurations[half]!, applied, term)),
     )
-    inheritChanges(started, parent, shardCount)
-    if (parent.isLeader) for (const child of started) void this.campaign(child)
+    for (const [half, child] of started.entries())
+      if (child.appliedIndex === parent.appliedIndex)
+        for (const { ring, halves } of histories) child[ring].inherit(parent[ring], halves[half]!)
+    for (const child of parent.isLeader ? started : []) {
+      child.raft.campaign()
+      this.options.loop.touch(child)
+    }
   }
 
-  /** Returns once the children have all rows of the parent as of its last entry. */
-  private async follow(halves: Halves, states: readonly ReplicaState[]): Promise<ChildMembers> {
+  /** Returns once the children have all rows and changes of the parent as of its last entry. */
+  private async follow(
+    halves: Halves,
+    histories: Histories,
+    states: readonly ReplicaState[],
+  ): Promise<ChildMembers> {
     const { parent } = this
-    const { background, clock, pace, replicas } = this.options
+    const { background, clock, pace, replicas, sinceMs } = this.options
     let owedMs = 0
     for (;;) {
       const increment = async () => {
@@ -144,9 +171,11 @@ export class Children {
         if (children !== null) parent.prepareCheckpoint()
         const startMs = clock.now()
         const steps = Math.min(backlogSteps, Math.max(1, halves.pendingRows / childLimits.stepRows / 2))
-        const isThrough = halves.step(Math.ceil(steps * childLimits.stepRows))
+        let isThrough = halves.step(Math.ceil(steps * childLimits.stepRows))
+        for (const { step } of histories) if (!step(childLimits.stepChanges)) isThrough = false
         return { children, isThrough, tookMs: clock.now() - startMs }
       }
+      for (let i = 0; i < loadRoundsMax && parent.state.isCold('write') && (await this.load(halves)); i++);
       // Clients are waiting for the last rows.
       const isLast = parent.children !== null && this.isFilled
       const { children, isThrough, tookMs } = await (isLast ? increment() : background.run(increment))
@@ -161,13 +190,25 @@ export class Children {
       if (parent.children !== null) continue
       if (this.isFilled && parent.unwrittenBytes >= bytesMax && this.hasRecords)
         parent.checkpointWantedAt = parent.appliedIndex
-      if (!this.isFilled && pace.yieldsToClients) owedMs += (tookMs ?? 0) * (1 / pace.shareOf() - 1)
+      if (!this.isFilled && pace.yieldsToClients) {
+        const shareMax = slowStart.shareMin + (clock.now() - sinceMs) / slowStart.riseMs
+        owedMs += restMsAfter(tookMs ?? 0, Math.min(shareMax, pace.shareOf()))
+      }
       if (isThrough || tookMs === null) await this.rest(idleMs)
       else if (owedMs >= 1) {
         await this.rest(owedMs)
         owedMs = 0
       }
     }
+  }
+
+  /** Has another thread load the next rows of the scan, or this one would wait for each page. Resolves to false if none is missing. */
+  private load({ unscanned }: Halves): Promise<boolean> {
+    return new Promise(resolve => {
+      const rows = unscanned && this.parent.state.probe()
+      rows?.expect(...unscanned!, 2 * childLimits.stepRows)
+      if (rows?.load(() => resolve(true)) !== true) resolve(false)
+    })
   }
 
   private get hasRecords(): boolean {
@@ -209,32 +250,19 @@ export class Children {
       parent.children !== null && firstIdAt(parent.children, this.options.nodeId) !== this.firstId
     if (this.isDropped || isGone || isOther) throw new RoundhouseError('DOUBLING', {})
   }
-
-  private async campaign(child: Replica): Promise<void> {
-    const { loop, clock } = this.options
-    const { term } = child.raft
-    // Once the term has risen, the vote itself has started, and another campaign would only interrupt it.
-    for (let i = 0; i < campaigns.countMax && child.raft.term === term && !loop.isStopped; i++) {
-      if (child.halted !== null) return
-      child.raft.campaign()
-      loop.touch(child)
-      await sleep(clock, campaigns.everyMs)
-    }
-  }
 }
 
-/** Lets watches continue in each child that has yet to apply an entry. `shardCount` is the parent's. */
-function inheritChanges(children: readonly Replica[], parent: Replica, shardCount: number): void {
-  const { ofKey, ofDatabase } = dividerOf(
-    { shard: parent.group, shardCount, doublings: parent.doublings },
-    () => neither,
-  )
+type Histories = ReturnType<typeof historiesOf>
+
+/** The parent's recent changes are divided along with its rows, so that watches continue in the children. */
+function historiesOf(parent: Replica, place: Parent) {
+  const { ofKey, ofDatabase } = dividerOf(place, () => neither)
   const halfOf = (key: Bytes, database: number) => (database === 0 ? ofKey(key) : ofDatabase(database)) >> 1
-  for (const ring of ['changes', 'movements'] as const) {
-    const halves = parent[ring].divide(halfOf)
-    for (const [half, child] of children.entries())
-      if (child.appliedIndex === parent.appliedIndex) child[ring].inherit(parent[ring], halves[half]!)
-  }
+  return (['changes', 'movements'] as const).map(ring => {
+    const halves = [new ChangeRing(), new ChangeRing()]
+    // Only a snapshot or an image resets a ring, and either one drops the children.
+    return { ring, halves, step: parent[ring].divide(halves, halfOf) }
+  })
 }
 
 /** The ID of a node's replica of the first child, or undefined if it has none. */

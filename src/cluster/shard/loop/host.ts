@@ -34,6 +34,8 @@ const isSeriesDue = (replica: Replica) => replica.writes.isSeriesDue
 
 /** A follower without readers learns of a commit with the next append, or after this long. */
 const lateCommitMs = 20
+/** An election and the first append take three messages. */
+const earlyMessagesMax = 8
 
 /**
  * The loop that drives all replicas of a node. It has no clock or I/O of its own. Its inputs are frames, completions,
@@ -79,6 +81,8 @@ export class Host implements Loop {
   private readonly rounds: ReadRounds
   private progressed = new Set<Replica>()
   private inbox: { readonly from: string; readonly message: Message }[] = []
+  /** The messages for the children of a doubling that have yet to start. To Raft, they are merely late. */
+  private readonly early = new Map<number, Host['inbox']>()
   private completions: (() => void)[] = []
   private isTickDue = false
   /** The next tick sends heartbeats. Otherwise a few long turns in a row, with one tick each, would cause elections. */
@@ -199,10 +203,19 @@ export class Host implements Loop {
     return this.replicas.current()
   }
 
-  childrenOf(parent: Replica, firstId: number, onFilled: () => void): Children {
+  childrenOf(parent: Replica, firstId: number, sinceMs: number, onFilled: () => void): Children {
     const { replicas, background, checkpointer } = this
+    const expect = (id: number) => {
+      const messages: Host['inbox'] = []
+      this.early.set(id, messages)
+      return () => {
+        this.early.delete(id)
+        this.inbox.unshift(...messages)
+        this.wake()
+      }
+    }
     return new Children(
-      { ...this.options, loop: this, replicas, background, checkpointer, onFilled },
+      { ...this.options, loop: this, replicas, background, checkpointer, expect, sinceMs, onFilled },
       parent,
       firstId,
     )
@@ -520,6 +533,8 @@ export class Host implements Loop {
     const nowMs = this.delays.turnMs
     for (const { from, message } of inbox) {
       const replica = this.replicas.get(message.to)
+      const early = replica === undefined ? this.early.get(message.to) : undefined
+      if (early !== undefined && early.length < earlyMessagesMax) early.push({ from, message })
       // Drop messages for unknown or halted replicas. A message never creates a replica.
       if (replica === undefined || replica.halted !== null) continue
       if (this.elections.isStandingDown && message.kind === 'MsgTimeoutNow') continue

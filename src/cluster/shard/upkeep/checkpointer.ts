@@ -43,6 +43,8 @@ export class Checkpointer {
   private startedMs = Number.NEGATIVE_INFINITY
   /** A replica whose last checkpoint started before this time is due. */
   private dueBeforeMs = Number.NEGATIVE_INFINITY
+  /** Until then, no checkpoint is due for its size or age. */
+  private postponedUntilMs = Number.NEGATIVE_INFINITY
   /** The sum of the replicas' `countedBytes`. It is too high after memory was freed, until the next recount. */
   private countedBytes = 0
   count = 0
@@ -156,6 +158,11 @@ export class Checkpointer {
     this.dueBeforeMs = this.options.clock.now()
   }
 
+  /** Starts only those checkpoints for `ms` that a caller, the memory or the disk needs. */
+  postpone(ms: number): void {
+    this.postponedUntilMs = this.options.clock.now() + ms
+  }
+
   /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
@@ -184,6 +191,7 @@ export class Checkpointer {
     if (!this.isBehind(replica) || this.isRetained(replica)) return false
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
     if (replica.checkpointedAtMs < this.dueBeforeMs || this.failed.has(replica)) return true
+    if (nowMs < this.postponedUntilMs) return false
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)

@@ -82,6 +82,12 @@ export class Halves {
     return this.notedOwners.size + this.noted.size + this.ranges.size + (current?.renewed ?? 0)
   }
 
+  /** The range in which the scan continues, or null after its end. */
+  get unscanned(): readonly [from: string, to: string] | null {
+    const section = sections[this.section]
+    return section === undefined ? null : [this.cursor, section[1]]
+  }
+
   /** Must be called for each row that the parent puts or deletes. */
   note(row: string): void {
     if (this.isScanned(row)) (mayOwn(row) ? this.notedOwners : this.noted).add(row)

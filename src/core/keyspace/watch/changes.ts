@@ -281,32 +281,56 @@ export class ChangeRing {
     this.bytesMax = Number.POSITIVE_INFINITY
   }
 
-  /** Lists the changes of each child of this shard, for `inherit`. `halfOf` returns 0 or 1. */
-  divide(halfOf: (key: Bytes, database: number) => number): readonly [number[], number[]] {
-    const { row, mask } = this.slots
-    const halves: [number[], number[]] = [[], []]
-    for (let at = this.first; at < this.next; at++) {
-      const database = databaseAt(row, at & mask)
-      halves[halfOf(this.placingKey(row.bytes(at & mask, keyOffset(database))!), database)]!.push(at)
+  /**
+   * Returns a function that copies the next `countMax` changes to two empty rings, and returns true if none are left. `halfOf` returns
+   * 0 or 1. This ring may record and trim between the calls, but must not be reset.
+   */
+  divide(
+    halves: readonly ChangeRing[],
+    halfOf: (key: Bytes, database: number) => number,
+  ): (countMax: number) => boolean {
+    let at = 0
+    return countMax => {
+      const { slots } = this
+      at = Math.max(at, this.first)
+      for (const end = Math.min(this.next, at + countMax); at < end; at++) {
+        const slot = at & slots.mask
+        const database = databaseAt(slots.row, slot)
+        const half = halves[halfOf(this.placingKey(slots.row.bytes(slot, keyOffset(database))!), database)]!
+        if (half.size > half.slots.mask) half.grow()
+        half.slots.take(slots, at, half.next++)
+        half.bytes += slots.get(slot, field.bytes)
+        half.valueBytes += slots.header.length(slot)
+      }
+      for (const half of halves) half.trimLike(this)
+      return at === this.next
     }
-    return halves
   }
 
-  /** Replaces the contents with a parent's changes, so that a watch can continue here. The parent must not have changed since `divide`. */
-  inherit(parent: ChangeRing, own: readonly number[]): void {
-    this.reset(this.entry.index)
+  /** Drops what the parent of this half has dropped. A parent always keeps its latest change, with its value. */
+  private trimLike(parent: ChangeRing): void {
+    const precedes = (own: number, other: number) =>
+      own < this.next &&
+      (this.indexAt(own) - parent.indexAt(other) || this.numberAt(own) - parent.numberAt(other)) < 0
+    while (precedes(this.first, parent.first)) this.dropFirst()
+    while (precedes(this.valued, parent.valued)) this.dropValue()
+  }
+
+  /** Takes over a half that has all its changes from `parent.divide`, so that a watch can continue here. */
+  inherit(parent: ChangeRing, half: ChangeRing): void {
+    half.trimLike(parent)
     this.scale = parent.scale
+    this.bytesMax = Math.min(parent.bytesMax, parent.scale * changeLimits.bytesMax)
     this.trimmedIndex = parent.trimmedIndex
     this.trimmed = [...parent.trimmed]
     this.lastGapIndex = parent.lastGapIndex
     this.lastGaps = [...parent.lastGaps]
-    this.slots = new Columns(Math.max(slotsMin, 2 ** Math.ceil(Math.log2(own.length))))
-    const { slots } = parent
-    for (const at of own) {
-      this.slots.take(slots, at, this.next++)
-      this.bytes += slots.get(at & slots.mask, field.bytes)
-      this.valueBytes += slots.header.length(at & slots.mask)
-    }
+    this.slots = half.slots
+    this.first = half.first
+    this.next = half.next
+    this.valued = half.valued
+    this.bytes = half.bytes
+    this.valueBytes = half.valueBytes
   }
 
   /** Returns the part of a change's key whose slot decides its shard. */
@@ -461,32 +485,35 @@ export class ChangeRing {
   /** Evicts values before changes, because knowing that a key changed matters more than its new value. */
   private trim(): void {
     if (this.next === this.first) return
-    const { slots } = this
     const newest = this.indexAt(this.next - 1)
     const keptFrom = Math.min(newest, this.keptAfter + 1)
-    for (; this.bytes > this.bytesMax && this.indexAt(this.valued) < keptFrom; this.valued++) {
-      const slot = this.valued & slots.mask
-      const length = slots.header.length(slot)
-      this.bytes -= length
-      this.valueBytes -= length
-      slots.set(slot, field.bytes, slots.get(slot, field.bytes) - length)
-      slots.header.clear(slot)
-    }
+    while (this.bytes > this.bytesMax && this.indexAt(this.valued) < keptFrom) this.dropValue()
     // The values that wait for a listener must not displace the history.
     const bytesMax = this.bytesMax + (keptFrom < newest ? this.valueBytes : 0)
-    while (this.bytes > bytesMax || this.next - this.first > this.changesMax) {
-      const index = this.indexAt(this.first)
-      if (index >= keptFrom) break
-      const slot = this.first & slots.mask
-      this.bytes -= slots.get(slot, field.bytes)
-      this.valueBytes -= slots.header.length(slot)
-      this.trimmed[databaseAt(slots.row, slot)] = this.trimmedIndex = index
-      slots.row.clear(slot)
-      slots.header.clear(slot)
-      this.first++
-    }
-    this.valued = Math.max(this.valued, this.first)
+    while ((this.bytes > bytesMax || this.size > this.changesMax) && this.indexAt(this.first) < keptFrom)
+      this.dropFirst()
     if (this.bytes <= bytesMax) this.entryBytes.largest = this.entryBytes.latest
+  }
+
+  private dropValue(): void {
+    const { slots } = this
+    const slot = this.valued++ & slots.mask
+    const length = slots.header.length(slot)
+    this.bytes -= length
+    this.valueBytes -= length
+    slots.set(slot, field.bytes, slots.get(slot, field.bytes) - length)
+    slots.header.clear(slot)
+  }
+
+  private dropFirst(): void {
+    const { slots } = this
+    const slot = this.first++ & slots.mask
+    this.bytes -= slots.get(slot, field.bytes)
+    this.valueBytes -= slots.header.length(slot)
+    this.trimmed[databaseAt(slots.row, slot)] = this.trimmedIndex = slots.get(slot, field.index)
+    slots.row.clear(slot)
+    slots.header.clear(slot)
+    this.valued = Math.max(this.valued, this.first)
   }
 
   // --- Reading -------------------------------------------------------------------------------------------------------
@@ -524,6 +551,10 @@ export class ChangeRing {
     return this.slots.get(sequence & this.slots.mask, field.index)
   }
 
+  private numberAt(sequence: number): number {
+    return Math.floor(this.slots.get(sequence & this.slots.mask, field.kindAndType) / 256)
+  }
+
   private changeAt(slot: number): Change {
     const { slots } = this
     const held = slots.header.bytes(slot)
@@ -531,7 +562,7 @@ export class ChangeRing {
     const database = databaseAt(slots.row, slot)
     return {
       index: slots.get(slot, field.index),
-      number: Math.floor(kindAndType / 256),
+      number: this.numberAt(slot),
       key: slots.row.text(slot, keyOffset(database)),
       ...(database === 0 ? {} : { database }),
       kind: kinds[(kindAndType >> 4) & 15]!,

@@ -25,6 +25,21 @@ describe('the checkpoints of a node', () => {
     assert.ok(Math.max(...behind) < 100, behind.join())
   })
 
+  it('start only on request while they are postponed', async () => {
+    const host = await started({ memtableBytesMax: 1 })
+    await host.run(100)
+    const { checkpointer } = host.host
+    const before = checkpointer.count
+    checkpointer.postpone(1_000)
+    for (const id of replicas) await host.put(id, 'k', 'v'.repeat(100))
+    const wanted = host.host.replica(1)!
+    await host.waitFor(checkpointer.cover(wanted, wanted.appliedIndex))
+    await host.run(100)
+    assert.equal(checkpointer.count - before, 1)
+    await host.run(1_500)
+    assert.equal(checkpointer.count - before, replicas.length)
+  })
+
   it('of all replicas leave out one that is removed while they wait, and continue afterward', async () => {
     const host = await started({})
     for (const id of replicas) await host.put(id, 'k', 'v')

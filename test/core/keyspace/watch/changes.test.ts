@@ -27,6 +27,42 @@ function set(ring: ChangeRing, index: number, keys: readonly string[], valueByte
 const keysOf = (changes: readonly Change[]) => changes.map(each => `${each.index}.${each.number} ${each.key}`)
 
 describe('a change ring', () => {
+  it('gives each child its changes in bounded steps, whatever it records and trims between them', () => {
+    const entry = fc.record({
+      keys: fc.uniqueArray(fc.constantFrom(...'abcdef'), { minLength: 1 }),
+      countMax: fc.nat(8),
+    })
+    const halfOf = (key: Uint8Array) => key[0]! % 2
+    fc.assert(
+      fc.property(fc.array(entry, { maxLength: 200, size: 'max' }), fc.nat(30_000), (entries, bytesMax) => {
+        const parent = new ChangeRing()
+        parent.limit(bytesMax, 0)
+        const halves = [new ChangeRing(), new ChangeRing()]
+        let divided = 0
+        const step = parent.divide(halves, key => {
+          divided++
+          return halfOf(key)
+        })
+        for (const [i, { keys, countMax }] of entries.entries()) {
+          set(parent, i + 1, keys, 50)
+          divided = 0
+          step(countMax)
+          assert.ok(divided <= countMax)
+        }
+        while (!step(3));
+        assert.equal(halves[0]!.byteSize + halves[1]!.byteSize, parent.byteSize)
+        const changesOf = (ring: ChangeRing) => ring.read(0, 0, everything, 2 ** 30).changes
+        for (const [half, ring] of halves.entries()) {
+          const child = new ChangeRing()
+          child.inherit(parent, ring)
+          assert.equal(child.start, parent.start)
+          const own = changesOf(parent).filter(({ key }) => halfOf(fromUtf8(key)) === half)
+          assert.deepEqual(changesOf(child), own)
+        }
+      }),
+    )
+  })
+
   it('returns the changes after an entry in order, for the selected keys only', () => {
     const ring = new ChangeRing()
     set(ring, 1, ['a', 'b'])

@@ -11,6 +11,7 @@ import {
   type Shape,
   shapes,
 } from '../../../../src/storage/state/caches/key-index.ts'
+import { MemoryDisk, MemoryStateStore } from '../memory-state.ts'
 
 const string = { type: 'string', revision: 7, value: emptyBytes } as const
 const plain = encodeHeader({ ...string, expiresAtMs: null })
@@ -64,6 +65,27 @@ describe('the key index', () => {
     assert.deepEqual(known(), [shapes.missing, shapes.plain, shapes.unknown])
     index.scanned(headersEnd)
     assert.deepEqual([...known(), index.scanFrom], [shapes.missing, shapes.plain, shapes.missing, null])
+  })
+
+  it('stays empty while a child of a doubling is filled, and is completed once the child runs', async t => {
+    const store = new MemoryStateStore({
+      stateDisk: new MemoryDisk(),
+      schedule: setImmediate,
+      random: new Prng(1),
+    })
+    const child = store.open(1)
+    const checkpoint = (index: number) => child.checkpoint({ index, term: 1, configuration: emptyBytes })
+    child.put('ka', plain)
+    await checkpoint(0)
+    const note = t.mock.method(KeyIndex.prototype, 'note')
+    child.delete('ka')
+    child.put('kb', expiring)
+    const found = () => ['ka', 'kb'].map(key => child.getReplaced!(key) !== undefined)
+    assert.deepEqual(found(), [false, true])
+    await checkpoint(5)
+    assert.equal(note.mock.callCount(), 0)
+    for (let i = 0; i < 100; i++) assert.deepEqual(found(), [false, true])
+    assert.equal(note.mock.callCount(), 1)
   })
 
   it('does not grow while keys are created and deleted', () => {
