@@ -31,7 +31,7 @@ const unlikeRedis = new Set(['FLUSHALL', 'OBJECT', 'MEMORY', 'HGETDEL', 'HGETEX'
 /** The groups in which the protocol's own commands behave as in Redis. */
 const ownLikeRedis = new Set(['connection', 'list', 'sorted-set', 'pubsub', 'transactions'])
 /** The protocol's commands that need only their syntax, which shows the supported subcommands. */
-const plainCommands = new Set(['acl', 'cluster', 'command', 'info', 'latency', 'role', 'slowlog', 'time'])
+const plainCommands = new Set(['acl', 'cluster', 'command', 'info', 'latency', 'role', 'time'])
 
 interface Entry {
   readonly family: string
@@ -56,8 +56,7 @@ function entries(): Entry[] {
       family: familyOf(command),
       name,
       form: `${name} ${usage}`.trim(),
-      // Programs use the calls that are built on the commands of consumer groups.
-      summary: isLikeRedis ? null : command.dataKind === 'group' ? '' : summary,
+      summary: isLikeRedis ? null : summary,
       protocols: isServed(command) ? 'all' : 'others',
     }
   })

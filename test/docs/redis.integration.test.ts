@@ -44,8 +44,18 @@ describe('the examples for Redis clients', () => {
     }
   })
 
+  it('run with ioredis', async () => {
+    const [text] = examples('js')
+    const { stdout } = await run(
+      process.execPath,
+      ['--input-type=module', '-e', `${text}\nconsole.log(name, visits)`],
+      { cwd: root },
+    )
+    assert.equal(stdout, 'null 1\n')
+  })
+
   it('run with ioredis through Sentinel', async () => {
-    const { stdout } = await run(process.execPath, ['--input-type=module', '-e', examples('js')[0]!], {
+    const { stdout } = await run(process.execPath, ['--input-type=module', '-e', examples('js')[1]!], {
       cwd: root,
     })
     assert.equal(stdout, 'OK\n')
@@ -55,6 +65,7 @@ describe('the examples for Redis clients', () => {
     const python = '/usr/bin/python3'
     if (!(await exists(python, '-c', 'import redis'))) return t.skip('python3-redis is not installed')
     const { stdout } = await run(python, ['-c', examples('python')[0]!])
-    assert.equal(stdout, 'True\n')
+    assert.equal(stdout, "[('Grace', 15.0), ('Ada', 12.0)]\n")
+    assert.equal((await run(python, ['-c', examples('python')[1]!])).stdout, 'True\n')
   })
 })

@@ -68,15 +68,12 @@ function valuesOf({ name, accepted }: Form<unknown>): string {
 
 /** The metrics whose help text says no more than their name. */
 const plainMetrics = new Set(
-  `node_info replicas leaders commands_in_flight commands_forwarded_total commands_retried_total commands_overloaded_total
-  journal_sync_duration_seconds journal_written_bytes_total journal_used_bytes entries_applied_total apply_duration_seconds
-  checkpoints_total checkpoint_duration_seconds snapshots_sent_total snapshots_received_total snapshot_sent_bytes_total
-  snapshot_received_bytes_total disk_free_bytes disk_reserved_bytes disk_nearly_full scrubs_total replicas_without_leader
-  connections connections_limit connections_refused_total connection_buffer_bytes slow_subscribers_total memory_limit_bytes
-  stream_batches_total stream_records_total stream_reads_total stream_maintenance_failing blocked_pops watches lock_waits_total
-  cluster_backup_failed cluster_database_limit_bytes cluster_database_evicted_keys_total cluster_archive_failing cluster_shards
-  cluster_shards_without_leader cluster_replicas_to_move cluster_doubling_copied_ratio ready cluster_shards_to_add
-  connections_overflowed_total messages_received_total cold_loaded_bytes_total transactions_retried_total`
+  `node_info replicas commands_in_flight commands_forwarded_total commands_retried_total journal_sync_duration_seconds
+  journal_written_bytes_total journal_used_bytes checkpoints_total checkpoint_duration_seconds snapshots_sent_total
+  snapshots_received_total snapshot_sent_bytes_total snapshot_received_bytes_total disk_free_bytes scrubs_total
+  replicas_without_leader connections connections_limit connection_buffer_bytes stream_batches_total stream_records_total
+  stream_reads_total blocked_pops watches cluster_database_limit_bytes cluster_database_evicted_keys_total cluster_shards
+  cluster_shards_without_leader cluster_replicas_to_move ready`
     .split(/\s+/)
     .map(name => `roundhouse_${name}`),
 )

@@ -115,13 +115,13 @@ export const table = {
     'start_empty',
     boolean,
     false,
-    'Create an empty cluster despite an earlier one or its backups. Use it for one start only.',
+    'Create an empty cluster even if another cluster lists this node as a member, or backup_dir has backups. Use it for one start only.',
   ),
   awaitRestore: setting(
     'await_restore',
     boolean,
     false,
-    'Make a new cluster reject clients and take no backup until a restore has finished.',
+    'Make a new cluster reject clients and take no backup until a restore has finished. This is automatic if backup_dir has backups.',
   ),
   seed: setting<readonly string[]>(
     'seed',
@@ -143,18 +143,24 @@ export const table = {
     'after_leave',
     oneOf('exit', 'stay'),
     'exit',
-    'Whether the process exits with status 0 after its node has left, or stays without being ready. A restart then joins as a new node, and moves the old files to `left/` in the data directory.',
+    'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `left/` in the data directory.',
   ),
   balancerPort: extraPort(
     'balancer_port',
-    'Additional main port for load balancers, which refuses connections while the node starts or stops. Its callers need credentials or a trusted network, even on localhost. 0 disables it.',
+    'Additional port for load balancers. It serves the same protocols as the main port, but refuses connections while the node starts or stops. Its callers need credentials or a trusted network, even on localhost. 0 disables it.',
   ),
-  httpPort: extraPort('http_port', 'Additional port that serves only HTTP. 0 disables it.'),
-  redisPort: extraPort('redis_port', 'Additional port that serves only Redis clients. 0 disables it.'),
+  httpPort: extraPort(
+    'http_port',
+    'Additional port that serves only HTTP. The main ports also serve HTTP. 0 disables it.',
+  ),
+  redisPort: extraPort(
+    'redis_port',
+    'Additional port that serves only Redis clients. The main ports also serve them. 0 disables it.',
+  ),
   redisClusterPort: extraPort('redis_cluster_port', 'Port for Redis Cluster clients. 0 disables it.'),
   redisSentinelPort: extraPort(
     'redis_sentinel_port',
-    'Port for Sentinel clients that require a server with the role of a sentinel. 0 disables it.',
+    'Port for Sentinel clients that require a server with the role of a sentinel. The main ports serve all others. 0 disables it.',
   ),
   redisSentinelNames: setting(
     'redis_sentinel_names',
@@ -244,13 +250,13 @@ export const table = {
     'shard_count',
     powerOfTwo(1, 4096),
     8,
-    'Number of shards of a new cluster. Unless it is set, they double as the cluster grows.',
+    'Number of shards of a new cluster. Unless it is set, the shards double as the cluster grows. `roundhouse shard-count` raises the number later.',
   ),
   replicationFactor: setting(
     'replication_factor',
     integer(1, 7),
     3,
-    'Number of replicas per shard in a new cluster. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow.',
+    'Number of replicas per shard in a new cluster. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow. `roundhouse replication-factor` changes it later.',
   ),
   vNodeCount: setting(
     'v_node_count',
@@ -329,13 +335,13 @@ export const table = {
     'journal_budget',
     size('64MiB', '1024GiB'),
     512 * 2 ** 20,
-    'Amount of journal retained for absent followers, which otherwise need a snapshot. Unapplied entries are always retained.',
+    'Amount of journal retained for absent followers. A follower that is further behind receives a snapshot. Unapplied entries, and those that a follower lacks while it is catching up, are always retained.',
   ),
   diskReserveBytes: setting(
     'disk_reserve',
     size('0B', '64GiB'),
     64 * 2 ** 20,
-    'Disk space reserved for votes and compaction. A disk with less free space than this is nearly full, which can stop writes. 0 disables the reserve.',
+    'Disk space reserved for votes and compaction. A disk with less free space than this is nearly full. A shard rejects writes unless a quorum of its replicas is up and has space. 0 disables the reserve.',
   ),
   scrubIntervalMs: setting(
     'scrub_interval',
@@ -381,7 +387,7 @@ export const table = {
     'clock_jump_max',
     duration('1h', '87600h', 'no limit'),
     30 * 86_400_000,
-    'Largest forward jump of the clocks that the cluster follows, since a wrong one would expire data. With 0, it follows every jump at once.',
+    'Largest forward jump of the clocks that the cluster follows, because wrong clocks would expire data. After a larger jump, a running cluster keeps its own time, and a starting one serves no data. With 0, the cluster follows every forward jump at once.',
   ),
   featureLevelMax: setting(
     'feature_level_max',
