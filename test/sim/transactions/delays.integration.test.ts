@@ -3,17 +3,21 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { sessionId } from '../../../src/base/api/sessions.ts'
+import { outcomeUnknown } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { sleep } from '../../../src/base/lib/clock.ts'
 import type { Node } from '../../../src/cluster/node/node.ts'
 import { execute, plainCall } from '../../../src/cluster/node/ports.ts'
+import { failureOf } from '../../../src/cluster/node/routing/call-outcome.ts'
 import { locate } from '../../../src/cluster/node/routing/located-call.ts'
 import { commands } from '../../../src/core/commands/table.ts'
-import { commit, prepare } from '../../../src/core/commands/transactions/commands.ts'
+import { commit, decide, prepare } from '../../../src/core/commands/transactions/commands.ts'
 import { decodePrepare } from '../../../src/core/commands/transactions/messages.ts'
 import { transactionLimits } from '../../../src/core/keyspace/transactions/limits.ts'
 import { textOf } from '../client.ts'
 import { callOf } from '../scripted-calls.ts'
+import { openConnection } from './pipeline-rules.ts'
+import type { Words } from './scene.ts'
 import { keys, start } from './two-shards.ts'
 
 const [locked, other] = keys as [string, string]
@@ -110,6 +114,58 @@ describe('a slow transaction', () => {
       assert.deepEqual(await finished(Promise.all(outcomes)), ['done', 'OUTCOME_UNKNOWN', 'done'])
       assert.ok(endedMs[1]! < 1_000, `after ${endedMs[1]} ms`)
     })
+})
+
+describe('a pipeline that a leader commits while its coordinator is silent', () => {
+  const counters = keys.map(key => `${key} counter`)
+  const increments = counters.map(key => ['INCR', key] as const)
+  const script = [
+    'EVAL',
+    "return redis.call('INCR', KEYS[1]) + redis.call('INCR', KEYS[2])",
+    '2',
+    ...counters,
+  ] as const
+
+  /** The coordinator's withdrawal comes too late. Shard 0 responds to its PREPARE even later, or never. */
+  async function run(calls: readonly Words[], respond: 'late' | 'never') {
+    const { cluster, first, finished, call } = await start(3)
+    const { steps } = first.router.transactions
+    const { clock } = steps.options
+    const send = steps.call.bind(steps)
+    const silence = sleep(clock, 1.25 * abandonedMs)
+    steps.leases.renew = () => []
+    steps.call = async (...step) => {
+      const [shard, command] = step
+      if (command === decide) await silence
+      const outcome = await send(...step)
+      if (command !== prepare || shard !== 0) return outcome
+      steps.call = (...later) => silence.then(() => send(...later))
+      await silence.then(() => sleep(clock, 200))
+      return respond === 'late' ? outcome : failureOf(outcomeUnknown('the connection broke'))
+    }
+    // Two calls might run in turn instead of forming a batch.
+    const results = [...calls, ['SET', free, 'new'] as const].map(
+      openConnection(cluster, cluster.machines[0]!),
+    )
+    const texts = results.map(each =>
+      each.then(
+        ({ reply }) => textOf(reply),
+        ({ code }) => code,
+      ),
+    )
+    const replies = (await finished(Promise.all(texts))).slice(0, -1)
+    assert.ok(cluster.machines.some(({ node }) => node!.stats().transactions_resolved! > 0))
+    for (const key of counters) assert.equal(textOf((await finished(call(first, 'GET', key))).reply), '1')
+    return replies
+  }
+
+  it('gets the replies that are still on their way', async () => {
+    assert.deepEqual(await run(increments, 'late'), ['1', '1'])
+  })
+
+  it('gets the reply of a script from its trial', async () => {
+    assert.deepEqual(await run([script], 'never'), ['2'])
+  })
 })
 
 describe('a transaction that waits for a lock for longer than a lease', () => {

@@ -191,14 +191,26 @@ export class Attempt {
     const earlier = others.splice(0, Math.max(0, pieces.length - this.width))
     if (earlier.length > 0) await this.prepareAll(earlier, options, replies)
     transactionState.mayBeApplied = true
-    const state = await this.run({ name: 'completing' }, withoutSession, ({ name }) =>
-      name === 'resolving'
-        ? [this.resolve(emptyBytes)]
-        : [...others, own].map(each => this.prepareOne(each, options, false, replies)),
-    )
+    let sent: ReturnType<Send> = []
+    const state = await this.run({ name: 'completing' }, withoutSession, ({ name }) => {
+      if (name === 'resolving') return [this.resolve(emptyBytes)]
+      sent = [...others, own].map(each => this.prepareOne(each, options, false, replies))
+      return sent
+    })
     if (state.name !== 'done') return this.withoutResult(state)
-    // A resolver was faster than the abort.
-    if (replies.size < pieces.length) throw outcomeUnknown('the reply of the transaction was lost')
+    if (replies.size === pieces.length) return replies
+    // A resolver was faster than the abort. A trial knows its replies, and others may still be on their way.
+    if (own.expected === undefined) await Promise.all(sent)
+    for (const { shard, expected } of pieces) {
+      const revision = this.participants.get(shard)!
+      if (expected !== undefined) {
+        replies.set(shard, expected)
+        this.prepared.set(shard, revision)
+      }
+      // A late copy of a PREPARE has another revision, and other replies.
+      if (!replies.has(shard) || this.prepared.get(shard) !== revision)
+        throw outcomeUnknown('the reply of the transaction was lost')
+    }
     return replies
   }
 
