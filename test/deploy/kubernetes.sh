@@ -5,7 +5,7 @@
 #   apt-get install containerd iptables conntrack debootstrap jq
 #   micromamba create -p /opt/k8s -c conda-forge kubernetes-server=1.34 kubernetes-node=1.34 etcd cni-plugins coredns
 #   test/deploy/kubernetes.sh up              # programs of PATH, else of /opt/k8s/bin; K8S_BIN names another directory
-#   test/deploy/kubernetes.sh image 0.14.0     # what `npm ci` has built here, as the image roundhouse:0.14.0
+#   test/deploy/kubernetes.sh image 0.15.0     # what `npm ci` has built here, as the image roundhouse:0.14.0
 #   test/deploy/kubernetes.sh run kubectl get nodes
 #   test/deploy/kubernetes.sh down            # ends what it started, and deletes its files
 set -euo pipefail

@@ -32,7 +32,7 @@ const descriptions: Record<ErrorCode, string | null> = {
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',
   GROUPS_FULL: 'A shard has reached its limit of consumer groups with members or offsets.',
-  GROUP_FULL: 'A limit of one consumer group was reached.',
+  GROUP_FULL: 'A limit on consumer groups was reached.',
   GROUP_STRATEGY: 'The consumer group uses a different assignment strategy.',
   HASH_VALUE_NOT_INTEGER: null,
   HOP_LIMIT: 'A forwarded request reached a node that is not the leader.',
