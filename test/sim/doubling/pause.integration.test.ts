@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Watches } from '../../../src/cluster/node/watch/watches.ts'
 import { childLimits } from '../../../src/cluster/shard/doubling/children.ts'
+import type { ChangeRing } from '../../../src/core/keyspace/watch/changes.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { call, deadMs, replicaOf, settleMs, wait } from '../by-hand.ts'
+import { callOf, send } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
-import { doubleShards, requestShards } from './double-shards.ts'
+import { doubleShards, hasShards, requestShards } from './double-shards.ts'
 
 const keys = Array.from({ length: 1_000 }, (_, i) => `key:${i}`)
 
-async function boot(shardCount = 1, coldStore: SimCluster['settings']['coldStore'] = null) {
-  const cluster = new SimCluster(1, { shardCount, isWatched: false, coldStore })
+async function boot(shardCount = 1, settings: Partial<SimCluster['settings']> = {}) {
+  const cluster = new SimCluster(1, { shardCount, isWatched: false, ...settings })
   assert.ok(await cluster.boot(3))
   await wait(cluster, 1_000)
   const leader = cluster.machines.find(each => replicaOf(each)!.isLeader)!
@@ -20,7 +23,50 @@ async function boot(shardCount = 1, coldStore: SimCluster['settings']['coldStore
 
 const shardsAt = ({ node }: SimMachine) => [...node!.host.all()].filter(({ group }) => group !== metaGroup)
 
+/** Calls `observe` in each increment that copies from the ring's replica, with whether the ring is divided. */
+function afterIncrements(ring: ChangeRing, observe: (isThrough: boolean) => void): void {
+  const divide = ring.divide.bind(ring)
+  ring.divide = (...args) => {
+    const step = divide(...args)
+    return (...counts) => {
+      const isThrough = step(...counts)
+      observe(isThrough)
+      return isThrough
+    }
+  }
+}
+
 describe('the pause of a doubling', () => {
+  it('ends although the last write to a shard exceeds the memory of its history', async () => {
+    const { cluster, leader } = await boot(64)
+    await wait(cluster, Watches.fitMs)
+    const value = 'v'.repeat(60_000)
+    const pairs = keys.slice(0, 40).flatMap(key => [`{tag}${key}`, value])
+    assert.equal(await call(cluster, leader, 'MSET', ...pairs), 'true')
+    await doubleShards(cluster)
+    assert.equal(await call(cluster, leader, 'INCR', '{tag}count'), '1')
+  })
+
+  it('meets no checkpoint that became due while another node waited for its own', async () => {
+    const { cluster, leader, followers, node, parent } = await boot(1, {
+      hostLimits: { checkpointAgeMsMax: 1_000 },
+    })
+    const [slow] = followers
+    const { callPause } = slow.node!
+    const prepare = callPause.prepare.bind(callPause)
+    let before: number | undefined
+    callPause.prepare = async () => {
+      await new Promise<void>(resolve => slow.clock.after(500, resolve))
+      before = parent.checkpointedAtMs
+      send(leader, callOf('SET', 'key', 'value'))
+      await new Promise<void>(resolve => slow.clock.after(4_000, resolve))
+      return await prepare()
+    }
+    await requestShards(cluster, 2)
+    assert.ok(await wait(cluster, settleMs, () => node.controller.metadata!.lastHold !== undefined))
+    assert.equal(parent.checkpointedAtMs, before)
+  })
+
   it('divides no change that preceded it', async () => {
     const { cluster, leader, node, parent } = await boot()
     const phases: unknown[] = []
@@ -89,8 +135,69 @@ describe('the pause of a doubling', () => {
 })
 
 describe('the preparation of a doubling', () => {
+  it('catches up with writers that change a few keys faster than an increment usually copies', async () => {
+    const { cluster, parent } = await boot()
+    const change = { key: 'hot', kind: 'set', type: 'string', timeMs: 0, value: null } as const
+    let [number, increments, hasCaughtUp] = [keys.length, 0, false]
+    const write = () =>
+      parent.changes.append(
+        Array.from({ length: 2 * childLimits.stepChanges }, () => ({
+          ...change,
+          index: parent.revision,
+          number: number++,
+        })),
+      )
+    write()
+    afterIncrements(parent.changes, isThrough => {
+      if (++increments > 10) return
+      hasCaughtUp ||= isThrough
+      if (!hasCaughtUp) write()
+    })
+    await doubleShards(cluster)
+    assert.ok(hasCaughtUp)
+  })
+
+  it('starts with a small share of the time beside clients, which then rises', async () => {
+    const { cluster, leader, node, parent } = await boot()
+    Object.defineProperties(node.pace, { yieldsToClients: { value: true }, shareOf: { value: () => 1 } })
+    const now = leader.clock.now.bind(leader.clock)
+    const startsMs: number[] = []
+    const incrementMs = 20
+    leader.clock.now = () => now() + incrementMs * startsMs.length
+    afterIncrements(parent.changes, () => startsMs.length < 3 && startsMs.push(now()))
+    await doubleShards(cluster)
+    const [first, second] = [startsMs[1]! - startsMs[0]!, startsMs[2]! - startsMs[1]!]
+    assert.ok(
+      first > 7 * incrementMs && second < first - incrementMs / 2,
+      `rests of ${first} and ${second} ms`,
+    )
+  })
+
+  it('makes few attempts and says what it waits for while the meta shard rejects every hold', async t => {
+    const { cluster, node } = await boot()
+    const postpone = t.mock.method(node.host.checkpointer, 'postpone')
+    let isRejecting = true
+    for (const machine of cluster.machines) {
+      const { controller } = machine.node!
+      const execute = controller.execute.bind(controller)
+      // A hold under another count is rejected, as one is that a fence rules out.
+      controller.execute = (command, request, ...rest) =>
+        execute(
+          command,
+          isRejecting && command === 'META.DOUBLING.HOLD' ? { doublings: 9 } : request,
+          ...rest,
+        )
+    }
+    await requestShards(cluster, 2)
+    await wait(cluster, 10_000)
+    assert.ok(postpone.mock.callCount() <= 4, `${postpone.mock.callCount()} attempts`)
+    assert.equal(node.controller.metadata!.doubling!.waitsFor, 'the meta shard to accept a pause')
+    isRejecting = false
+    assert.ok(await wait(cluster, 2 * settleMs, () => hasShards(cluster, 2)))
+  })
+
   it('has the rows of each increment loaded while the parent is cold', async () => {
-    const { cluster, parent } = await boot(1, { loadMs: 1, pages: 100 })
+    const { cluster, parent } = await boot(1, { coldStore: { loadMs: 1, pages: 100 } })
     const { state } = parent
     const probe = state.probe.bind(state)
     const starts = new Set<string>()

@@ -41,20 +41,21 @@ export class CallPause {
   async prepare(): Promise<LongCallsWait> {
     const { clock, host, longCalls } = this.options
     const untilMs = clock.now() + checkpointMsMax
-    for (; ; await sleep(clock, pollMs)) {
-      host.checkpointer.postpone(pauseMsMax)
-      if (!host.checkpointer.isRunning || clock.now() >= untilMs) return await longCalls.wait()
-    }
+    // Another node may wait that long for its own checkpoint.
+    host.checkpointer.postpone(checkpointMsMax + pauseMsMax)
+    while (host.checkpointer.isRunning && clock.now() < untilMs) await sleep(clock, pollMs)
+    return await longCalls.wait()
   }
 
   /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */
   async start({ hold, extraMs = 0 }: TimedHold): Promise<void> {
-    const { clients, gate, longCalls, clock } = this.options
+    const { clients, gate, longCalls, clock, host } = this.options
     if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
     this.hold = hold
     this.endPause ??= clients.pause()
     gate.hold()
     longCalls.release()
+    host.checkpointer.postpone(pauseMsMax + extraMs)
     void this.endAfter(hold, pauseMsMax + extraMs)
     const untilMs = clock.now() + drainMsMax + extraMs
     // A request of several steps has no call in flight between them, so one quiet moment proves little.

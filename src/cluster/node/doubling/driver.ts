@@ -179,7 +179,8 @@ export class Driver {
     const { clock, execute } = this.options
     const untilMs = clock.now() + holdMsMax + extraMs
     const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', { doublings: metadata.doublings ?? 0 })
-    if (hold === 0) return
+    // Each attempt postpones checkpoints and delays long calls, so even this one must not be repeated at once.
+    if (hold === 0) return this.postpone('the meta shard to accept a pause')
     // A record would prolong the pause, in which it is normal for a child to lack a quorum.
     this.recordedMs = clock.now()
     // The nodes come first, so that their transactions finish instead of meeting a closed shard.

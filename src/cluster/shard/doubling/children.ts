@@ -33,7 +33,7 @@ export const childLimits = {
    * `backlogSteps` times as many while the parent's writes are ahead.
    */
   stepRows: 320,
-  /** The changes that one increment takes from each history of watches. */
+  /** The changes that one increment takes from each history of watches. Like the rows, they are more while the writes are ahead. */
   stepChanges: 2_000,
   /** The children that are being filled are checkpointed at this size. The others share it, so that little is left for the pause. */
   memtablesBytesMax: 4 * 1024 * 1024,
@@ -172,7 +172,9 @@ export class Children {
         const startMs = clock.now()
         const steps = Math.min(backlogSteps, Math.max(1, halves.pendingRows / childLimits.stepRows / 2))
         let isThrough = halves.step(Math.ceil(steps * childLimits.stepRows))
-        for (const { step } of histories) if (!step(childLimits.stepChanges)) isThrough = false
+        const { stepChanges } = childLimits
+        for (const { step } of histories)
+          if (!step(stepChanges, backlogSteps * stepChanges)) isThrough = false
         return { children, isThrough, tookMs: clock.now() - startMs }
       }
       for (let i = 0; i < loadRoundsMax && parent.state.isCold('write') && (await this.load(halves)); i++);

@@ -282,16 +282,20 @@ export class ChangeRing {
   }
 
   /**
-   * Returns a function that copies the next `countMax` changes to two empty rings, and returns true if none are left. `halfOf` returns
-   * 0 or 1. This ring may record and trim between the calls, but must not be reset.
+   * Returns a function that copies the next `count` changes to two empty rings, and returns true if none are left. To gain on the writers,
+   * it copies one more for each change since its last call, up to `extraMax`. `halfOf` returns 0 or 1. This ring may record and trim
+   * between the calls, but must not be reset.
    */
   divide(
     halves: readonly ChangeRing[],
     halfOf: (key: Bytes, database: number) => number,
-  ): (countMax: number) => boolean {
+  ): (count: number, extraMax?: number) => boolean {
     let at = 0
-    return countMax => {
+    let seen = this.next
+    return (count, extraMax = 0) => {
       const { slots } = this
+      const countMax = count + Math.min(extraMax, Math.max(0, this.next - seen))
+      seen = this.next
       at = Math.max(at, this.first)
       for (const end = Math.min(this.next, at + countMax); at < end; at++) {
         const slot = at & slots.mask
@@ -299,8 +303,7 @@ export class ChangeRing {
         const half = halves[halfOf(this.placingKey(slots.row.bytes(slot, keyOffset(database))!), database)]!
         if (half.size > half.slots.mask) half.grow()
         half.slots.take(slots, at, half.next++)
-        half.bytes += slots.get(slot, field.bytes)
-        half.valueBytes += slots.header.length(slot)
+        half.addBytes(slots.get(slot, field.index), slots.get(slot, field.bytes), slots.header.length(slot))
       }
       for (const half of halves) half.trimLike(this)
       return at === this.next
@@ -331,6 +334,8 @@ export class ChangeRing {
     this.valued = half.valued
     this.bytes = half.bytes
     this.valueBytes = half.valueBytes
+    // A large latest entry cannot be trimmed, and would otherwise leave the ring full.
+    Object.assign(this.entryBytes, half.entryBytes)
   }
 
   /** Returns the part of a change's key whose slot decides its shard. */
@@ -467,13 +472,17 @@ export class ChangeRing {
     // Eviction clears the slot, so it is already empty otherwise.
     if (header !== null) slots.header.set(slot, header)
     this.next++
+    this.addBytes(index, bytes, valueBytes)
+    if (this.bytes > this.bytesMax || this.next - this.first > this.changesMax) this.trim()
+  }
+
+  private addBytes(index: number, bytes: number, valueBytes: number): void {
     this.bytes += bytes
     this.valueBytes += valueBytes
     const { entryBytes } = this
     entryBytes.latest = bytes + (entryBytes.index === index ? entryBytes.latest : 0)
     entryBytes.largest = Math.max(entryBytes.largest, entryBytes.latest)
     entryBytes.index = index
-    if (this.bytes > this.bytesMax || this.next - this.first > this.changesMax) this.trim()
   }
 
   private grow(): void {

@@ -63,6 +63,17 @@ describe('a change ring', () => {
     )
   })
 
+  it('leaves no child full because of one large entry', () => {
+    const parent = new ChangeRing()
+    parent.limit(1_000, 0)
+    set(parent, 1, ['a', 'b', 'c'], 2_000)
+    const [child, half] = [new ChangeRing(), new ChangeRing()]
+    assert.ok(parent.divide([half, new ChangeRing()], () => 0)(3))
+    child.inherit(parent, half)
+    child.limit(500, 0)
+    assert.deepEqual([child.size, child.isFull], [3, false])
+  })
+
   it('returns the changes after an entry in order, for the selected keys only', () => {
     const ring = new ChangeRing()
     set(ring, 1, ['a', 'b'])
