@@ -212,7 +212,9 @@ export class Splits {
         .map(({ replica }) => ({ shard, replica }))
     })
     // Each destruction takes syncs of the journal and of the state, for which writes would otherwise wait in a row.
-    if (this.retiring.size > 0 && missing.every(({ replica }) => host.replicas.has(replica))) return
+    // A parent must not outlast a child that is being destroyed too, because it would start that child again.
+    const mayWait = count > 0 && missing.every(({ replica }) => host.replicas.has(replica))
+    if (mayWait && this.retiring.size > 0) return
     this.retiring.add(id)
     const work = async () => {
       await Promise.all(host.recovery.erasures)
