@@ -146,7 +146,7 @@ describe('input from a peer', () => {
     }
   })
 
-  it('may have only short requests', () => {
+  it('may have only short requests', async () => {
     const service = new FakePeerService()
     const { ask: call } = peerHandlers(service, statusOf) as unknown as {
       ask: (call: object, callback: (error: { details: string } | null) => void) => void
@@ -157,11 +157,10 @@ describe('input from a peer', () => {
       method: 'join',
       body: `["${'x'.repeat(1024 * 1024)}"]`,
     })
-    let reported: string | null = null
-    call({ request, metadata: {} }, error => {
-      reported = error?.details ?? null
-    })
-    assert.match(reported ?? '', /a request of at most 1048576 bytes/)
+    const error = await new Promise<{ details: string } | null>(resolve =>
+      call({ request, metadata: {} }, resolve),
+    )
+    assert.match(error?.details ?? '', /a request of at most 1048576 bytes/)
   })
 
   it('leaves the outcome of a request unknown if the response is malformed', async () => {
