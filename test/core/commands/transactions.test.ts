@@ -482,6 +482,22 @@ describe('a large piece', () => {
     assert.ok(stepwise.pauses > 40, `${stepwise.pauses} pauses`)
   })
 
+  it('gives the shard the revisions of a batch only together with its changes, which a watch would otherwise skip', () => {
+    const source = new Participant()
+    const piece = { ...pieceOf(many(i => `SET key:${i} ${i}`)), level: supportedLevel, isStepwise: true }
+    const request = {
+      ...flags,
+      id: source.id,
+      piece,
+      participants: new Map(),
+      expected: emptyBytes,
+      note: emptyBytes,
+    }
+    source.step(steps.commit, encodeCommit(request))
+    assert.equal(source.machine.revision, piece.operations.length)
+    assert.ok(replay(source.entries).pauses > 0)
+  })
+
   it('leaves nothing behind if a snapshot replaces the rows during a pause', () => {
     const source = new Participant()
     source.commit(many(i => `SET key:${i} ${i}`))

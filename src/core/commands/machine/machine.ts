@@ -90,8 +90,8 @@ type Progress =
   | { readonly kind: 'split'; readonly split: Split }
   /** Work that precedes the writes and changes no row (sliced-writes.ts). It returns the command to run. */
   | { readonly kind: 'drafting'; readonly work: Pausable<Command>; readonly envelopes: Envelopes }
-  /** Effects or a large step of a transaction are partly in the rows. */
-  | { readonly kind: 'writing'; readonly work: Pausable<readonly Applied[]> }
+  /** Effects or a large step of a transaction are partly in the rows. `revision` is that of the entry before. */
+  | { readonly kind: 'writing'; readonly work: Pausable<readonly Applied[]>; readonly revision: number }
   /** The caller must load an image. Then `finish` completes the entry. */
   | { readonly kind: 'loading'; readonly load: AwaitedLoad; readonly finish: () => void }
   | { readonly kind: 'loaded'; readonly finish: () => void }
@@ -200,7 +200,8 @@ export class StateMachine {
 
   /** The revision of the last applied write. It increases with each write and is never below the Raft index. */
   get revision(): number {
-    return this.lastIndex + this.raised
+    // A partly written batch may have raised the revisions already. A watch would pass them before their changes are recorded.
+    return this.progress.kind === 'writing' ? this.progress.revision : this.lastIndex + this.raised
   }
 
   get locks(): Locks {
@@ -297,7 +298,11 @@ export class StateMachine {
       return []
     }
     if (isEffectsEntry(bytes))
-      this.progress = { kind: 'writing', work: this.applyEffects(index, bytes, term) }
+      this.progress = {
+        kind: 'writing',
+        work: this.applyEffects(index, bytes, term),
+        revision: this.revision,
+      }
     else {
       const envelopes = envelopesOf(bytes)
       this.progress = this.incrementsOf(index, term, envelopes)
@@ -323,7 +328,8 @@ export class StateMachine {
         envelopes,
       }
     }
-    return this.isLargeStep(only) ? { kind: 'writing', work: this.applyLargeStep(index, term, only) } : none
+    if (!this.isLargeStep(only)) return none
+    return { kind: 'writing', work: this.applyLargeStep(index, term, only), revision: this.revision }
   }
 
   /** Applies the writes from position `first` on, until the entry ends or must be split. `standIn` replaces the command of a single write. */
