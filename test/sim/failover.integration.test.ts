@@ -8,3 +8,7 @@ for (const seed of seeds)
   it(`a single fault makes no healthy shard wait for an election timeout (seed ${seed})`, async () => {
     assert.equal(await runFailover(seed), null)
   })
+
+it('a node without a replica sends no write to a frozen voter while gossip names no leader', async () => {
+  assert.equal(await runFailover(68_036), null)
+})

@@ -545,7 +545,9 @@ export class ShardCalls {
     known: string | null,
   ): boolean {
     const { host, clock, leaderTerm, leaderWaits } = this.options
-    if (!(host.group(shard)?.hasKnownLeader ?? leaderTerm(shard) > 0)) return false
+    // Gossip names no leader between the former one's last heartbeat and the announcement of the next.
+    const hasHadNews = leaderTerm(shard) > 0 || leaderWaits.changesOf(shard) > 0
+    if (!(host.group(shard)?.hasKnownLeader ?? hasHadNews)) return false
     const nowMs = clock.now()
     search.sinceMs ??= nowMs
     // Overdue news may never come, as when the leader cannot connect to this node.
