@@ -132,7 +132,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const enter: CallTarget['submit'] = (call, receiver) =>
     start(call, call.hops > 0 ? receiver : new ReroutedCall(rerouter, entered++, call, receiver))
   const orderHost: OrderHost = {
-    commands: thisRelease.commands,
+    commands: parts.context.commands,
     clock: parts.options.clock,
     shardCount: parts.context.shardCount,
     gate: router.gate,
