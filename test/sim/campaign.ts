@@ -16,7 +16,7 @@ import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
-import { DoublingOperator, waitsForArchive, waitsForLongCalls } from './doubling/operator.ts'
+import { DoublingOperator, waitsForBackups, waitsForLongCalls } from './doubling/operator.ts'
 import { runStagedDoubling, stagedDoublingNames } from './doubling/staged.ts'
 import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
@@ -436,7 +436,7 @@ async function run(
     const isLong = () => world.eventCount > eventsMax
     const pulledBefore = pulledBytes(cluster)
     const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isHealthy())
-    let isEnded = (await wait(healMs)) || (waitsForArchive(cluster) && (await wait(healMs)))
+    let isEnded = (await wait(healMs)) || (waitsForBackups(cluster) && (await wait(healMs)))
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
     // Throttled moves and followers may be slower than the clients' writes. They must finish once the clients stop.
     const isThrottled = pullMs > healMs / 4 || throttlesFollowers(cluster.settings)

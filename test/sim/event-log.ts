@@ -47,7 +47,10 @@ export async function wrongEventLog({ machines }: SimCluster): Promise<string | 
   const { shards, doublings } = machine.node!.controller.metadata!
   const events = await loggedEvents(machine)
   if (events.length > clusterEventsMax) return `the event log has ${events.length} events`
-  const repeated = repeatedEvent(events)
+  // A node can quarantine a parent and its first child, which may have the same number, at once.
+  const repeated = repeatedEvent(
+    events.filter(({ kind }) => kind !== 'quarantine' || doublings === undefined),
+  )
   if (repeated !== null) return `an event was recorded twice: ${textOf(repeated)}`
   const causeless = events.find(({ cause }) => cause === '')
   if (causeless !== undefined) return `an event has no cause: ${textOf(causeless)}`

@@ -510,6 +510,8 @@ export class FaultInjector {
       case 'clock-steps': {
         // Models a shared host or a shared NTP server. While a cluster is starting, it has only wall clocks.
         if (machines.some(each => each.wallOffsetMs !== 0 || !each.knowsTime)) return false
+        // Only a running node tells whether the cluster follows a step at once.
+        if (machines.every(({ node }) => node?.controller.metadata == null)) return false
         const isAlone = machines.some(({ node }) => isOneMachine(node?.controller.metadata ?? null))
         const holdMs = isAlone ? 0 : clockLimits.holdMs
         const isFollowed = forMs > holdMs - clockLimits.freshMs

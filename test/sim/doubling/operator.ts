@@ -19,9 +19,14 @@ const longCallsMs = 30_000
 export const waitsForLongCalls = ({ machines }: SimCluster) =>
   machines.some(({ node }) => node?.controller.metadata?.doubling?.waitsFor?.startsWith('long calls'))
 
-/** It does so for 30 s after the archive's last progress, which may itself follow a long wait for the storage. */
-export const waitsForArchive = ({ machines }: SimCluster) =>
-  machines.some(({ node }) => node?.controller.metadata?.doubling?.waitsFor?.startsWith('an archive'))
+/**
+ * It waits for 30 s after the archive's last progress, which may itself follow a long wait for the storage. The copies of a backup
+ * whose node has crashed are held for a minute.
+ */
+export const waitsForBackups = ({ machines }: SimCluster) =>
+  machines.some(({ node }) =>
+    /^(an archive|a backup)/.test(node?.controller.metadata?.doubling?.waitsFor ?? ''),
+  )
 
 export class DoublingOperator {
   private readonly cluster: SimCluster
