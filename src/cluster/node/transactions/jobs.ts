@@ -75,7 +75,12 @@ async function runSplits(
   for (const job of jobs) {
     const from = next
     next += job.run.split.statements.length
-    settleInOrder(job, { ...result, replies: result.replies?.slice(from, next) ?? null }, run.scope)
+    settleInOrder(
+      job,
+      job.shards,
+      { ...result, replies: result.replies?.slice(from, next) ?? null },
+      run.scope,
+    )
   }
   return null
 }
@@ -93,10 +98,15 @@ function stepsOf(jobs: readonly SplitJob[]): number[] | undefined {
 
 async function runProcedures(coordinator: Coordinator, run: SharedRun): Promise<Failure | null> {
   const jobs = run.jobs as readonly ProcedureJob[]
+  /** For each job, the shards of its commands in the latest pass. A script can use keys that it has not declared. */
+  const used: ReadonlySet<number>[] = []
   const procedure: Procedure = async trial => {
     const replies: Reply[] = []
     // All earlier attempts were aborted, so a job that is left out has definitely not been applied.
-    for (const job of jobs) replies.push(run.failIfOver(job) ? nil : await job.run.procedure(trial))
+    for (const [i, job] of jobs.entries()) {
+      replies.push(run.failIfOver(job) ? nil : await job.run.procedure(trial))
+      used[i] = trial.takeUsedShards()
+    }
     return atomicReply(replies)
   }
   const isShared = jobs.length > 1
@@ -108,20 +118,21 @@ async function runProcedures(coordinator: Coordinator, run: SharedRun): Promise<
   if (outcome.status !== 'applied') return outcome
   const { result } = outcome
   const replies = isShared ? repliesOf(result.reply) : [result.reply]
-  for (const [i, job] of jobs.entries()) settleInOrder(job, { ...result, reply: replies[i]! }, run.scope)
+  for (const [i, job] of jobs.entries())
+    settleInOrder(job, used[i] ?? null, { ...result, reply: replies[i]! }, run.scope)
   return null
 }
 
-/** A batch gets its result once no later write can pass it in its own shards (finisher.ts). */
+/** A batch gets its result once no later write can pass it in its `own` shards (finisher.ts). Null stands for all. */
 function settleInOrder<Result>(
-  job: Pick<Job, 'kind'> & Scheduled<unknown, Result>,
+  job: Scheduled<unknown, Result>,
+  own: Job['shards'] | null,
   result: Result,
   { batch }: StepScope,
 ): void {
   const awaited: Promise<unknown>[] = []
-  // A script can write keys that it has not declared.
   for (const { shards, placed } of batch?.placing ?? [])
-    if (job.kind === 'procedure' || shards.some(shard => job.shards.has(shard))) awaited.push(placed)
+    if (own === null || shards.some(shard => own.has(shard))) awaited.push(placed)
   if (awaited.length === 0) job.settle(applied(result))
   else void Promise.all(awaited).then(() => job.settle(applied(result)))
 }

@@ -47,7 +47,11 @@ function scheduling() {
   /** Runs the trial of the oldest commit, and ends the commit. */
   const end = async (failure?: CallOutcome) => {
     const commit = commits.shift()!
-    const result: CallResult = { reply: await commit.run.procedure({} as Trial), revision: 1, lagMs: 0 }
+    const result: CallResult = {
+      reply: await commit.run.procedure({ takeUsedShards: () => new Set<number>() } as unknown as Trial),
+      revision: 1,
+      lagMs: 0,
+    }
     commit.end(failure ?? applied(result))
     await setImmediate()
   }

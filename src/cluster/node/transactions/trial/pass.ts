@@ -100,6 +100,7 @@ export class Pass implements Trial {
   private cost: Cost | null = null
   /** 0 unless the procedure runs stepwise batches. */
   private step = 0
+  private usedShards = new Set<number>()
 
   constructor(scope: TrialScope, sources: Sources) {
     this.scope = scope
@@ -112,6 +113,12 @@ export class Pass implements Trial {
 
   startStep(): void {
     this.step++
+  }
+
+  takeUsedShards(): ReadonlySet<number> {
+    const { usedShards } = this
+    this.usedShards = new Set()
+    return usedShards
   }
 
   call(name: string, args: readonly Bytes[], cost?: Cost): Reply {
@@ -244,6 +251,7 @@ export class Pass implements Trial {
     const shard = this.shardOf(keys[0]!)
     const piece = this.pieces.get(shard) ?? new TrialPiece(sources.headerOf(shard))
     this.pieces.set(shard, piece)
+    this.usedShards.add(shard)
     // A leader would not accept the request either.
     piece.bytesWith(request, 0)
     // If the trial fails, the next one locks the recorded keys. Those must not be keys that only a guess has led to.

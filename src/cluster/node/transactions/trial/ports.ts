@@ -17,6 +17,8 @@ export interface Trial {
   readonly mayPause: boolean
   /** The following commands are one call of a stepwise batch (commands/server/stepwise.ts). */
   startStep(): void
+  /** Returns the shards of the commands since the last call. */
+  takeUsedShards(): ReadonlySet<number>
   /** Runs a command on any keys. The command's own error is a reply (`rejectionIn`). */
   call(name: string, args: readonly Bytes[], cost?: Cost): Reply
   /** Like `call`, but a command that moves many elements between shards lets the node do other work meanwhile. */
