@@ -30,7 +30,9 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<str
 
 /** The environment of this process without the variables that npm and the test runner add. */
 const plainEnv = Object.fromEntries(
-  Object.entries(process.env).filter(([name]) => !/^(npm_(?!config_)|NODE_|ROUNDHOUSE_|TEST_)/.test(name)),
+  Object.entries(process.env).filter(
+    ([name]) => !/^(npm_(?!config_)|NODE_(?!EXTRA_CA)|ROUNDHOUSE_|TEST_)/.test(name),
+  ),
 )
 
 const own = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Record<string, unknown>
