@@ -112,17 +112,19 @@ export class Lifecycle {
   }
 
   /**
-   * Also ends the node's sweeps. If one followed the end of a watch, and no other replica had its changes, the watch could not
-   * continue after the restart. Returns at once if no follower can take over and no sweep is in flight.
+   * Also ends the periodic sweeps, and applies the entries that the node has proposed so far. If one followed the end of a watch,
+   * and no other replica had its changes, the watch could not continue after the restart.
    */
   private async handOver(untilMs: number): Promise<void> {
     const { parts } = this
     const { clock } = parts.options
     const { count, replicasMin, everyMs } = handOverWaves
     const size = Math.max(replicasMin, [...parts.host.all()].length / count)
+    parts.host.sweeps.stop()
+    const ends = [...parts.host.all()].map(replica => ({ replica, index: replica.raft.lastIndex }))
     for (let wave = 1; ; wave++) {
-      const isSwept = parts.host.sweeps.stop()
-      if ((parts.controller.handOver(wave * size) === 0 && isSwept) || clock.now() >= untilMs) return
+      const isApplied = ends.every(({ replica, index }) => !replica.isLeader || replica.appliedIndex >= index)
+      if ((parts.controller.handOver(wave * size) === 0 && isApplied) || clock.now() >= untilMs) return
       await sleep(clock, everyMs)
     }
   }

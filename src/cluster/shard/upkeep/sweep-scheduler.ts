@@ -69,10 +69,9 @@ export class SweepScheduler {
     this.resting.clear()
   }
 
-  /** Proposes no further sweep. Returns whether those in flight have ended. */
-  stop(): boolean {
+  /** Proposes no further sweep. */
+  stop(): void {
     this.isStopped = true
-    return this.inFlight.size === 0
   }
 
   forget(replica: Replica): void {
