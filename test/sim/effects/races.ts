@@ -20,6 +20,7 @@ const get = "return redis.call('get', KEYS[1])"
 const appendIfPresent = "return redis.call('exists', KEYS[1]) == 1 and redis.call('append', KEYS[1], ARGV[1])"
 const persist = "return redis.call('persist', KEYS[1])"
 const expiryMs = 30
+const expiryRounds = 5
 /** Longer than the margin of stale reads for clock differences. */
 const slowRunMs = 1_800
 const isolatedMs = 300
@@ -228,14 +229,19 @@ async function seeExpiry(scene: Scene): Promise<string | null> {
   const { cluster, replica, key, run } = scene
   await store(scene, get)
   const { term } = replica.raft
-  const set = await run(callOf('SET', key, 'soon gone', 'PX', String(expiryMs)))
-  const expiry = await run(callOf('PEXPIRETIME', key))
-  await cluster.world.run(cluster.world.nowMs + 2 * expiryMs)
-  const seen = await run(evalOf(get, key))
-  const isReported = areDone(set, expiry, seen) && seen.text === '' && leadsSince(scene, term)
-  return isReported && replica.logClockMs < Number(expiry.text)
-    ? `a script has reported the expiry of ${key} before the log has`
-    : null
+  // Any other client's entry after the expiry hides the race, so the script follows it at once, and several times.
+  for (let i = 0; i < expiryRounds; i++) {
+    const set = await run(callOf('SET', key, 'soon gone', 'PX', String(expiryMs)))
+    const expiry = await run(callOf('PEXPIRETIME', key))
+    const expiryAtMs = Number(expiry.text)
+    const leftMs = expiryAtMs - (replica.stampMs() ?? expiryAtMs)
+    await cluster.world.run(cluster.world.nowMs + Math.min(Math.max(0, leftMs), expiryMs) + 1)
+    const seen = await run(evalOf(get, key))
+    if (!areDone(set, expiry, seen) || !leadsSince(scene, term)) return null
+    if (seen.text === '' && replica.logClockMs < expiryAtMs)
+      return `a script has reported the expiry of ${key} before the log has`
+  }
+  return null
 }
 
 /** A long script renews a key whose time runs out meanwhile. No read may see the key expire, even after a VERIFY entry. */
