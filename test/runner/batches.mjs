@@ -37,8 +37,12 @@ function needsOwnProcess(source) {
   return /^(before|after)(Each)?\(|process\.(env\.\w+ = |exitCode|on\()/m.test(text)
 }
 
-/** These assert that no election happens, and how long a failover takes. Another test's load on the disk could disturb both. */
-const quietFiles = [join('processes', 'sizes.soak.test.ts'), join('sentinel', 'failover.e2e.test.ts')]
+/** These assert that no node pauses, that no election happens, or how long a failover takes. Another test's load could disturb each. */
+const quietFiles = [
+  join('docs', 'production.e2e.test.ts'),
+  join('processes', 'sizes.soak.test.ts'),
+  join('sentinel', 'failover.e2e.test.ts'),
+]
 export const needsQuietMachine = source => quietFiles.some(file => source.endsWith(file))
 
 /** Writes the batches and returns a map from the path of each to its source files, in the order in which to start them. */
