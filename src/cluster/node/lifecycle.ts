@@ -1,6 +1,7 @@
 import { hasCode } from '../../base/errors.ts'
 import { sleep } from '../../base/lib/clock.ts'
 import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
+import type { Replica } from '../shard/replica/replica.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { ClusterClock } from './control/cluster-clock.ts'
 import { LoadMeter } from './control/load-meter.ts'
@@ -121,9 +122,15 @@ export class Lifecycle {
     const { count, replicasMin, everyMs } = handOverWaves
     const size = Math.max(replicasMin, [...parts.host.all()].length / count)
     parts.host.sweeps.stop()
-    const ends = [...parts.host.all()].map(replica => ({ replica, index: replica.raft.lastIndex }))
+    let ends: { readonly replica: Replica; readonly index: number }[] | null = null
     for (let wave = 1; ; wave++) {
-      const isApplied = ends.every(({ replica, index }) => !replica.isLeader || replica.appliedIndex >= index)
+      // The pause of a doubling adds entries to every shard, and replaces the replicas.
+      const phase = parts.controller.metadata?.doubling?.phase
+      if (phase === 'holding' || (phase === 'splitting' && parts.splits.isSwitching)) ends = null
+      else ends ??= [...parts.host.all()].map(replica => ({ replica, index: replica.raft.lastIndex }))
+      const isApplied = ends?.every(
+        ({ replica, index }) => !replica.isLeader || replica.appliedIndex >= index,
+      )
       if ((parts.controller.handOver(wave * size) === 0 && isApplied) || clock.now() >= untilMs) return
       await sleep(clock, everyMs)
     }
