@@ -139,7 +139,8 @@ describe('a restore', () => {
   it('has the same contents in both formats, which `export` reads without a cluster', async () => {
     const lines = join(baseDir, 'lines')
     const counts = async (...args: string[]) => {
-      const { started, finished, bytes, ...rest } = JSON.parse(
+      // The previous test's transaction may be unfinished, and the backup then holds writes.
+      const { started, finished, bytes, held_ms, ...rest } = JSON.parse(
         await run(from, 'backup', ...args, '-o', 'json'),
       )
       return rest
