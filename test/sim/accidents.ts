@@ -12,7 +12,8 @@ import { SimCluster, type SimMachine } from './sim-cluster.ts'
 const settleMs = 60_000
 
 export const accidents = {
-  'a restored node elects a leader in a later term': seed => restoreImage(seed, 'later'),
+  'a restored node meets its old leader, or elects one in a later term': async seed =>
+    (await restoreFollower(seed)) ?? restoreImage(seed, 'later'),
   'a restored node elects a leader in the same term': seed => restoreImage(seed, 'same'),
   'a restored node elects a leader in an earlier term': seed => restoreImage(seed, 'earlier'),
   'a clone starts beside the original': seed => startClone(seed, 'beside'),
@@ -62,6 +63,27 @@ function countKeys(keys: readonly string[], prefix: string): number {
 
 function keysOf(machine: SimMachine): string[] {
   return [...(replicaOf(machine)?.state.range('', '\u00ff') ?? [])].map(([key]) => key)
+}
+
+/** The leader keeps running, and relies on entries that the image lacks. The follower must halt, and be rebuilt. */
+async function restoreFollower(seed: number): Promise<string | null> {
+  const cluster = new SimCluster(seed, { shardCount: 1 })
+  if (!(await cluster.boot(3))) return 'the cluster did not form'
+  await runUntil(cluster, 1_000)
+  const leader = cluster.machines.find(machine => replicaOf(machine)?.isLeader)!
+  const restored = cluster.machines.find(machine => machine !== leader)!
+  const { id } = replicaOf(restored)!
+  const image = restored.image()
+  const paid = 5
+  if (!(await write(cluster, leader, 'paid', paid))) return 'writes failed before the restore'
+  await runUntil(cluster, 500)
+  restored.restore(image)
+  void restored.start()
+  const isRebuilt = () => replicaOf(restored)?.id !== id && countKeys(keysOf(restored), 'paid') === paid
+  if (!(await runUntil(cluster, settleMs, () => isRebuilt() && cluster.isSettled(3))))
+    return `${restored.nodeId} was not rebuilt: ${JSON.stringify(cluster.describe())}`
+  cluster.compareReplicas()
+  return cluster.violations[0] ?? null
 }
 
 /**

@@ -37,7 +37,7 @@ const partition = ['p', '1', '0']
 
 const rareStates = {
   'a client opens more sessions than it may': floodSessions,
-  'a reader seeks a time in an old record file': seekOldRecords,
+  'a reader seeks a time in an old record file and in memory': seekOldRecords,
   'a crash tears the entries of a frame, and another loses a page': async scene =>
     (await tearFrames(scene)) ?? losePage(scene),
   'a replica with a damaged log is part of the only majority': restartDamaged,
@@ -110,10 +110,11 @@ async function floodSessions({ cluster, random, leader }: Scene): Promise<string
 }
 
 async function seekOldRecords({ cluster, leader }: Scene): Promise<string | null> {
-  // Checkpoints move the records from memory to their files.
-  stopThrottling(leader)
+  // Checkpoints move the records from memory to their files, except for the last three.
+  const throttle = stopThrottling(leader)
   const timesMs: number[] = []
-  for (let i = 0; i < 10; i++) {
+  for (let i = 0; i < 13; i++) {
+    if (i === 10) throttle()
     timesMs.push(Math.floor(cluster.world.wallMs))
     await wait(cluster, 50)
     await append(cluster, leader)
