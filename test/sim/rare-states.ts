@@ -60,6 +60,7 @@ const rareStates = {
   'a leave is canceled while the request that completes it is on its way': cancelLeave,
   'a leader without a quorum keeps proposing entries of its own': proposeAlone,
   'a key of an idle shard expires during stale reads': readThroughExpiry,
+  "a leader applies its successor's writes at the indexes of its own": overwriteProposals,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -394,6 +395,28 @@ async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<
   leader.clock.resume()
   await confirm()
   return watched.error !== null || watched.end === 2 ? null : `the fetch confirms the end ${watched.end} of 2`
+}
+
+async function overwriteProposals({ cluster, leader, followers }: Scene): Promise<string | null> {
+  const keys = ['a', 'b', 'c']
+  cluster.network.isolate(leader.address)
+  const sent: Sent[] = []
+  for (const key of keys) {
+    sent.push(send(leader, callOf('SET', key, 'own')))
+    await wait(cluster, 20)
+  }
+  // A paused process does not give up its calls.
+  leader.clock.isPaused = true
+  const heir = () => followers.find(each => replicaOf(each)?.isLeader === true)
+  if (!(await wait(cluster, settleMs, () => heir() !== undefined))) return 'no leader was elected'
+  for (const key of keys) await call(cluster, heir()!, callOf('SET', `other ${key}`, '1'))
+  cluster.network.heal()
+  leader.clock.resume()
+  await settle(cluster, sent)
+  for (const [i, key] of keys.entries())
+    if (sent[i]!.outcome === 'done' && (await call(cluster, leader, callOf('GET', key))).text !== 'own')
+      return `the acknowledged write of ${key} is missing`
+  return null
 }
 
 async function stepClocks({ cluster }: Scene): Promise<string | null> {
