@@ -23,6 +23,7 @@ import { delayRequests, shiftRanges } from './kafka-consumers.ts'
 import { loseLastPage } from './lost-pages.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
+import { sessionsOf } from './watched.ts'
 
 interface Scene {
   readonly cluster: SimCluster
@@ -61,6 +62,7 @@ const rareStates = {
   'a leader without a quorum keeps proposing entries of its own': proposeAlone,
   'a key of an idle shard expires during stale reads': readThroughExpiry,
   "a leader applies its successor's writes at the indexes of its own": overwriteProposals,
+  'a sweep meets a session whose latest writes are only in memory': sweepBusySession,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -108,6 +110,32 @@ async function floodSessions({ cluster, random, leader }: Scene): Promise<string
   }
   Object.assign(limits, { sessionsPerOriginMax })
   return opened === max ? null : `${opened} sessions were opened, with a limit of ${max}`
+}
+
+async function sweepBusySession({ cluster, random, leader }: Scene): Promise<string | null> {
+  const { sessionIdleMs, sessionAheadMs } = limits
+  Object.assign(limits, { sessionIdleMs: 2_000, sessionAheadMs: 400 })
+  const id = sessionId(Math.floor(cluster.world.wallMs), random.bytes(10))
+  const increment = (sequence: number) =>
+    call(cluster, leader, { ...callOf('INCR', 'n'), session: { id, sequence, ackedBelow: sequence } })
+  // A checkpoint stores the session's first state.
+  const throttle = stopThrottling(leader)
+  await increment(2)
+  await wait(cluster, 500)
+  throttle()
+  let wrong: string | null = null
+  for (let sequence = 3; sequence < 10 && wrong === null; sequence++) {
+    const first = await increment(sequence)
+    leader.node!.host.sweep()
+    await wait(cluster, 500)
+    const retry = await increment(sequence)
+    if (retry.outcome !== 'done' || retry.text !== first.text)
+      wrong = `a retry returns "${retry.text}" instead of "${first.text}"`
+    // The cache would still answer for a session whose row is gone.
+    else if (sessionsOf(replicaOf(leader)!).count !== 1) wrong = 'the session was removed while it was in use'
+  }
+  Object.assign(limits, { sessionIdleMs, sessionAheadMs })
+  return wrong
 }
 
 async function seekOldRecords({ cluster, leader }: Scene): Promise<string | null> {
