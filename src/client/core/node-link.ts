@@ -141,6 +141,8 @@ export class NodeLink {
   noteContact(): void {
     this.lastContactMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY
+    // While a leader is avoided, the ordered calls of its shards go through other nodes, one at a time.
+    this.suspectUntil = Number.NEGATIVE_INFINITY
     this.suspectMs = suspectMs.min
     this.connectMs = connectMsMax
   }

@@ -66,6 +66,22 @@ describe('a link to a node that was down', { timeout: 6 * waitMsMax }, () => {
     )
   })
 
+  it('is avoided for up to 10 s, but no longer than until the node responds', async t => {
+    let nowMs = 0
+    t.mock.method(performance, 'now', () => nowMs)
+    const { link } = await start(t)
+    for (const ms of [1_000, 2_000, 4_000, 8_000, 10_000, 10_000]) {
+      link.suspect()
+      nowMs += ms - 1
+      assert.equal(link.isSuspect, true)
+      nowMs++
+      assert.equal(link.isSuspect, false)
+    }
+    link.suspect()
+    link.noteContact()
+    assert.equal(link.isSuspect, false)
+  })
+
   it('dials at most ten times per second, and not after it has closed', async t => {
     let nowMs = 0
     t.mock.method(performance, 'now', () => nowMs)
