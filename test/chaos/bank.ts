@@ -42,6 +42,7 @@ export class Bank {
     unknown: 0,
   }))
   private isStopping = false
+  private isPaused = false
   private running: Promise<unknown> = Promise.resolve()
 
   private constructor(random: Random, client: Client, lockMsMax: number) {
@@ -72,22 +73,28 @@ export class Bank {
     return this.client.destroy()
   }
 
-  /** Writes to every account, which waits for its lock. Call it when every shard has a quorum. */
+  /**
+   * Writes to every account, which waits for its lock. Call it when every shard has a quorum. No transfer or audit starts
+   * meanwhile, so that the time is that of the locks which exist now.
+   */
   async awaitUnlocked(after: string, sinceMs = performance.now()): Promise<void> {
     const patient = this.client.with({ timeout: unlockTimeoutMs })
     const write = (account: string): Promise<unknown> =>
-      patient.incrby(account, 0).catch(async error => {
+      // Plain writes keep their order, and so go one at a time while the client avoids their leader. That time is not a lock's.
+      patient.atomic([['INCRBY', account, 0]]).catch(async error => {
         // Gossip can report a full disk only after the fault has ended, and the shard then rejects writes until the next report.
         const isFull = error instanceof CallError && error.code === 'DISK_FULL'
         if (!isFull || performance.now() - sinceMs > this.lockMsMax) throw error
         await sleep(transferPauseMs)
         return write(account)
       })
+    this.isPaused = true
     try {
       await Promise.all(accounts.map(write))
     } catch (error) {
       this.error(`an account cannot be written after ${after}: ${(error as Error).message}`)
     }
+    this.isPaused = false
     const lockedMs = Math.round(performance.now() - sinceMs)
     this.counts.longestLockMs = Math.max(this.counts.longestLockMs, lockedMs)
     if (lockedMs > this.lockMsMax) this.error(`an account was still locked ${lockedMs} ms after ${after}`)
@@ -142,9 +149,10 @@ export class Bank {
 
   private async repeat(pauseMs: number, work: () => Promise<void>): Promise<void> {
     while (!this.isStopping) {
-      await work().catch((error: Error) => {
-        if (!isCausedByFault(error)) this.error(`a transaction failed: ${error.message}`)
-      })
+      if (!this.isPaused)
+        await work().catch((error: Error) => {
+          if (!isCausedByFault(error)) this.error(`a transaction failed: ${error.message}`)
+        })
       await sleep(pauseMs)
     }
   }
