@@ -20,6 +20,8 @@ const callMsMax = 10_000
 const unlockTimeoutMs = 60_000
 /** The transfers in flight when their coordinator is killed. */
 const orphanedTransfers = 30
+/** No lock may outlive a coordinator that is killed in a healthy cluster by more than this. */
+const orphanedMsMax = 5_000
 /** Further errors add no information. */
 const violationsMax = 20
 
@@ -34,7 +36,7 @@ export class Bank {
   readonly counts = { transfers: 0, unknown: 0, audits: 0, longestLockMs: 0 }
   private readonly random: Random
   private readonly client: Client
-  /** While every shard has a quorum, no lock may outlive its coordinator by more than this. */
+  /** No lock may outlive the recovery from a fault by more than this. */
   private readonly lockMsMax: number
   private readonly tellers: Teller[] = Array.from({ length: tellers }, (_, i) => ({
     counter: `transfers:${i}`,
@@ -77,14 +79,15 @@ export class Bank {
    * Writes to every account, which waits for its lock. Call it when every shard has a quorum. No transfer or audit starts
    * meanwhile, so that the time is that of the locks which exist now.
    */
-  async awaitUnlocked(after: string, sinceMs = performance.now()): Promise<void> {
+  async awaitUnlocked(after: string, msMax = this.lockMsMax): Promise<void> {
+    const sinceMs = performance.now()
     const patient = this.client.with({ timeout: unlockTimeoutMs })
     const write = (account: string): Promise<unknown> =>
       // Plain writes keep their order, and so go one at a time while the client avoids their leader. That time is not a lock's.
       patient.atomic([['INCRBY', account, 0]]).catch(async error => {
         // Gossip can report a full disk only after the fault has ended, and the shard then rejects writes until the next report.
         const isFull = error instanceof CallError && error.code === 'DISK_FULL'
-        if (!isFull || performance.now() - sinceMs > this.lockMsMax) throw error
+        if (!isFull || performance.now() - sinceMs > msMax) throw error
         await sleep(transferPauseMs)
         return write(account)
       })
@@ -97,7 +100,7 @@ export class Bank {
     this.isPaused = false
     const lockedMs = Math.round(performance.now() - sinceMs)
     this.counts.longestLockMs = Math.max(this.counts.longestLockMs, lockedMs)
-    if (lockedMs > this.lockMsMax) this.error(`an account was still locked ${lockedMs} ms after ${after}`)
+    if (lockedMs > msMax) this.error(`an account was still locked ${lockedMs} ms after ${after}`)
   }
 
   /**
@@ -124,7 +127,7 @@ export class Bank {
       for (let i = 0; i < orphanedTransfers; i++) transfer()
       await isBusy
       await members.down(victim, 'kill')
-      await this.awaitUnlocked(`${victim.id} was killed`)
+      await this.awaitUnlocked(`${victim.id} was killed`, orphanedMsMax)
     } finally {
       stream.cancel()
       members.up(victim)

@@ -43,6 +43,24 @@ for (const [step, value, hasSessions] of [
       assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
     })
 
+    it('keeps its locks for no longer than a lease after all nodes have crashed and found leaders again', async () => {
+      const { cluster, read, strand } = await start(3, hasSessions)
+      const { world, machines } = cluster
+      await strand(step)
+      await world.run(world.nowMs + 100)
+      for (const machine of machines) machine.crash()
+      for (const machine of machines) void machine.start()
+      const leaders = () =>
+        machines
+          .flatMap(({ node }) => [0, 1].flatMap(shard => node?.host.group(shard) ?? []))
+          .filter(({ isLeader }) => isLeader)
+      const isLocked = () => leaders().some(({ locks }) => locks.size > 0)
+      assert.ok(await world.run(world.nowMs + 20_000, () => leaders().length === 2 && isLocked()))
+      await world.run(world.nowMs + 1.25 * abandonedMs)
+      assert.deepEqual([leaders().length, isLocked()], [2, false])
+      assert.deepEqual(await read(machines[1]!.node!), [value, value])
+    })
+
     it('makes a backup start over, and is resolved before a barrier', async () => {
       const { cluster, finished, strand } = await start(3, hasSessions)
       const other = cluster.machines[1]!.node!
