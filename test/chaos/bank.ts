@@ -77,7 +77,7 @@ export class Bank {
 
   /**
    * Writes to every account, which waits for its lock. Call it when every shard has a quorum. No transfer or audit starts
-   * meanwhile, so that the time is that of the locks which exist now.
+   * meanwhile, so only the transactions that have already started can hold one.
    */
   async awaitUnlocked(after: string, msMax = this.lockMsMax): Promise<void> {
     const sinceMs = performance.now()
@@ -100,7 +100,7 @@ export class Bank {
     this.isPaused = false
     const lockedMs = Math.round(performance.now() - sinceMs)
     this.counts.longestLockMs = Math.max(this.counts.longestLockMs, lockedMs)
-    if (lockedMs > msMax) this.error(`an account was still locked ${lockedMs} ms after ${after}`)
+    if (lockedMs > msMax) this.error(`a write to an account still waited ${lockedMs} ms after ${after}`)
   }
 
   /**

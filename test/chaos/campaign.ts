@@ -31,7 +31,7 @@ export interface ChaosOptions {
   readonly clients: number
   /** Operations per second, across all clients. */
   readonly rate: number
-  /** Overrides how long an account may stay locked after a fault. */
+  /** Overrides how long an account may stay locked after a recovery. */
   readonly lockMsMax?: number
   readonly kinds: readonly FaultKind[]
   /** Whether the nodes use TLS, users and rules. */

@@ -21,7 +21,8 @@ if a check fails, and prints the directory that holds the history, fault script,
   --shards N               initial number of shards, which double up to three times (default 4)
   --clients N              number of clients (default 16)
   --rate N                 total operations per second (default 150)
-  --lock-seconds N         how long a lock may outlive a fault (default 5). Raise it on a slow or busy machine
+  --lock-seconds N         how long writes may wait for locks after a recovery (default 5). Raise it on a slow or busy
+                           machine. The locks of a killed coordinator always get 5 s
   --faults KIND[,KIND]     any of: ${faultKinds.slice(0, 10).join(' ')}
                            ${faultKinds.slice(10).join(' ')} (default: all)
   --secured                run the nodes with TLS, users and rules
@@ -92,7 +93,7 @@ if (isGood && !values.keep) rmSync(directory, { recursive: true })
 else
   console.error(
     `kept: ${directory} (history.jsonl, script.jsonl, node*.log, result.json); rerun: npm run chaos -- --seed ${seed} ` +
-      `--minutes ${values.minutes} --nodes ${values.nodes}${values.secured ? ' --secured' : ''}`,
+      `--minutes ${values.minutes} --nodes ${values.nodes} --lock-seconds ${values['lock-seconds']}${values.secured ? ' --secured' : ''}`,
   )
 process.exit(isGood ? 0 : 1)
 

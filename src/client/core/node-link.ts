@@ -137,7 +137,7 @@ export class NodeLink {
     this.suspect()
   }
 
-  /** Records a response: the node is alive, even if some calls are slow. */
+  /** Records a response: the node is alive, even if some calls are slow, and is no longer avoided. */
   noteContact(): void {
     this.lastContactMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY

@@ -43,7 +43,7 @@ for (const [step, value, hasSessions] of [
       assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
     })
 
-    it('keeps its locks for no longer than a lease after all nodes have crashed and found leaders again', async () => {
+    it('keeps its locks for little more than a lease after all nodes have crashed and found leaders again', async () => {
       const { cluster, read, strand } = await start(3, hasSessions)
       const { world, machines } = cluster
       await strand(step)
