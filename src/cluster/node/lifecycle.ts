@@ -157,7 +157,8 @@ export class Lifecycle {
 
   onMetadata(metadata: ClusterMetadata): void {
     const { parts } = this
-    parts.nodes.update(metadata)
+    // Responses to heartbeats count only once the metadata lists their sender, so earlier calls look unanswered.
+    for (const nodeId of parts.nodes.update(metadata)) parts.reachability.forget(nodeId)
     parts.membership.confirm(metadata)
     for (const { nodeId, storeId, state } of metadata.nodes) {
       if (state !== 'left') continue

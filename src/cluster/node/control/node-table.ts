@@ -62,9 +62,10 @@ export class NodeTable {
       this.addresses.set(nodeId, { peer: peerAddress, client: clientAddress })
   }
 
-  /** Applies a change of the cluster metadata. */
-  update({ nodes }: ClusterMetadata): void {
+  /** Applies a change of the cluster metadata. Returns the members that are new to this node, or have a new directory. */
+  update({ nodes }: ClusterMetadata): string[] {
     const { nodeId: self } = this.options
+    const added: string[] = []
     const members = nodes.filter(node => node.state !== 'left')
     for (const node of nodes) {
       if (node.state === 'left') {
@@ -72,13 +73,16 @@ export class NodeTable {
         this.successors.delete(node.nodeId)
         continue
       }
-      this.logChanges(this.detector.register(node))
+      const changes = this.detector.register(node)
+      this.logChanges(changes)
+      if (changes.some(({ kind }) => kind === 'added')) added.push(node.nodeId)
       if (node.nodeId === self)
         this.logChanges(this.detector.update({ state: node.state === 'leaving' ? 'leaving' : 'alive' }))
     }
     this.addresses.clear()
     this.note(members)
     this.noteMemory()
+    return added
   }
 
   /**

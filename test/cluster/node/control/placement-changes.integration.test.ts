@@ -176,6 +176,17 @@ describe('a growing cluster', () => {
       return [...shards, meta].every(isLed)
     })
   })
+
+  it('has a new node reach all members at once, even if its metadata arrives late', async () => {
+    const scene = await Scene.of(3)
+    const joiner = scene.cluster.add()
+    scene.cluster.network.limitBandwidthTo(joiner.address, 1_000)
+    void joiner.start({ seeds: [scene.machine('node1').address] })
+    await scene.until(() => joiner.node?.status().meta.voters.length === 3)
+    const unreachable = joiner.node!.status().nodes.filter(({ isUnreachable }) => isUnreachable)
+    assert.deepEqual(unreachable, [])
+    await scene.finish(joiner.node!.placement.catchUp())
+  })
 })
 
 describe('pins', () => {
