@@ -185,6 +185,8 @@ describe('an import that follows its source', () => {
     let reads = 0
     // The change follows the read, as that of a busy writer does.
     world.beforeRead = key => setImmediate(() => world.set(key, `${reads++}`))
+    // Otherwise both syncs could end before the change, in the same turn of the event loop as the read.
+    world.beforeSync = () => new Promise(resolve => setImmediate(resolve))
     world.set('large', 'first')
     await drain()
     world.beforeRead = () => {}
