@@ -11,7 +11,7 @@ import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 const shardCount = 8
 const timeoutMs = 5_000
-/** Long enough for every node to notice, and longer than gossip takes to suspect a node. */
+/** Longer than gossip takes to suspect a node. */
 const faultMs = 10_000
 
 interface Scene {
