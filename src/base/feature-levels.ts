@@ -11,7 +11,7 @@
  *   a level of its own.
  * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
  */
-export const supportedLevel = 15
+export const supportedLevel = 16
 
 /**
  * The level of the previous release, which is the oldest that may be a peer. Outside the state machine, the
