@@ -3,26 +3,30 @@
  * and prints a summary (runner/report.mjs). It finds the files itself because the runner of Node.js 20 does not see
  * TypeScript tests in a folder and reports success.
  */
-import { relative, resolve, sep } from 'node:path'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
-import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { bundle } from './bundle.mjs'
 import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
 import { watchExits } from './runner/hung-exits.mjs'
 import { Report } from './runner/report.mjs'
-import { filesOf, tiers } from './runner/tiers.mjs'
+import { filesOf, tierOf, tiers } from './runner/tiers.mjs'
+import { changedSince, touchedTests } from './runner/touched.mjs'
 import { shortRunFlags, unitFlags } from './runner/v8-flags.mjs'
 
 const help = `Usage: node test/run.mjs [options] [FILE…]
 
-Runs the given test files, or all files of a tier.
+Runs the given test files, or all files of some tiers.
 
-  --tier NAME      ${Object.keys(tiers).join(', ')} (default: unit)
-  --except PATH    leave out this file or folder of the tier (repeatable)
-  --name PATTERN   run only the tests whose name matches this regular expression
-  --times          list the time of every file, not only of the slowest
-  --verbose        list every test
+  --tier NAME             ${Object.keys(tiers).join(', ')} (repeatable; default: unit)
+  --full                  run tests at full size, and check their assertions on elapsed time
+  --touched COMMIT        run only the files of the folders that have changed since this commit
+  --except PATH           leave out this file or folder (repeatable)
+  --name PATTERN          run only the tests whose name matches this regular expression
+  --start-within SECONDS  start no file after this time, and list the files that did not run
+  --times                 list the time of every file, not only of those above their budget
+  --verbose               list every test
   -h, --help
 
 Environment:
@@ -40,7 +44,10 @@ function usage(message) {
 
 function parseCommandLine() {
   const options = {
-    tier: { type: 'string', default: 'unit' },
+    tier: { type: 'string', multiple: true, default: ['unit'] },
+    full: { type: 'boolean', default: false },
+    touched: { type: 'string' },
+    'start-within': { type: 'string' },
     except: { type: 'string', multiple: true, default: [] },
     name: { type: 'string' },
     times: { type: 'boolean', default: false },
@@ -59,8 +66,10 @@ if (values.help) {
   console.log(help)
   process.exit(0)
 }
-if (!Object.hasOwn(tiers, values.tier)) usage(`--tier: there is no tier "${values.tier}"`)
-const tier = tiers[values.tier]
+for (const name of values.tier) if (!Object.hasOwn(tiers, name)) usage(`--tier: there is no tier "${name}"`)
+const startWithinMs = Number(values['start-within'] ?? Number.POSITIVE_INFINITY) * 1000
+if (Number.isNaN(startWithinMs)) usage('--start-within: expected a number of seconds')
+const startUntilMs = Date.now() + startWithinMs
 const hasNamedFiles = positionals.length > 0
 let files = hasNamedFiles ? positionals.map(name => resolve(name)) : filesOf(values.tier)
 for (const path of values.except) {
@@ -68,28 +77,43 @@ for (const path of values.except) {
   if (others.length === files.length) usage(`--except ${path}: none of the selected files is there`)
   files = others
 }
+if (values.touched !== undefined) {
+  const root = resolve(import.meta.dirname, '..')
+  const pathOf = file => relative(root, file).replaceAll(sep, '/')
+  const allTests = filesOf(Object.keys(tiers)).map(pathOf)
+  const touched = new Set(touchedTests(changedSince(values.touched, root), allTests))
+  files = files.filter(file => touched.has(pathOf(file)))
+  console.log(`The changes since ${values.touched} touch ${files.length} files.`)
+  if (files.length === 0) process.exit(0)
+}
 
 if (process.env.TEST_SEED === 'random') process.env.TEST_SEED = String(Math.floor(Math.random() * 2 ** 31))
 if (!/^(-?\d+)?$/.test(process.env.TEST_SEED ?? '')) usage('TEST_SEED: expected an integer or "random"')
-// A file that is named on the command line always runs its properties in full.
-if (tier.hasShortProperties && !hasNamedFiles) process.env.TEST_PROPERTIES ??= 'short'
-if (tier.isFullSize) process.env.ROUNDHOUSE_FULL = '1'
+if (values.full) process.env.ROUNDHOUSE_FULL = '1'
+const isFull = process.env.ROUNDHOUSE_FULL === '1'
+const isShortUnitRun = !isFull && !hasNamedFiles && files.every(file => tierOf(file) === 'unit')
+if (isShortUnitRun) process.env.TEST_PROPERTIES ??= 'short'
 
 for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.once(name, () => process.exit(1))
 const compiled = await bundle(files).catch(() => process.exit(1))
 process.env.TEST_BUILD = compiled.directory
-const v8Flags = process.env.ROUNDHOUSE_FULL === '1' ? [] : shortRunFlags
+const v8Flags = isFull ? [] : shortRunFlags
 process.env.TEST_V8_FLAGS = v8Flags.join(' ')
 // Test processes inherit the flags of this process.
-const preload = pathToFileURL(resolve(import.meta.dirname, 'runner/cheap-promises.mjs')).href
-const isUnitTier = values.tier === 'unit' && !hasNamedFiles
-process.execArgv.push(...v8Flags, ...(isUnitTier ? unitFlags : []), '--import', preload)
+const preload = (name, search = '') => ['--import', `${new URL(`runner/${name}`, import.meta.url)}${search}`]
+process.execArgv.push(...v8Flags, ...(isShortUnitRun ? unitFlags : []), ...preload('cheap-promises.mjs'))
+const lateLog = join(compiled.directory, 'late.txt')
+writeFileSync(lateLog, '')
+if (Number.isFinite(startUntilMs)) {
+  const query = new URLSearchParams({ untilMs: startUntilMs, log: lateLog })
+  process.execArgv.push(...preload('start-in-time.mjs', `?${query}`))
+}
 
 const batches = writeBatches(compiled)
 const exitCodeOf = batch =>
   readTimes(compiled).find(({ file }) => file === batches.get(batch)?.at(-1))?.exitCode
 const report = new Report({
-  title: hasNamedFiles ? 'tests' : values.tier,
+  title: hasNamedFiles ? 'tests' : values.tier.join(', '),
   batches,
   exits: watchExits(exitCodeOf),
   isVerbose: values.verbose,
@@ -97,7 +121,8 @@ const report = new Report({
   isStrict: process.env.TEST_STRICT === '1',
 })
 const all = [...batches.keys()]
-const undisturbed = all.filter(batch => batches.get(batch).some(needsQuietMachine))
+const timeoutMs = Math.max(...files.map(file => tiers[isFull ? 'soak' : tierOf(file)].timeoutMs))
+const undisturbed = all.filter(batch => isFull && batches.get(batch).some(needsQuietMachine))
 for (const [files, concurrency] of [
   [all.filter(batch => !undisturbed.includes(batch)), Number(process.env.TEST_CONCURRENCY ?? 2)],
   [undisturbed, 1],
@@ -106,11 +131,15 @@ for (const [files, concurrency] of [
   const events = run({
     files,
     concurrency,
-    timeout: Number(process.env.TEST_TIMEOUT_MS ?? tier.timeoutMs),
+    timeout: Number(process.env.TEST_TIMEOUT_MS ?? timeoutMs),
     ...(values.name === undefined ? {} : { testNamePatterns: [values.name, '^start of '] }),
   })
   for await (const event of events) report.add(event)
 }
 
 const times = readTimes(compiled).map(time => ({ ...time, file: relative('.', time.file) }))
-process.exitCode = report.finish(times, values.times || hasNamedFiles) ? 0 : 1
+const lateBatches = readFileSync(lateLog, 'utf8').split('\n').slice(0, -1)
+report.addLate(lateBatches.flatMap(batch => batches.get(batch)))
+// The budgets are for small sizes and short properties.
+const hasBudgets = !isFull && !hasNamedFiles
+process.exitCode = report.finish(times, { showsAllTimes: values.times || hasNamedFiles, hasBudgets }) ? 0 : 1

@@ -16,8 +16,8 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    # .ci/run needs up to 45 minutes on two cores, and a runner can be slower.
-    timeout-minutes: 90
+    # .ci/run needs up to 25 minutes on two cores, and a runner can be slower.
+    timeout-minutes: 45
     # .ci/install needs Debian and root. --init reaps the children of the nodes that tests kill.
     container:
       image: node:20-bookworm
@@ -26,12 +26,16 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # .ci/run compares the commit with its base.
+          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+        env:
+          CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
 
   # .ci/run builds the packages and the chart, but has no container engine.
   image:

@@ -10,6 +10,7 @@ import { connect } from '../../src/client/entry.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
+import { assertTimely } from '../support/elapsed.ts'
 import { S3Proxy } from '../support/s3-proxy.ts'
 import { bucket, missingS3, S3Server, s3Env } from '../support/s3-server.ts'
 
@@ -69,7 +70,7 @@ describe('continuous backup to a bucket with a key', { skip: missingS3('minio') 
       assert.ok(counts.every((count, i) => count <= acknowledged[i]!.length + 1))
       const lostMs = Math.max(...counts.map((count, i) => killedMs - (acknowledged[i]![count] ?? killedMs)))
       t.diagnostic(`the writes of the last ${lostMs} ms were lost`)
-      assert.ok(lostMs <= lostMsMax, `the writes of the last ${lostMs} ms were lost`)
+      assertTimely(lostMs <= lostMsMax, `the writes of the last ${lostMs} ms were lost`)
     })
   })
 })

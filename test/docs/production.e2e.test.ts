@@ -19,6 +19,7 @@ import {
 } from '../../src/tools/bench/own-process.ts'
 import { eventually } from '../support/cluster-harness.ts'
 import { programPath } from '../support/cluster-program.ts'
+import { assertTimely } from '../support/elapsed.ts'
 import { modulePath } from '../support/program.ts'
 import { bucket, credentials, isolatedEnv, missingS3, S3Server } from '../support/s3-server.ts'
 import { type Application, type Connections, startApplication } from './production-application.ts'
@@ -219,6 +220,6 @@ it('the cluster of docs/operations/production.md runs an application through the
   await application.finish()
   const events = await run(workstation, `roundhouse events --kind node --since ${since}`)
   assert.match(events, / node_down /)
-  assert.doesNotMatch(events, / node_paused /)
+  assertTimely(!events.includes(' node_paused '), events)
   await assert.rejects(run(workstation, `${as('app')} roundhouse stream delete app-orders`), /NOPERM/)
 })

@@ -4,6 +4,7 @@ import { shardOfSlot, slotOf } from '../../src/base/api/slot.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
 import { countingFlags } from '../support/cluster-placement.ts'
+import { assertTimely } from '../support/elapsed.ts'
 
 /**
  * On an idle machine, a stopping node transfers leadership and exits within this time. Tests report it but do not
@@ -40,7 +41,7 @@ describe('three nodes with the default Raft timeouts', () => {
         assert.deepEqual(await node.stop(), { code: 0, signal: null })
         const tookMs = Date.now() - stoppedMs
         t.diagnostic(`${node.id} handed over and ended in ${tookMs} ms (promised: ${stopMsPromised})`)
-        assert.ok(tookMs < stopMsMax)
+        assertTimely(tookMs < stopMsMax, `${node.id} took ${tookMs} ms to stop`)
         await load.writesMore(100)
         node.start()
         await cluster.settled()
@@ -90,7 +91,7 @@ describe('three nodes with the default Raft timeouts', () => {
       await dead
       const gapMs = Math.max(...gaps)
       t.diagnostic(`leader killed: ${led.length} shards wrote again within ${gapMs} ms (promised: 3000)`)
-      assert.ok(gapMs < gapMsMax, `${gapMs} ms without writes`)
+      assertTimely(gapMs < gapMsMax, `${gapMs} ms without writes`)
       await load.writesMore(100)
       victim.start()
       await cluster.settled()

@@ -2,16 +2,16 @@
 import { relative } from 'node:path'
 import { inspect } from 'node:util'
 import { withSourcePositions } from './source-positions.mjs'
+import { tierOf, tiers } from './tiers.mjs'
 
-const slowestFilesShown = 5
 /** How much of a test process's output is retained to explain its failure. */
 const outputCharsMax = 4_000
 const previewCharsMax = 800
 /**
- * The only reasons for which a strict run accepts a skipped test: it belongs to the soak tier, it reads third-party
+ * The only reasons for which a strict run accepts a skipped test: it belongs to a full run, it reads third-party
  * data that is not in this repository, or it needs a privilege. No package installation can fix these.
  */
-const acceptedSkip = /test:full|test:soak|ROUNDHOUSE_REFERENCE|may not mount|needs unshare/
+const acceptedSkip = /test:full|ROUNDHOUSE_REFERENCE|may not mount|needs unshare/
 /** Reported by Node.js 20 for the tests that `--name` excludes. */
 const filteredOut = 'test name does not match pattern'
 
@@ -24,6 +24,7 @@ export class Report {
   #filesStarted = 0
   #failures = []
   #skips = []
+  #lateFiles = []
   /** The source file whose events are arriving. `node:test` reports one process after another. */
   #file = ''
   /** The names of the enclosing suites, by nesting level. */
@@ -46,14 +47,21 @@ export class Report {
     else if (type === 'test:fail' && data.todo === undefined) this.#addFailure(data)
   }
 
-  /** Prints the summary and returns whether the run passed. */
-  finish(times, showsAllTimes) {
-    const { title, isStrict } = this.#options
-    const sorted = times.toSorted((a, b) => b.wallMs - a.wallMs)
-    this.#print(`  wall s   CPU s  ${showsAllTimes ? 'file' : 'slowest files (--times lists all)'}`)
-    for (const { file, wallMs, cpuMs } of showsAllTimes ? sorted : sorted.slice(0, slowestFilesShown))
-      this.#print(`${seconds(wallMs).padStart(8)}${seconds(cpuMs).padStart(8)}  ${file}`)
+  /** Notes the files that did not start within the time limit. */
+  addLate(files) {
+    this.#lateFiles.push(...files)
+    this.#fileCount -= files.length
+  }
 
+  /** Prints the summary and returns whether the run passed. */
+  finish(times, { showsAllTimes, hasBudgets }) {
+    const { title, isStrict } = this.#options
+    const sorted = times.toSorted((a, b) => b.cpuMs - a.cpuMs)
+    const aboveBudget = sorted.filter(({ file, cpuMs }) => hasBudgets && cpuMs > tiers[tierOf(file)].cpuMsMax)
+    if (showsAllTimes) this.#printTimes('file', sorted)
+    this.#printTimes('files above the CPU budget of their tier', aboveBudget)
+
+    for (const file of this.#lateFiles) this.#print(`not started in time: ${relative('.', file)}`)
     for (const { name, reason } of this.#skips) {
       if (isStrict && !acceptedSkip.test(reason))
         this.#failures.push(`FAILED ${name}\nTEST_STRICT does not allow this test to be skipped: ${reason}`)
@@ -63,7 +71,7 @@ export class Report {
       const files = this.#options.batches.get(batch)?.map(file => relative('.', file)) ?? [batch]
       this.#failures.push(`FAILED the process of ${files.join(', ')}\nit left a child that holds its output`)
     }
-    if (this.#passed + this.#skips.length + this.#failures.length === 0)
+    if (this.#passed + this.#skips.length + this.#failures.length + this.#lateFiles.length === 0)
       this.#failures.push('FAILED: no tests ran')
     if (this.#failures.length === 0 && this.#filesStarted < this.#fileCount)
       this.#failures.push(
@@ -74,8 +82,15 @@ export class Report {
     const counts = `${this.#passed} passed, ${this.#failures.length} failed, ${this.#skips.length} skipped`
     const cpuMs = times.reduce((sum, time) => sum + time.cpuMs, 0)
     const duration = `${seconds(performance.now())} s (${seconds(cpuMs)} s of CPU)`
-    this.#print(`\n${times.length} files in ${duration}\n${title}: ${counts}`)
+    const late = this.#lateFiles.length > 0 ? `; ${this.#lateFiles.length} files not started in time` : ''
+    this.#print(`\n${times.length} files in ${duration}\n${title}: ${counts}${late}`)
     return this.#failures.length === 0
+  }
+
+  #printTimes(heading, times) {
+    if (times.length > 0) this.#print(`  wall s   CPU s  ${heading}`)
+    for (const { file, wallMs, cpuMs } of times)
+      this.#print(`${seconds(wallMs).padStart(8)}${seconds(cpuMs).padStart(8)}  ${file}`)
   }
 
   #addPass(data) {

@@ -1,7 +1,4 @@
-/**
- * The size of a test. The regular tiers run it small. The soak tier runs every file that imports this module again with
- * ROUNDHOUSE_FULL=1, at the size that the documentation promises.
- */
+/** The size of a test. A regular run is small. A full run (`--full`) has the size that the documentation promises. */
 export const isFull = process.env.ROUNDHOUSE_FULL === '1'
 
 export function scale(small: number, full: number): number {

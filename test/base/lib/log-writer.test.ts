@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { type LogSink, LogWriter, queueBytesMax } from '../../../src/base/lib/log-writer.ts'
 import { ProcessClock, World } from '../../sim/world.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 
 /** A sink that the test controls. It fails with an error code, hangs, or accepts up to `max` bytes. */
 function create() {
@@ -74,7 +75,7 @@ describe('the log writer', () => {
     for (let i = 0; i < 3 * linesMax; i++) writer.write(line(i))
     const startedMs = performance.now()
     await writer.flush()
-    assert.ok(performance.now() - startedMs < 5_000)
+    assertTimely(performance.now() - startedMs < 5_000, 'the flush waited for the write')
     const respond = sink.held
     sink.held = null
     respond()

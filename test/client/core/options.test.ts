@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { commands } from '../../../src/client/commands/table.ts'
 import { connect } from '../../../src/client/entry.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 
 /** Calls a command as untyped JavaScript could. */
 const words = (name: keyof typeof commands, ...args: unknown[]) =>
@@ -64,7 +65,7 @@ describe('the argument of connect', () => {
     ] as const) {
       const startedMs = performance.now()
       await assert.rejects(connect(given as never), { name: 'TypeError', message })
-      assert.ok(performance.now() - startedMs < 1_000)
+      assertTimely(performance.now() - startedMs < 1_000, 'the client tried to connect first')
     }
   })
 

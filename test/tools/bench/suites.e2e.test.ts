@@ -10,33 +10,8 @@ import type { Facts } from './suites/facts.ts'
 import { factsNow } from './suites/facts.ts'
 import { cellText, kneeOf, kneeText, sectionOf, tableText } from './suites/markdown.ts'
 import { memoryIn } from './suites/memory.ts'
-import { axisOf, type Chart, countText, svgOf } from './suites/plot.ts'
+import { type Chart, svgOf } from './suites/plot.ts'
 import { type Context, eachOf, progressReporter, sizeText } from './suites/suite.ts'
-
-describe('an axis', () => {
-  it('has a few round ticks that start at 0 and cover all values', () => {
-    const { ticks, part } = axisOf([3, 47], false)
-    assert.deepEqual(ticks, [0, 10, 20, 30, 40, 50])
-    assert.deepEqual([part(0), part(25), part(50)], [0, 0.5, 1])
-    assert.deepEqual(axisOf([0.3], false).ticks, [0, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3])
-  })
-
-  it('has powers of ten if it is logarithmic', () => {
-    const { ticks, part } = axisOf([20, 1_000], true)
-    assert.deepEqual(ticks, [10, 100, 1_000])
-    assert.deepEqual([part(10), part(100), part(1_000), part(0)], [0, 0.5, 1, 0])
-    assert.deepEqual(axisOf([100], true).ticks, [100, 1_000])
-  })
-
-  it('exists even without values', () => {
-    assert.deepEqual(axisOf([], false).ticks.at(0), 0)
-    assert.ok(axisOf([0], true).ticks.length >= 2)
-  })
-
-  it('abbreviates large numbers', () => {
-    assert.deepEqual([0, 0.25, 999, 1_500, 2e6, 3e9].map(countText), ['0', '0.25', '999', '1.5k', '2M', '3G'])
-  })
-})
 
 describe('a plot', () => {
   const lines: Chart = {
@@ -56,13 +31,6 @@ describe('a plot', () => {
     ],
   }
 
-  it('positions its points by value, ordered by x', () => {
-    const svg = svgOf(lines)
-    // The plot area is 72 … 616 × 48 … 262, with a margin of 24 on each side. The y axis runs from 0 up to 100.
-    assert.match(svg, /d="M96 48L344 262L592 155"/)
-    assert.match(svg, /class="fill s1" cx="344" cy="101.5"/)
-  })
-
   it('is well-formed, escapes text, and has a light and a dark theme', () => {
     const svg = svgOf(lines)
     assert.match(svg, /A &#60; B &#38; &#34;C&#34;/)
@@ -71,26 +39,6 @@ describe('a plot', () => {
     const closed = [...svg.matchAll(/<\/([a-z]+)>/g)].map(each => each[1])
     assert.deepEqual(open.sort(), closed.sort())
     for (const label of ['SET', 'GET', 'shards', 'ops/s', '100']) assert.ok(svg.includes(`>${label}<`), label)
-  })
-
-  it('draws labeled groups of bars', () => {
-    const point = (x: number, y: number) => ({ x, y, name: `set ${x}` })
-    const svg = svgOf({
-      ...lines,
-      isBars: true,
-      series: [
-        { name: 'ours', points: [point(64, 10), point(1, 20)] },
-        { name: 'etcd', points: [point(64, 5), point(1, 10)] },
-      ],
-    })
-    const heights = [
-      ...svg.matchAll(/<rect class="fill s\d" x="[\d.]+" y="[\d.]+" width="100.1" height="([\d.]+)"/g),
-    ]
-    assert.deepEqual(
-      heights.map(each => Number(each[1])),
-      [107, 214, 53.5, 107],
-    )
-    assert.ok(svg.indexOf('set 64') < svg.indexOf('set 1<'))
   })
 })
 

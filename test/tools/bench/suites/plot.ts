@@ -85,7 +85,7 @@ export function svgOf(chart: Chart): string {
 }
 
 /** Abbreviates a number for an axis, such as 1,000 to 1k. */
-export function countText(value: number): string {
+function countText(value: number): string {
   const size = Math.abs(value)
   const short = (by: number, unit: string) => `${Number((value / by).toPrecision(3))}${unit}`
   if (size >= 1e9) return short(1e9, 'G')
@@ -97,7 +97,7 @@ export function countText(value: number): string {
  * Returns round ticks that cover all values, starting at 0 or, on a logarithmic axis, at the power of ten below the
  * minimum.
  */
-export function axisOf(
+function axisOf(
   values: readonly number[],
   isLog: boolean,
 ): { readonly ticks: readonly number[]; readonly part: (value: number) => number } {

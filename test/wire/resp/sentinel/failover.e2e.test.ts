@@ -1,10 +1,10 @@
 /** Real Sentinel clients while their node is killed, restarted, cut off and frozen. */
-import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Member, Members } from '../../../chaos/members.ts'
 import { fastFlags } from '../../../support/cluster-harness.ts'
+import { assertTimely } from '../../../support/elapsed.ts'
 import { Applications, hasRedisPy } from './applications.ts'
 
 const shardCount = 4
@@ -65,8 +65,8 @@ describe('Sentinel clients with the addresses of three nodes', {
       }
     })
     await applications.assertNothingLost()
-    assert.ok(afterKillMs < pauseMsMax, `a pause of ${afterKillMs} ms after the kill`)
-    assert.ok(inRestartMs < pauseMsMax, `a pause of ${inRestartMs} ms in the rolling restart`)
+    assertTimely(afterKillMs < pauseMsMax, `a pause of ${afterKillMs} ms after the kill`)
+    assertTimely(inRestartMs < pauseMsMax, `a pause of ${inRestartMs} ms in the rolling restart`)
   })
 
   it('leave a node that is cut off', async t => {
