@@ -457,7 +457,7 @@ const definitions = {
   UNSUPPORTED_RELEASE: define<{ what: string }>(
     'precondition',
     f =>
-      `${f.what}, which the new release does not work with: upgrade node by node to 0.14.0 and finalize ` +
+      `${f.what}, which the new release does not work with: upgrade node by node to 0.15.0 and finalize ` +
       'that upgrade, or stop all nodes and start them with the new release',
   ),
   BARRIER_IN_USE: define<{ node: string }>(

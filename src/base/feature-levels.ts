@@ -18,7 +18,7 @@ export const supportedLevel = 16
  * level is never lower, even before the metadata records that. So a node opens the data of any release, applies the old entries
  * by the levels that they record, and writes at this level from its first entry, without waiting for the other members.
  */
-export const levelMin = 14
+export const levelMin = 15
 
 /** The level that introduced each feature. Up to `levelMin`, it lists only those on which stored entries depend. */
 export const featureLevels = {

@@ -8,8 +8,8 @@ import { programPath } from '../support/cluster-program.ts'
 import { buildCommit, hasCommit } from '../support/other-commit.ts'
 import { levelOf, reachesLevel, roundhouse, underLoad } from './under-load.ts'
 
-const commits = { '0.5.0': 'e74840d2', '0.13.0': '4166eb1c' }
-const upgradeStep = /upgrade node by node to 0\.14\.0 .* or stop all nodes/
+const commits = { '0.5.0': 'e74840d2', '0.14.0': 'a0c25117' }
+const upgradeStep = /upgrade node by node to 0\.15\.0 .* or stop all nodes/
 
 function startUpgraded(node: NodeProcess): void {
   node.program = programPath()
@@ -50,10 +50,10 @@ for (const [release, commit] of Object.entries(commits))
   )
 
 it(
-  'a mistaken rolling upgrade from release 0.13.0 loses nothing',
-  { skip: !hasCommit(commits['0.13.0']) },
+  'a mistaken rolling upgrade from release 0.14.0 loses nothing',
+  { skip: !hasCommit(commits['0.14.0']) },
   () =>
-    Cluster.with({ nodes: 3, shardCount: 4, program: buildCommit(commits['0.13.0']) }, cluster =>
+    Cluster.with({ nodes: 3, shardCount: 4, program: buildCommit(commits['0.14.0']) }, cluster =>
       underLoad(cluster, async writesMore => {
         const last = cluster.node(3)
         for (const node of cluster.nodes) {
@@ -61,7 +61,7 @@ it(
           startUpgraded(node)
           if (node === last) break
           await eventually('the new node names an old one', 30_000, () =>
-            node.output.includes('node3 runs release 0.13.0'),
+            node.output.includes('node3 runs release 0.14.0'),
           )
           assert.match(node.output, upgradeStep)
           // First the two old nodes have a majority, and then the two new ones.

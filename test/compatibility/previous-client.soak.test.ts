@@ -1,4 +1,4 @@
-/** The client of the previous release, which is built from the Git history, knows nothing of doublings. */
+/** The client of the previous release, which is built from the Git history, keeps its guarantees across doublings. */
 import { describe } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { testClients } from '../cluster/node/doubling/clients.ts'

@@ -10,8 +10,8 @@ import { type Cluster, eventually } from '../support/cluster-harness.ts'
 import { Load } from '../support/cluster-load.ts'
 import { programPath } from '../support/cluster-program.ts'
 
-/** Release 0.14.0, from which a rolling upgrade starts. Its level is `levelMin`. */
-export const previousCommit = 'a0c25117'
+/** Release 0.15.0, from which a rolling upgrade starts. Its level is `levelMin`. */
+export const previousCommit = '8687e267'
 
 const writesPerStep = 200
 

@@ -12,7 +12,7 @@ import type { MemberRecord } from '../../core/gossip/member.ts'
 import { framesPath, heartbeatPath } from './addressee.ts'
 
 /** The release of `levelMin`. */
-const peerVersionMin = '0.14.0'
+const peerVersionMin = '0.15.0'
 
 /** Only frames and heartbeats count. Other calls may lack an addressee in any release if the caller is unsure who has the address. */
 export function oldCallerError(path: string, addressee: string | undefined): RoundhouseError | null {

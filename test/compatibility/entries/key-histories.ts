@@ -74,7 +74,7 @@ export const keyHistories: Record<string, History> = {
   },
   // A sweep records level 1 in a cluster of any level, so it leaves the rows of a small hash to a later sweep.
   sweptHashes: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       log.run(`HSET packed a 1; HSET fields ${pairs(3)}; HPEXPIRE fields 60000 FIELDS 1 0;
         HSET long a ${'x'.repeat(5_000)}; HSET emptied a 1; HPEXPIRE emptied 10 FIELDS 1 a;
@@ -89,7 +89,7 @@ export const keyHistories: Record<string, History> = {
     write: log => log.run(`SADD s a b c; SSCAN s 0 COUNT 1; HSET h ${pairs(600)}; HSCAN h 0 COUNT 2`),
   },
   streamKeyCounters: {
-    levels: [4, 14],
+    levels: [4, 15],
     write: log =>
       log.run(`XADD x 1 a 1; XADD x 2 a 2; XADD x 3 a 3; XADD x 4 a 4; XADD x 5 a 5; XGROUP CREATE x g 0;
         XREADGROUP GROUP g c COUNT 1 STREAMS x >; XTRIM x MAXLEN 2; XINFO GROUPS x;
@@ -97,7 +97,7 @@ export const keyHistories: Record<string, History> = {
         XSETID x 9 ENTRIESADDED 1; XDEL x 4; XINFO GROUPS x`),
   },
   flushes: {
-    levels: [4, 14],
+    levels: [4, 15],
     write(log) {
       log.run(`MSET ${words(1_200, i => `{k}${i} v`)}; FLUSHDB; FLUSHDB; FLUSHDB; SET a 1`)
       log.run('SET b 1', { database: 1 })
@@ -118,7 +118,7 @@ export const keyHistories: Record<string, History> = {
   listpackSets: { write: log => log.run('SADD s a b c d; SSCAN s 0 COUNT 1') },
   redis74Forms: { write: log => log.run('SADD s a b; OBJECT ENCODING s; RPUSH l a; OBJECT ENCODING l') },
   proportionalCosts: {
-    levels: [7, 14],
+    levels: [7, 15],
     write: log =>
       log.run(`SADD s ${members(1_500)}; SPOP s; SPOP s 3; MSET ${words(40, i => `{k}${i} v`)}; RANDOMKEY;
         RANDOMKEY; ZADD {z}1 ${pairs(200)}; ZADD {z}2 1 m1; ZINTERSTORE {z}3 2 {z}1 {z}2;
@@ -126,10 +126,10 @@ export const keyHistories: Record<string, History> = {
         PFADD p ${members(4_000)}; PFADD p other`),
   },
   boundedWrites: { levels: [9, 9], write: writeTooMuch },
-  hotKeysHint: { levels: [11, 14], write: log => log.together('SET k v; OBJECT FREQ k', sessionOf(log, 1)) },
+  hotKeysHint: { levels: [11, 15], write: log => log.together('SET k v; OBJECT FREQ k', sessionOf(log, 1)) },
   writeMemory: { levels: [10, 11], write: writeTooMuch },
   tiedMembers: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       const long = 'm'.repeat(600)
       log.run(`ZADD z ${words(30, i => `0 ${long}${i}`)}; ZRANK z ${long}7; ZRANGE z 3 5; ZPOPMIN z;
@@ -137,25 +137,25 @@ export const keyHistories: Record<string, History> = {
     },
   },
   redisScores: {
-    levels: [13, 14],
+    levels: [13, 15],
     write: log =>
       log.run(`ZINCRBY z 253327479040049152 a; ZADD z INCR 1e19 b; ZADD z 0.00001234 c; ZSCORE z a; ZMSCORE z b;
         ZRANK z a WITHSCORE; ZRANGE z 0 -1 WITHSCORES; ZSCAN z 0; ZUNION 1 z WITHSCORES; ZRANDMEMBER z 3 WITHSCORES;
         ZCOUNT z 0 1e309; ZREMRANGEBYSCORE z 1e-400 1; ZPOPMAX z; ZMPOP 1 z MAX`),
   },
   geoEdges: {
-    levels: [13, 14],
+    levels: [13, 15],
     write: log =>
       log.run(`GEOADD {g} 20 85.05112878 north 180 10 east 20 -85 south; GEOPOS {g} north east; GEOHASH {g} north east;
         GEODIST {g} north south; GEOSEARCHSTORE {g}2 {g} FROMMEMBER north BYRADIUS 100 km STOREDIST`),
   },
   highBitOffsets: {
-    levels: [13, 14],
+    levels: [13, 15],
     write: log =>
       log.run('GETBIT b 70000000; BITFIELD b GET u8 70000000 SET u8 0 1; BITFIELD_RO b GET u8 70000000'),
   },
   exactCounts: {
-    levels: [14, 14],
+    levels: [14, 15],
     write(log) {
       log.run('XGROUP CREATE x g 0 MKSTREAM')
       for (let i = 1; i <= 4; i++) log.run(`XADD x ${i} f ${'x'.repeat(900_000)}`)
@@ -163,7 +163,7 @@ export const keyHistories: Record<string, History> = {
     },
   },
   smallPages: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       const value = 'x'.repeat(900_000)
       log.run('XGROUP CREATE x g 0 MKSTREAM')

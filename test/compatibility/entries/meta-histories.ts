@@ -58,6 +58,33 @@ export const metaHistories: Record<string, History> = {
     log.request('META.STREAM.CHANGE', { name: 'table', id: 1, compactAfterMs: 1_000 })
     log.request('META.STREAM.EXTEND', { name: 'table', id: 1, partitions: 1, slots: [7] })
   }, 14),
+  doubling: {
+    levels: [15, Number.POSITIVE_INFINITY],
+    write(log) {
+      const node = { ...bootstrapRequest().node, level: 14 }
+      log.request('META.FOUND', bootstrapRequest({ node, isShardCountAuto: true }))
+    },
+  },
+  // A fence fixes the shard count, and a doubling extends its stream.
+  fenceRanges: {
+    levels: [15, 15],
+    write(log) {
+      const node = { ...bootstrapRequest().node, level: 15 }
+      log.request('META.FOUND', bootstrapRequest({ node, isShardCountAuto: true }))
+      const slots = Array.from({ length: 8 }, (_, shard) => 2_048 * shard + 1_000 + 10 * shard)
+      const settings = { partitions: 8, slots, retentionMs: null, retentionBytes: null }
+      log.request('META.STREAM.PLACE', { name: 'events', ...settings, nonce: 1, ifMissing: true })
+      const shape = { kind: 'circle', latitude: 1, longitude: 2, meters: 3 }
+      const fence = { namespace: 'fleet', name: 'depot', shape, detect: ['enter'], isInitial: false }
+      log.request('META.FENCE.CREATE', { ...fence, stream: 'events', streamId: 1 })
+      log.request('META.SHARD_COUNT', { count: 'auto', cause: 'a request' })
+      log.request('META.DOUBLING.START', { doublings: 0, cause: 'sizes' })
+      log.request('META.SHARD_COUNT', { count: 16, cause: 'a request' })
+      log.request('META.DOUBLING.HOLD', { doublings: 0 })
+      log.request('META.DOUBLING.DECIDE', { hold: log.nowMs })
+      log.request('META.FENCE.LIST', {})
+    },
+  },
   latePlans: inCluster(log => {
     log.request('META.OPEN', { group: 0, replaces: 0, ...replicaOn('node2', 999) })
     log.request('META.OPEN', { group: 1, replaces: 0, ...replicaOn('node2', null) })

@@ -97,7 +97,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupStalls: {
-    levels: [5, 14],
+    levels: [5, 15],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
@@ -106,7 +106,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   kafkaFields: {
-    levels: [5, 14],
+    levels: [5, 15],
     write(log) {
       joinGroup(log)
       const offsets = [{ stream: 1, partition: 0, offset: 5, metadata: '', leaderEpoch: 3 }]
@@ -115,7 +115,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   groupElections: {
-    levels: [5, 14],
+    levels: [5, 15],
     write(log) {
       joinGroup(log)
       log.nowMs += 4_000
@@ -125,7 +125,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   offsetExpiry: {
-    levels: [11, 14],
+    levels: [11, 15],
     write(log) {
       joinGroup(log)
       kafka(log, 'COMMIT', { generation: 1, offsets: [{ stream: 2, partition: 0, offset: 5, metadata: '' }] })
@@ -133,10 +133,10 @@ export const streamHistories: Record<string, History> = {
       kafka(log, 'HEARTBEAT', { generation: 1 })
     },
   },
-  shortEndedTransactions: { levels: [11, 14], write: endTransaction },
-  transactionNumbers: { levels: [11, 14], write: endTransaction },
+  shortEndedTransactions: { levels: [11, 15], write: endTransaction },
+  transactionNumbers: { levels: [11, 15], write: endTransaction },
   priorTransactions: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       endTransaction(log)
       log.call(
@@ -146,17 +146,17 @@ export const streamHistories: Record<string, History> = {
       )
     },
   },
-  subscriptionTimes: { levels: [14, 14], write: log => void reconcile(log, 'a', 0) },
-  groupAges: { levels: [13, 14], write: joinGroup },
+  subscriptionTimes: { levels: [14, 15], write: log => void reconcile(log, 'a', 0) },
+  groupAges: { levels: [13, 15], write: joinGroup },
   keptOffsets: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       const resets = (from: number) => Array.from({ length: 500 }, (_, i) => `GROUP.RESET g${from + i} 1 0 5`)
       for (let from = 0; from <= largeGroupLimits.groupsMax; from += 500) log.together(resets(from).join(';'))
     },
   },
   revocationsFirst: {
-    levels: [12, 14],
+    levels: [12, 15],
     write(log) {
       const epochs = new Map(['a', 'b', 'c'].map(member => [member, reconcile(log, member, 0)]))
       const beat = (member: string, changes = {}) =>
@@ -171,7 +171,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   memberTallies: {
-    levels: [12, 14],
+    levels: [12, 15],
     write(log) {
       for (let i = 0; i <= 40; i++) join(log, `m${i % 40}`)
       for (const member of ['m1', 'm0', 'm2']) kafka(log, 'SYNC', { member, generation: 2, assignments: [] })
@@ -179,7 +179,7 @@ export const streamHistories: Record<string, History> = {
     },
   },
   postponedRebalances: {
-    levels: [12, 14],
+    levels: [12, 15],
     write(log) {
       const first = reconcile(log, 'z', 0)
       for (let i = 0; i < 40; i++) reconcile(log, `m${i}`, 0, { instance: i % 2 === 0 ? `i${i}` : null })

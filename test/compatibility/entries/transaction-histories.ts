@@ -66,7 +66,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   exactConflicts: {
-    levels: [4, 14],
+    levels: [4, 15],
     write(log) {
       log.run('HSET h a 1')
       log.call('TXN.DUMP', 'h')
@@ -77,7 +77,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   sweepsSkipLocked: {
-    levels: [4, 14],
+    levels: [4, 15],
     write(log) {
       log.run('SET k v PX 5; SET other v PX 6')
       const commit = preparePiece(log, 'APPEND k w')
@@ -101,7 +101,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   scriptForms: {
-    levels: [4, 14],
+    levels: [4, 15],
     write(log) {
       runScript(log, `return redis.pcall('XREAD', 'BLOCK', 1, 'STREAMS', 'k', 0)`)
       runScript(log, `return redis.pcall('XREAD', 'STREAMS', 'k', 'k', 0)`)
@@ -111,18 +111,18 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   repeatedOptions: {
-    levels: [14, 14],
+    levels: [14, 15],
     write: log => runScript(log, `return redis.pcall('SET', 'k', 'v', 'NX', 'NX')`),
   },
   flushAfterWrites: {
-    levels: [13, 14],
+    levels: [13, 15],
     write(log) {
       log.run(`MSET ${words(300, i => `{k}${i} v`)}`)
       runScript(log, `redis.call('SET', 'k', 1) return redis.pcall('FLUSHDB')`)
     },
   },
   stepRevisions: {
-    levels: [14, 14],
+    levels: [14, 15],
     write: log => preparePiece(log, 'SET k 1; INCR k; SADD s a; DEL k; SADD t b', log.nowMs, true)(),
   },
   lazyEncoding: {
@@ -147,7 +147,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   elementSlices: {
-    levels: [11, 14],
+    levels: [11, 15],
     write(log) {
       const members = words(300, String)
       const fill = `SADD s ${members} ${members} m; ZADD z ${words(300, i => `${i} ${i}`)}; LPUSH l ${members}`
@@ -157,7 +157,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   givenDraws: {
-    levels: [9, 14],
+    levels: [9, 15],
     write(log) {
       log.run(`SADD s ${words(1_500, i => `m${i}`)}`)
       preparePiece(log, 'SPOP s 5; SRANDMEMBER s -10')()
@@ -169,7 +169,7 @@ export const transactionHistories: Record<string, History> = {
     },
   },
   damagedKeys: {
-    levels: [4, 14],
+    levels: [4, 15],
     write(log) {
       log.run(`SADD s ${words(200, String)}`)
       const dump = log.call('TXN.DUMP', 's')

@@ -1,4 +1,4 @@
-import { featureLevels, levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
+import { featureLevels, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { CommandTable, Reply } from '../../../src/core/commands/command.ts'
@@ -20,10 +20,10 @@ import { commands, parseCall } from '../../../src/core/commands/table.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../../src/core/keyspace/sessions.ts'
 
-/** The sweep of a leader at any feature level. Below `levelMin`, it recorded level 1, and had only the arguments of its time. */
+/** The sweep of a leader at any feature level. Below level 14, it recorded level 1, and had only the arguments of its time. */
 export function sweepAt(timestampMs: number, rows: number | undefined, level: number): Envelope {
   const envelope = sweepEnvelope(timestampMs, rows, level)
-  if (level >= levelMin) return envelope
+  if (level >= 14) return envelope
   const { command, args } = envelope.operations[0]!
   const count = [1, featureLevels.sweepsSkipLocked, featureLevels.damagedKeys].filter(
     since => level >= since,

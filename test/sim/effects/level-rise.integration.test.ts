@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sessionId } from '../../../src/base/api/sessions.ts'
-import { levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
+import { featureLevels, levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Call } from '../../../src/cluster/node/ports.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
@@ -29,7 +29,11 @@ interface Script {
 }
 
 describe('scripts that are retried while the feature level rises', () => {
-  it('are applied once, in the same way on every replica', async () => {
+  it('are applied once, in the same way on every replica', async context => {
+    // A script can observe this feature, so it stands in for one of the newest level.
+    const { repeatedOptions } = featureLevels
+    Object.assign(featureLevels, { repeatedOptions: supportedLevel })
+    context.after(() => Object.assign(featureLevels, { repeatedOptions }))
     const cluster = new SimCluster(seed, { isWatched: true, shardCount: 1 })
     const { world, machines, network } = cluster
     const random = new Prng(seed)
