@@ -35,6 +35,7 @@ import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
 import { callNode } from './peer-methods.ts'
 import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
+import { ReplicaUpkeep } from './replica-upkeep.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 import { LeaderWaits } from './routing/leader-waits.ts'
@@ -72,8 +73,6 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   const phase = { isReady: false, isStopping: false }
   /** They run from `start` until the node stops. */
   const intervals = new Intervals(clock)
-  /** Former leaders whose writes wait to learn from the next leader whether they have committed. */
-  const deposed = new Set<Replica>()
 
   // What this node knows about the others.
   const self = {
@@ -238,7 +237,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
       leaderWaits.changed(replica.group)
       if (replica.leaderNode === null) leaderWaits.noteUnknown(replica.group)
       heartbeats.leaderChanged(replica)
-      if (replica.leaderNode === null && replica.writes.isWaiting) deposed.add(replica)
+      if (replica.leaderNode === null && replica.writes.isWaiting) upkeep.deposed.add(replica)
     },
     onProgress: replicas => {
       for (const replica of replicas) {
@@ -251,12 +250,14 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
 
   // The controller of the metadata, membership, heartbeats and surveys.
   const context = { ...shared, host }
+  const upkeep: ReplicaUpkeep = new ReplicaUpkeep({ ...context, sweepMs: options.cleanupIntervalMs })
   const archives: Archives = new Archives(context, options.journal)
   const loadMeter = new LoadMeter({
     ...hooks,
     clock,
     replicas: () => host.all(),
     limitPercent: options.cpuLimitPercent,
+    speedup: options.surveySpeedup,
   })
   const base = { phase, detector, nodes, reachability, clusterClock, pace, archives, loadMeter, leaderWaits }
   const control = { ...context, ...hooks, ...base, node: options }
@@ -308,7 +309,8 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     context,
     host,
     intervals,
-    deposed,
+    upkeep,
+    heartbeats,
     subscribers,
     eventLog,
     observer,
@@ -316,7 +318,6 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     ticker,
     pauses: ticker.pauses,
     metaRequests,
-    heartbeats,
     verifier: new Verifier({ ...context, intervalMs: options.verifyIntervalMs }),
     sessionPressure: new SessionPressure({
       ...shared,

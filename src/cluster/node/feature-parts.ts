@@ -19,6 +19,7 @@ import { Databases } from './eviction/databases.ts'
 import { Evictor } from './eviction/evictor.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
+import { every } from './part.ts'
 import { execute } from './ports.ts'
 import { ProducerCoordinator } from './producers/coordinator.ts'
 import { ProducerTimeouts } from './producers/timeouts.ts'
@@ -172,11 +173,15 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
   return {
     ...cluster,
     slowLog,
-    evictor,
     router,
+    // A node that has missed the hold of a doubling must hold its calls before another part reacts to the new count.
+    callPause,
     leaderContact,
+    splits,
     clientHold,
     streams,
+    tails: streams.tails,
+    evictor,
     staging: streams.staging,
     producers,
     fences,
@@ -190,8 +195,13 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     stopCheck,
     copies,
     placement,
-    splits,
-    callPause,
+    channelReview: {
+      periodic: [
+        every(options.heartbeatIntervalMs, () =>
+          channels.review(heartbeats.isPartitioned || reachability.isUnreached, !heartbeats.isPartitioned),
+        ),
+      ],
+    },
     producerTimeouts: new ProducerTimeouts(context, producers.calls),
     geoWatches: new GeoWatches({ ...context, watches: movements, router }),
     keyNotifications: new KeyNotifications({ watches, channels, clock }),
@@ -230,46 +240,5 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
       pause: callPause,
       archives: cluster.archives,
     }),
-  }
-}
-
-export function statsOf(parts: NodeParts): Readonly<Record<string, number>> {
-  const { host, router, sessionPressure, streams, tracking, channels, pops, watches, movements } = parts
-  const { turns, messagesIn, messagesDropped, messagesWithoutSpace, leaderChanges } = host.counters
-  return {
-    ...parts.options.processStats(),
-    loop_turns: turns,
-    messages_in: messagesIn,
-    messages_dropped: messagesDropped,
-    messages_without_space: messagesWithoutSpace,
-    leader_changes: leaderChanges,
-    checkpoints: host.checkpointer.count,
-    entries_applied: host.applier.count,
-    keys_expired: host.applier.expiredKeys,
-    sweep_backlog_ms: host.sweepBacklogMs(),
-    proposals: router.shards.local.proposals.count,
-    calls: router.counters.calls,
-    calls_in_flight: router.callsInFlight,
-    calls_forwarded: router.counters.forwarded,
-    replies_delayed: router.shards.replies.waits,
-    calls_retried: router.counters.retried,
-    calls_rejected: router.counters.rejected,
-    session_table_ratio: sessionPressure.usage.sessions,
-    receipt_table_ratio: sessionPressure.usage.receipts,
-    ...router.transactions.stats(),
-    stream_batches: streams.counters.batches,
-    stream_records: streams.counters.records,
-    stream_reads: streams.counters.reads,
-    ...tracking.stats(),
-    ...channels.stats(),
-    blocked_pops: pops.size,
-    stream_waiting: streams.tails.size,
-    stream_maintenance_failing: streams.maintenance.failing,
-    watches: watches.size + movements.size,
-    snapshots_sent: host.snapshotter.counters.sent,
-    snapshots_received: host.snapshotReceiver.counters.received,
-    snapshot_bytes_sent: host.snapshotter.counters.bytesSent,
-    snapshot_bytes_received: host.snapshotReceiver.counters.bytesReceived,
-    snapshot_bytes_reused: host.snapshotReceiver.counters.bytesReused,
   }
 }

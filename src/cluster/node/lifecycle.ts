@@ -2,38 +2,28 @@ import { hasCode } from '../../base/errors.ts'
 import { sleep } from '../../base/lib/clock.ts'
 import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
 import type { Replica } from '../shard/replica/replica.ts'
-import { ShardCopies } from './backup/shard-copies.ts'
-import { ClusterClock } from './control/cluster-clock.ts'
-import { LoadMeter } from './control/load-meter.ts'
-import { MetricsSampler } from './control/metrics.ts'
-import { SizeSurvey } from './control/size-survey.ts'
-import { dueCheckMs } from './control/verifier.ts'
-import { Evictor } from './eviction/evictor.ts'
-import type { NodeParts } from './feature-parts.ts'
-import { Fences } from './geo/fences.ts'
-import { scaleCheckMs, scaleLimits } from './limit-scales.ts'
+import type { ClusterParts } from './cluster-parts.ts'
 import type { NodeEnd } from './node-options.ts'
-import { ProducerTimeouts } from './producers/timeouts.ts'
-import { SubscriberDirectory } from './pubsub/subscriber-directory.ts'
-import { SessionPressure } from './session-pressure.ts'
-import { maintenanceLimits } from './streams/maintenance.ts'
-import { Transactions } from './transactions/transactions.ts'
-import { Watches } from './watch/watches.ts'
+import type { Part, StopStage } from './part.ts'
 
-const pollIntervalMs = 50
 /** Time limits of a graceful stop: for leadership transfer, and for that and the final checkpoints together. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
 /** A shard waits for all elections that run beside its own, so a stopping node hands over in waves of at least a few replicas. */
 const handOverWaves = { count: 10, replicasMin: 4, everyMs: 50 }
 
-/** Starts and stops the components of a node. */
+/** Starts and stops a node, and runs its parts. It knows the features only as parts. */
 export class Lifecycle {
   private doublings = 0
-  readonly parts: NodeParts
+  readonly parts: ClusterParts
+  private readonly all: readonly Part[]
+  /** The parts that have `progressed`, which is called in every turn of the loop. */
+  private readonly following: readonly Part[]
   private readonly onEnd: (end: NodeEnd) => void
 
-  constructor(parts: NodeParts, onEnd: (end: NodeEnd) => void) {
+  constructor(parts: ClusterParts, all: readonly Part[], onEnd: (end: NodeEnd) => void) {
+    this.all = all
+    this.following = all.filter(part => part.progressed !== undefined)
     this.onEnd = onEnd
     this.parts = parts
   }
@@ -49,7 +39,9 @@ export class Lifecycle {
     parts.host.recovery.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
     parts.ticker.start()
-    startPeriodicTasks(parts)
+    // A task can share the timer of an earlier one with a shorter interval.
+    for (const { ms, run } of this.all.flatMap(part => part.periodic ?? []).sort((a, b) => a.ms - b.ms))
+      parts.intervals.every(ms, run)
     if (parts.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
     parts.observer.started()
@@ -89,27 +81,28 @@ export class Lifecycle {
     const startedMs = clock.now()
     parts.observer.stopping()
     parts.phase.isReady = false
-    parts.copies.stop()
+    const prepared = this.reach('starting', startedMs + stopMsMax)
     parts.host.elections.isStandingDown = true
     parts.heartbeats.announceStop()
-    await this.handOver(startedMs + handOverMsMax)
+    await Promise.all([prepared, this.handOver(startedMs + handOverMsMax)])
     const leftMs = startedMs + stopMsMax - clock.now()
     if (redirectClients !== undefined) await redirectClients()
     const untilMs = clock.now() + leftMs
-    // Readers that were sent away earlier would find that this node still leads their shards.
-    parts.leaderContact.stop()
-    await Promise.all([parts.watches.stop(), parts.movements.stop()])
-    parts.streams.tails.stop()
-    parts.listeners.stop()
-    const drained = lastCalls()
-    // Stop this only after the protocols have ended their own waits in the way that their clients expect.
-    parts.pops.stop()
-    await Promise.all([drained, parts.host.checkpointer.checkpointAll(untilMs)])
-    await parts.router.transactions.steps.drain(untilMs)
+    await this.reach('handedOver', untilMs)
+    await Promise.all([
+      lastCalls(),
+      this.reach('draining', untilMs),
+      parts.host.checkpointer.checkpointAll(untilMs),
+    ])
+    await this.reach('drained', untilMs)
     parts.eventLog.stop('it was restarted after a shutdown')
     parts.phase.isStopping = true
     parts.intervals.stop()
     await parts.host.stop()
+  }
+
+  private reach(stage: StopStage, untilMs: number): Promise<unknown> {
+    return Promise.all(this.all.map(part => part.onStop?.[stage]?.(untilMs)))
   }
 
   /**
@@ -124,9 +117,7 @@ export class Lifecycle {
     parts.host.sweeps.stop()
     let ends: { readonly replica: Replica; readonly index: number }[] | null = null
     for (let wave = 1; ; wave++) {
-      // The pause of a doubling adds entries to every shard, and replaces the replicas.
-      const phase = parts.controller.metadata?.doubling?.phase
-      if (phase === 'holding' || (phase === 'splitting' && parts.splits.isSwitching)) ends = null
+      if (this.all.some(part => part.isProposing)) ends = null
       else ends ??= [...parts.host.all()].map(replica => ({ replica, index: replica.raft.lastIndex }))
       const isApplied = ends?.every(
         ({ replica, index }) => !replica.isLeader || replica.appliedIndex >= index,
@@ -168,76 +159,22 @@ export class Lifecycle {
     }
     if (this.doublings !== (metadata.doublings ?? 0)) {
       this.doublings = metadata.doublings ?? 0
-      for (const part of [
-        parts.callPause,
-        parts.leaderContact,
-        parts.watches,
-        parts.movements,
-        parts.streams.tails,
-      ])
-        part.doubled()
+      for (const part of this.all) part.doubled?.()
     }
-    parts.heartbeats.registered()
-    parts.splits.review()
-    parts.clientHold.registered()
-    parts.streams.registered(metadata)
-    parts.evictor.registered(metadata)
+    for (const part of this.all) part.registered?.(metadata)
     if (!parts.phase.isReady) return
     parts.membership.reportOtherFactor()
     void parts.membership.announce()
   }
-}
 
-function startPeriodicTasks(parts: NodeParts): void {
-  const { options, controller, intervals } = parts
-  intervals.every(options.heartbeatIntervalMs, () => parts.heartbeats.tick())
-  intervals.every(options.heartbeatIntervalMs, () => {
-    const { isPartitioned } = parts.heartbeats
-    parts.channels.review(isPartitioned || parts.reachability.isUnreached, !isPartitioned)
-    parts.observer.check()
-    parts.silentLeaders.check()
-  })
-  intervals.every(pollIntervalMs, () => {
-    controller.tick()
-    parts.splits.review()
-    parts.doubling.tick()
-  })
-  intervals.every(pollIntervalMs, () => {
-    parts.router.shards.forwarded.review()
-    reviewDeposed(parts)
-  })
-  intervals.every(pollIntervalMs, () => parts.router.shards.gate.review())
-  intervals.every(Transactions.reviewMs, () => parts.router.transactions.review())
-  intervals.every(options.cleanupIntervalMs, () => parts.host.sweep())
-  intervals.every(Evictor.tickMs, () => parts.evictor.tick())
-  intervals.every(dueCheckMs, () => parts.verifier.verifyDue())
-  intervals.every(SizeSurvey.intervalMs / (options.surveySpeedup ?? 1), () => parts.sizes.tick())
-  intervals.every(ClusterClock.tickMs, () => parts.clusterClock.tick())
-  intervals.every(SessionPressure.checkMs, () => parts.sessionPressure.check())
-  intervals.every(scaleCheckMs, () => scaleLimits(parts.host, controller.metadata))
-  intervals.every(maintenanceLimits.retainMs, () => parts.streams.maintenance.startRound())
-  intervals.every(maintenanceLimits.sweepMs, () => parts.streams.maintenance.sweep())
-  intervals.every(ProducerTimeouts.checkMs, () => parts.producerTimeouts.check())
-  intervals.every(SubscriberDirectory.tickMs, () => parts.subscribers.tick())
-  intervals.every(Fences.sweepMs, () => void parts.fences.sweep())
-  intervals.every(Watches.fitMs, () => {
-    parts.watches.fit()
-    parts.movements.fit()
-  })
-  intervals.every(ShardCopies.idleCheckMs, () => {
-    parts.copies.held.expire()
-    parts.images.uploads.leases.expire()
-  })
-  intervals.every(MetricsSampler.pollMs, () => parts.metrics.sample())
-  intervals.every(LoadMeter.sampleMs / (options.surveySpeedup ?? 1), () => parts.loadMeter.sample())
-}
+  onProgress(replica: Replica): void {
+    for (const part of this.following) part.progressed!(replica)
+  }
 
-/** A node that is cut off cannot learn the outcome of its writes, so their callers should not wait for it. */
-function reviewDeposed({ deposed, host, view }: NodeParts): void {
-  for (const replica of deposed) {
-    const { group, writes, leaderNode } = replica
-    if (leaderNode !== null || !writes.isWaiting || host.group(group) !== replica) deposed.delete(replica)
-    else if (!view.hasQuorum(group))
-      writes.abandonUpTo(Number.POSITIVE_INFINITY, `this node has lost the quorum of shard ${group}`)
+  stats(): Readonly<Record<string, number>> {
+    const sums = { ...this.parts.options.processStats() }
+    for (const [name, value] of this.all.flatMap(part => Object.entries(part.stats?.() ?? {})))
+      sums[name] = (sums[name] ?? 0) + value
+    return sums
   }
 }

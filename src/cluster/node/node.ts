@@ -7,11 +7,12 @@ import { rejectWhileRestoring } from '../../core/metadata/backups.ts'
 import { levelIn } from '../../core/metadata/feature-level.ts'
 import { type ClusterParts, createClusterParts } from './cluster-parts.ts'
 import { passwordUse } from './control/password-use.ts'
-import { addFeatureParts, type NodeParts, statsOf } from './feature-parts.ts'
+import { addFeatureParts, type NodeParts } from './feature-parts.ts'
 import { executeReset } from './groups/checked-reset.ts'
 import { Lifecycle } from './lifecycle.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
 import type { NodeService } from './node-service.ts'
+import type { Part } from './part.ts'
 import { peerCommands } from './peer-commands.ts'
 import { peerServiceOf } from './peer-requests.ts'
 import {
@@ -34,13 +35,13 @@ import { usableReplica } from './transactions/trial/local-shard.ts'
 export type Node = NodeParts &
   ClientCalls &
   PeerService &
-  Pick<Lifecycle, 'start' | 'stop'> & {
+  Pick<Lifecycle, 'start' | 'stop' | 'stats'> & {
     /** Resolves when the node has left the cluster or failed. */
     readonly ended: Promise<NodeEnd>
   }
 
 /** The methods of the service. Its other members are parts. */
-type ClientCalls = Omit<NodeService, keyof NodeParts>
+type ClientCalls = Omit<NodeService, keyof NodeParts | 'stats'>
 
 /** All I/O is injected through the options, so a simulation can run many nodes in one process. */
 export function createNode(options: NodeOptions): Node {
@@ -48,15 +49,7 @@ export function createNode(options: NodeOptions): Node {
     onFatal: error => lifecycle.fail(error),
     onLeft: () => lifecycle.left(),
     onMetadata: metadata => lifecycle.onMetadata(metadata),
-    onProgress(replica) {
-      cluster.controller.progressed(replica)
-      router.shards.gate.progressed(replica)
-      router.transactions.resolver.progressed(replica)
-      streams.tails.progressed(replica)
-      watches.progressed(replica)
-      movements.progressed(replica)
-      evictor.progressed(replica)
-    },
+    onProgress: replica => lifecycle.onProgress(replica),
     onSplit: () => parts.splits.review(),
     hasCalls: () => router.callsInFlight > 0,
     otherUs: () => channels.spentUs + scripts.spentUs,
@@ -71,17 +64,20 @@ export function createNode(options: NodeOptions): Node {
     ],
   })
   const parts: NodeParts = addFeatureParts(cluster, () => node)
-  const { router, streams, watches, movements, evictor, channels, scripts } = parts
+  const { router, streams, channels, scripts } = parts
   const end = deferred<NodeEnd>()
   const node: Node = {
     ended: end.promise,
     start: () => lifecycle.start(),
     stop: (lastCalls, redirectClients) => lifecycle.stop(lastCalls, redirectClients),
+    stats: () => lifecycle.stats(),
     ...parts,
     ...clientCallsOf(parts, () => node),
     ...peerServiceOf(parts),
   }
-  const lifecycle = new Lifecycle(node, end.resolve)
+  // The compiler rejects a component that uses a name of `Part` for something else, as the host does.
+  const { nodeId: _id, host: _host, ...components } = parts
+  const lifecycle = new Lifecycle(node, Object.values<Part & object>(components), end.resolve)
   return node
 }
 
@@ -176,7 +172,6 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
         databasePressure: parts.databases.pressure(),
       })
     },
-    stats: () => statsOf(parts),
     slowCalls: query => readSlowCalls(parts.context, slowLog, query),
     top: query => sampleCluster(parts.context, slowLog.sampler, query),
     checkStop: nodeId => parts.stopCheck.check(nodeId),

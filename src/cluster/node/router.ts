@@ -13,7 +13,9 @@ import type { ResolvedCall } from '../../core/commands/shared/resolved-call.ts'
 import { parseCall, parseSpanningCall } from '../../core/commands/table.ts'
 import { Keyspace } from '../../core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
+import type { Replica } from '../shard/replica/replica.ts'
 import type { Evictor } from './eviction/evictor.ts'
+import { every, type Part as NodePart, promptMs } from './part.ts'
 import {
   type Call,
   type CallReceiver,
@@ -72,7 +74,13 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
 /** Its calls are counted instead (`countBatched`). A batch that a client has formed counts as one call. */
 const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
 
-export class Router implements CallTarget {
+export class Router implements CallTarget, NodePart {
+  readonly periodic = [
+    every(promptMs, () => this.shards.forwarded.review()),
+    every(promptMs, () => this.shards.gate.review()),
+    every(100, () => this.transactions.review()),
+  ]
+  readonly onStop = { drained: (untilMs: number) => this.transactions.steps.drain(untilMs) }
   private readonly options: RouterOptions & Routing
   readonly gate: CallGate
   readonly longCalls: LongCalls
@@ -105,6 +113,24 @@ export class Router implements CallTarget {
     this.held = new HeldCalls(options.clock)
     this.shards = new ShardCalls(options, this.counters)
     this.transactions = new Transactions(options, this.shards)
+  }
+
+  progressed(replica: Replica): void {
+    this.shards.gate.progressed(replica)
+    this.transactions.resolver.progressed(replica)
+  }
+
+  stats() {
+    return {
+      proposals: this.shards.local.proposals.count,
+      calls: this.counters.calls,
+      calls_in_flight: this.callsInFlight,
+      calls_forwarded: this.counters.forwarded,
+      replies_delayed: this.shards.replies.waits,
+      calls_retried: this.counters.retried,
+      calls_rejected: this.counters.rejected,
+      ...this.transactions.stats(),
+    }
   }
 
   /** With `run`, the caller validates and runs the call, and the router only admits and counts it. */

@@ -1,7 +1,9 @@
 /** Reports how full the session and receipt tables of this node's shards are, in the log and in metrics. */
+
 import { isError } from '../../base/errors.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { SessionUsage } from '../../core/keyspace/sessions.ts'
+import { every, type Part } from './part.ts'
 
 interface SessionPressureOptions {
   /** The replicas that this node leads. */
@@ -18,8 +20,8 @@ const warnings = {
     'an idempotency key table is nearly full: the oldest keys will be dropped before their hour is over',
 } as const
 
-export class SessionPressure {
-  static readonly checkMs = 2_000
+export class SessionPressure implements Part {
+  readonly periodic = [every(2_000, () => this.check())]
   /** The highest usage among the shards that this node leads, as of the last check. */
   usage: SessionUsage = { sessions: 0, receipts: 0 }
   private readonly options: SessionPressureOptions
@@ -27,6 +29,10 @@ export class SessionPressure {
 
   constructor(options: SessionPressureOptions) {
     this.options = options
+  }
+
+  stats() {
+    return { session_table_ratio: this.usage.sessions, receipt_table_ratio: this.usage.receipts }
   }
 
   check(): void {

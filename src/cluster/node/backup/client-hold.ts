@@ -7,9 +7,11 @@
  *
  * Safety does not depend on this: a held shard rejects whatever still reaches it (core/commands/machine/hold-gate.ts).
  */
+
 import { isInterrupted } from '../../../base/api/health/rewinds.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { readHold } from '../../../core/keyspace/hold.ts'
+import type { Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 export interface ClientHoldOptions extends Pick<NodeContext, 'metadata' | 'clock' | 'timeMs' | 'host'> {
@@ -24,7 +26,7 @@ export const drainMsMax = 2_000
 const releaseLagMsMax = 1_000
 const timerMsMax = 2 ** 31 - 1
 
-export class ClientHold {
+export class ClientHold implements Part {
   /** Whether new requests must wait. */
   isOn = false
   private pauses = 0

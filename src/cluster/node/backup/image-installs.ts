@@ -4,6 +4,7 @@ import { isTransferId } from '../../../base/transfer/parts.ts'
 import { type Image, imageKinds, isImageKind } from '../../../core/keyspace/rows/image.ts'
 import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-uploads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part } from '../part.ts'
 import { callNode, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -22,7 +23,8 @@ const callMsMax = 3_000
  *
  * Every step can be repeated, and only the client drives them. An image whose client has gone is deleted after a minute.
  */
-export class ImageInstalls implements ImageService {
+export class ImageInstalls implements ImageService, Part {
+  readonly periodic = [every(5_000, () => this.uploads.leases.expire())]
   readonly uploads: ImageUploads
   private readonly options: NodeContext
 

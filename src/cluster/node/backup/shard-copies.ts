@@ -11,6 +11,7 @@ import {
 } from '../../../core/metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part } from '../part.ts'
 import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.ts'
 import type { Session, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined, requireShard } from '../require.ts'
@@ -54,8 +55,9 @@ const lostBarrier = (shard: number, index: number) =>
  * Before that, the nodes pause transactions across shards and let those in flight finish, so that no shard has a prepared
  * piece at the barrier. The backup checks this in each copy (backup/dump/transactions.ts).
  */
-export class ShardCopies {
-  static readonly idleCheckMs = 5_000
+export class ShardCopies implements Part {
+  readonly periodic = [every(5_000, () => this.held.expire())]
+  readonly onStop = { starting: () => this.stop() }
   readonly held: Leases<Snapshot>
   private readonly options: NodeContext
   private readonly transactions: Admission

@@ -1,3 +1,4 @@
+import { every, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ClockMemory } from './ports.ts'
 
@@ -59,8 +60,9 @@ interface Reading {
   readonly atMs: number
 }
 
-export class ClusterClock {
+export class ClusterClock implements Part {
   static readonly tickMs = 1_000
+  readonly periodic = [every(ClusterClock.tickMs, () => this.tick())]
   private readonly options: ClusterClockOptions
   private readonly readings = new Map<string, Reading>()
   /** The cluster time when the monotonic clock reads 0, or null if it is not known yet. */

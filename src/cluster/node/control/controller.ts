@@ -27,6 +27,7 @@ import type { Settled } from '../../shard/writes/proposal.ts'
 import { automaticDoubling } from '../doubling/due.ts'
 import { causeOfMove, causeOfRelief } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
+import { every, type Part, promptMs } from '../part.ts'
 import { callNode, callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
@@ -79,7 +80,8 @@ const transferPauseMs = 1_000
 const idleRoundMs = 450
 const saveRetryMs = 30_000
 
-export class Controller {
+export class Controller implements Part {
+  readonly periodic = [every(promptMs, () => this.tick())]
   private readonly options: ControllerOptions
   readonly slowStart: SlowStart
   private reader = new MetadataReader()

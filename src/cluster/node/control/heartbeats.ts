@@ -13,6 +13,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { every, type Part } from '../part.ts'
 import type { Heartbeat } from '../ports.ts'
 import { ledReplicas } from '../require.ts'
 import type { LeaderWaits } from '../routing/leader-waits.ts'
@@ -65,7 +66,7 @@ interface HeartbeatsOptions extends Usage {
  * response carries the receiver's. While a member is missing, heartbeats also go to addresses to which it may have
  * moved.
  */
-export class Heartbeats {
+export class Heartbeats implements Part {
   private readonly options: HeartbeatsOptions
   private readonly moveMeter: MoveMeter
   private readonly stuck = new StuckReplicas()
@@ -81,6 +82,10 @@ export class Heartbeats {
   constructor(options: HeartbeatsOptions) {
     this.options = options
     this.moveMeter = new MoveMeter(options.host, options.node.journal, options.node.clock)
+  }
+
+  get periodic() {
+    return [every(this.options.node.heartbeatIntervalMs, () => this.tick())]
   }
 
   /** Runs one round of gossip. */

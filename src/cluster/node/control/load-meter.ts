@@ -6,6 +6,7 @@
  * Only a shard's leader measures it. The reports of all nodes therefore add up to the shard's load even if the leadership has
  * changed in between, and a follower that catches up does not distort it.
  */
+
 import type { Clock } from '../../../base/lib/clock.ts'
 import { applyingUs, prices, replyingUs, sendingUs } from '../../../base/lib/prices.ts'
 import type { WorkReport } from '../../../core/gossip/member.ts'
@@ -13,6 +14,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { loadPercent, overheadFactor } from '../../../core/ring/loads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Work } from '../../shard/replica/work.ts'
+import { every, type Part } from '../part.ts'
 import type { LoadReport, ShardRates } from './ports.ts'
 
 const appliedUs = ({ entries, entryBytes, rows }: Work) => applyingUs(entries, entryBytes, rows)
@@ -41,6 +43,7 @@ export interface LoadMeterOptions {
   readonly otherUs: () => number
   /** The node's CPU quota. */
   readonly limitPercent?: number | undefined
+  readonly speedup?: number | undefined
 }
 
 interface Sample {
@@ -53,7 +56,7 @@ interface Sample {
 /** Rates are means over this many samples, which is the time between two surveys. */
 const windowSamples = 15
 
-export class LoadMeter {
+export class LoadMeter implements Part {
   static readonly sampleMs = 1_000
   private readonly options: LoadMeterOptions
   private readonly samples: Sample[] = []
@@ -63,6 +66,10 @@ export class LoadMeter {
   constructor(options: LoadMeterOptions) {
     this.options = options
     this.sampledMs = options.clock.now()
+  }
+
+  get periodic() {
+    return [every(LoadMeter.sampleMs / (this.options.speedup ?? 1), () => this.sample())]
   }
 
   sample(): void {

@@ -16,6 +16,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { Ring } from '../../../core/ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
+import { every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { Router } from '../router.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -51,8 +52,8 @@ const background = new Set([
 const ringNodesMax = 32
 const noSlotCalls = new Uint8Array(slotCount * Uint32Array.BYTES_PER_ELEMENT)
 
-export class MetricsSampler {
-  static readonly pollMs = 1_000
+export class MetricsSampler implements Part {
+  readonly periodic = [every(1_000, () => this.sample())]
   private readonly options: MetricsSamplerOptions
   private readonly rows: (readonly number[])[] = []
   private readonly jobs: Jobs

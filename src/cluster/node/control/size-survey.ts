@@ -10,6 +10,7 @@ import { loadPercent } from '../../../core/ring/loads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { queryNodes } from '../every-node.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { every, type Part } from '../part.ts'
 import type { SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LoadMeter } from './load-meter.ts'
@@ -38,8 +39,7 @@ const storedBytesAgeMsMax = 5_000
 
 const holdsUserData = ({ group, halted }: Replica) => group !== metaGroup && halted === null
 
-export class SizeSurvey {
-  static readonly intervalMs = surveyIntervalMs
+export class SizeSurvey implements Part {
   private readonly options: SizeSurveyOptions
   private history = new LoadHistory()
   private readonly measured = new WeakMap<Replica, Measurement>()
@@ -48,6 +48,10 @@ export class SizeSurvey {
 
   constructor(options: SizeSurveyOptions) {
     this.options = options
+  }
+
+  get periodic() {
+    return [every(surveyIntervalMs / (this.options.node.surveySpeedup ?? 1), () => this.tick())]
   }
 
   /**

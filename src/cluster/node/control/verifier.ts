@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part } from '../part.ts'
 import { callNode, callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ReplicaDigest, VerifyResult } from './ports.ts'
@@ -24,9 +25,10 @@ const digestWaitMsMax = 30_000
 /** A replica whose node does not respond for this long is left out. */
 const silenceMs = 3_000
 /** How often a node checks whether a shard that it leads is due. */
-export const dueCheckMs = 10_000
+const dueCheckMs = 10_000
 
-export class Verifier {
+export class Verifier implements Part {
+  readonly periodic = [every(dueCheckMs, () => this.verifyDue())]
   private readonly options: VerifierOptions
   /** The time of the next verification for each group that this node leads. */
   private readonly due = new Map<number, number>()

@@ -2,10 +2,12 @@
  * The pause that a node's clients see during a doubling (docs/internals/doubling.md). Safety does not depend on it: it only keeps
  * calls from being in flight when the count changes, because not all of them can start again (routing/rerouted-call.ts).
  */
+
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
+import type { Part } from '../part.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LongCalls, LongCallsWait } from '../routing/long-calls.ts'
@@ -27,7 +29,7 @@ const pauseMsMax = 3 * holdMsMax
 export const checkpointMsMax = 5_000
 const pollMs = 2
 
-export class CallPause {
+export class CallPause implements Part {
   private readonly options: CallPauseOptions
   /** The number of the latest hold. */
   private hold = 0

@@ -2,6 +2,7 @@
  * Drives a doubling through its phases, on the meta leader (docs/internals/doubling.md). Each round starts from the metadata and from
  * the nodes' reports, so a new leader continues where it finds them.
  */
+
 import { hasCode } from '../../../base/errors.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -16,6 +17,7 @@ import {
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import type { Archives } from '../archive/archives.ts'
+import { every, type Part, promptMs } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -55,7 +57,8 @@ const patience = { delayMsMin: 16_000, extraMs: 1_500 }
 /** The reports by node. A node that has not responded under the current count has none. */
 type Reports = ReadonlyMap<string, DoublingReport>
 
-export class Driver {
+export class Driver implements Part {
+  readonly periodic = [every(promptMs, () => this.tick())]
   private readonly options: DriverOptions
   private isRunning = false
   private nextRoundMs = Number.NEGATIVE_INFINITY

@@ -5,6 +5,7 @@
  * Invariant: a node destroys no descendant of a parent that it still has (control/controller.ts). A descendant that the node
  * lacks has therefore never existed, and can be started without the risk of a second vote.
  */
+
 import { hasCode } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
@@ -15,6 +16,7 @@ import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metada
 import { type Children, firstIdAt } from '../../shard/doubling/children.ts'
 import type { Parent } from '../../shard/loop/replicas.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part, promptMs } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { DoublingReport } from './ports.ts'
 
@@ -30,7 +32,8 @@ const spaceFactor = 1.5
 /** The delay before children that have failed are built again. */
 const retryMs = 2_000
 
-export class Splits {
+export class Splits implements Part {
+  readonly periodic = [every(promptMs, () => this.review())]
   private readonly options: SplitsOptions
   /** By the parent's ID. An item stays until its children run, or until nothing is left of them. */
   private readonly building = new Map<number, Children>()
@@ -51,6 +54,16 @@ export class Splits {
     return (
       this.building.size > 0 || [...host.all()].some(each => !each.hasKnownLeader && each.halted === null)
     )
+  }
+
+  /** The pause of a doubling adds entries to every shard, and replaces the replicas. */
+  get isProposing(): boolean {
+    const phase = this.options.metadata()?.doubling?.phase
+    return phase === 'holding' || (phase === 'splitting' && this.isSwitching)
+  }
+
+  registered(): void {
+    this.review()
   }
 
   report(): DoublingReport {

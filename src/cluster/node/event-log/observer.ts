@@ -12,6 +12,7 @@ import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import { votersOf } from '../control/majority.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { every, type Part } from '../part.ts'
 import type { WrongNode } from '../ports.ts'
 import type { EventLog } from './event-log.ts'
 
@@ -36,7 +37,7 @@ const shardsNamedMax = 8
 /** A wrong node at an address is reported again only after it has not been reached there for this long. */
 const wrongNodeQuietMs = 60_000
 
-export class Observer {
+export class Observer implements Part {
   private readonly options: ObserverOptions
   /** The members that were reported as down, with their last records. */
   private readonly down = new Map<
@@ -57,6 +58,10 @@ export class Observer {
     this.options = options
     this.rules = options.node.rules?.() ?? ''
     this.cutOffMs = options.node.clock.now()
+  }
+
+  get periodic() {
+    return [every(this.options.node.heartbeatIntervalMs, () => this.check())]
   }
 
   private note(event: Omit<EventFacts, 'nodes'>, others: readonly string[] = [], agoMs = 0): void {

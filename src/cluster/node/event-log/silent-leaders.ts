@@ -6,10 +6,12 @@
  * keeps the first report. It recognizes the others by their key, or by their time if the winners had different records
  * (metadata/event-log/append.ts).
  */
+
 import type { Leadership } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { ElectionNotice } from '../../shard/loop/notices.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { every, type Part } from '../part.ts'
 import type { EventLog } from './event-log.ts'
 
 interface Leader {
@@ -37,7 +39,7 @@ interface Silence {
 const shardsNamedMax = 8
 const unknownCause = 'it was frozen or overloaded, or its machine or network failed'
 
-export class SilentLeaders {
+export class SilentLeaders implements Part {
   private readonly options: SilentLeadersOptions
   private readonly silences = new Map<string, Silence>()
   /** By shard, the term of the silent leader that this node has last reported. */
@@ -47,6 +49,10 @@ export class SilentLeaders {
 
   constructor(options: SilentLeadersOptions) {
     this.options = options
+  }
+
+  get periodic() {
+    return [every(this.options.node.heartbeatIntervalMs, () => this.check())]
   }
 
   elected({ group, silent, silentMs, silentTerm }: ElectionNotice): void {

@@ -1,4 +1,5 @@
 /** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
+
 import { evicts, shardOfDatabase } from '../../../base/api/databases.ts'
 import { descendantsOf, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -6,6 +7,7 @@ import type { Command } from '../../../core/commands/command.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { CacheSpace } from '../control/ports.ts'
+import { every, type Part } from '../part.ts'
 import type { Call } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { DiskCeilings } from './disk-ceilings.ts'
@@ -35,8 +37,8 @@ const inspections = [
   'KEY.WATCH',
 ]
 
-export class Evictor {
-  static readonly tickMs = 200
+export class Evictor implements Part {
+  readonly periodic = [every(200, () => this.tick())]
   private readonly options: EvictorOptions
   private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
   private readonly isUse = new Map<Command, boolean>()

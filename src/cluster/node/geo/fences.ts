@@ -11,6 +11,7 @@ import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../
 import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { eventsIn } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
+import { every, type Part } from '../part.ts'
 import { type Call, type CallResult, countIn, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -51,14 +52,13 @@ function areaOf(shape: Shape): unknown {
   return { box: { south: Math.min(...latitudes), west, north: Math.max(...latitudes), east } }
 }
 
-export class Fences {
+export class Fences implements Part {
   private readonly options: FencesOptions
   private isSweeping = false
   /** The IDs of the fences that this node last sent to all shards. */
   private sentIds: ReadonlySet<number> = new Set()
 
-  /** The interval at which the node calls `sweep`. */
-  static readonly sweepMs = 5_000
+  readonly periodic = [every(5_000, () => void this.sweep())]
 
   constructor(options: FencesOptions) {
     this.options = options

@@ -1,4 +1,5 @@
 /** Aborts overdue Kafka transactions and removes expired IDs, in the shards that this node leads. */
+
 import { isTransient } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -6,6 +7,7 @@ import { expireIds, getId } from '../../../core/commands/producers/producers.ts'
 import { dueIn, producerKeys, transactionalLimits } from '../../../core/keyspace/producers/rows.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ProducerCalls } from './calls.ts'
 import { fenceAndAbort, settle } from './ending.ts'
@@ -18,8 +20,8 @@ const abortsMax = 16
 /** How often a shard is searched for orphans, and how old they must be. */
 const orphanMs = 30_000
 
-export class ProducerTimeouts {
-  static readonly checkMs = 1_000
+export class ProducerTimeouts implements Part {
+  readonly periodic = [every(1_000, () => this.check())]
   private readonly context: Context
   private readonly calls: ProducerCalls
   /** The shards whose round is in progress. */

@@ -11,6 +11,7 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
+import type { Part } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -45,7 +46,7 @@ const counting = 'counting subscribers'
 
 export type ChannelService = Pick<Channels, 'subscribe' | 'unsubscribe' | 'announced' | 'count' | 'publish'>
 
-export class Channels {
+export class Channels implements Part {
   private readonly options: ChannelsOptions
   private readonly budget: TurnBudget
   private readonly subscribers: Subscribers

@@ -11,6 +11,7 @@ import { resultOr } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
+import { every, type Part } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { NodeContext, OtherNodes } from '../routing/context.ts'
 import type { Announcement, ChannelKind } from './ports.ts'
@@ -46,8 +47,8 @@ interface Incoming {
   heardMs: number
 }
 
-export class SubscriberDirectory {
-  static readonly tickMs = 1_000
+export class SubscriberDirectory implements Part {
+  readonly periodic = [every(1_000, () => this.tick())]
   private readonly options: SubscriberDirectoryOptions
   private readonly totals: Record<ChannelKind, Map<string, number>> = {
     channel: new Map(),

@@ -3,6 +3,7 @@
  * of waiters and one watch, and costs nothing while it stays unchanged. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
  * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
  */
+
 import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
 import { hasCode, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
@@ -10,6 +11,7 @@ import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
+import type { Part } from '../part.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
@@ -38,7 +40,8 @@ const retryMs = 200
 const claimMs = 200
 const waking = 'waking blocked clients'
 
-export class WaitingPops implements PopService {
+export class WaitingPops implements PopService, Part {
+  readonly onStop = { draining: () => this.stop() }
   private readonly options: WaitingPopsOptions
   private readonly queues = new Map<string, KeyQueue>()
   private readonly waiters = new Set<Waiter>()
@@ -54,6 +57,10 @@ export class WaitingPops implements PopService {
 
   all(): WaitingPop<unknown>[] {
     return Array.from(this.waiters, ({ request }) => request)
+  }
+
+  stats() {
+    return { blocked_pops: this.size }
   }
 
   /** Rejects all waiters with SHUTTING_DOWN, so that they continue on another node. */

@@ -8,8 +8,10 @@
  *
  * Only the shards that were checked lately are observed. Time counts in ticks, so a pause of this process ends nothing.
  */
+
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Host } from '../../shard/loop/host.ts'
+import type { Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
@@ -48,7 +50,8 @@ interface Observed {
   appliedIndex: number
 }
 
-export class LeaderContact {
+export class LeaderContact implements Part {
+  readonly onStop = { handedOver: () => this.stop() }
   private readonly options: LeaderContactOptions
   private readonly tickMs: number
   private readonly shards = new Map<number, Observed>()

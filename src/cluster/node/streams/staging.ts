@@ -34,7 +34,7 @@ export class StreamStaging {
   }
 
   /** Called when the local metadata has changed. Returns true if a staged stream was discarded. */
-  registered({ streams, stagedStreams }: ClusterMetadata): boolean {
+  update({ streams, stagedStreams }: ClusterMetadata): boolean {
     if (stagedStreams === this.source) return false
     const earlier = [...this.byId.values()]
     this.source = stagedStreams

@@ -36,6 +36,7 @@ import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadat
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
 import type { ClientHold } from '../backup/client-hold.ts'
 import type { NewEvent } from '../event-log/ports.ts'
+import { every, type Part } from '../part.ts'
 import {
   type Call,
   type CallResult,
@@ -57,7 +58,7 @@ import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords, compressWithPauses } from './compress.ts'
-import { StreamMaintenance } from './maintenance.ts'
+import { maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { isUnseen, named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
 import type {
@@ -115,9 +116,13 @@ export type StreamService = Omit<Streams, Internal | 'staged' | 'held'> &
   }
 
 /** The members that only the node itself uses. */
-type Internal = 'tails' | 'maintenance' | 'changes' | 'staging' | 'counters' | 'registered'
+type Internal = 'tails' | 'maintenance' | 'changes' | 'staging' | 'counters' | keyof Part
 
-export class Streams {
+export class Streams implements Part {
+  readonly periodic = [
+    every(maintenanceLimits.retainMs, () => this.maintenance.startRound()),
+    every(maintenanceLimits.sweepMs, () => this.maintenance.sweep()),
+  ]
   private readonly options: StreamsOptions
   readonly tails: StreamTails
   readonly maintenance: StreamMaintenance
@@ -156,10 +161,20 @@ export class Streams {
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
 
+  stats() {
+    return {
+      stream_batches: this.counters.batches,
+      stream_records: this.counters.records,
+      stream_reads: this.counters.reads,
+      stream_waiting: this.tails.size,
+      stream_maintenance_failing: this.maintenance.failing,
+    }
+  }
+
   registered(metadata: ClusterMetadata): void {
     const { streams } = metadata
     this.names.registered()
-    if (this.staging.registered(metadata)) this.maintenance.sweep()
+    if (this.staging.update(metadata)) this.maintenance.sweep()
     if (streams === this.streams) return
     const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
     this.streams = streams

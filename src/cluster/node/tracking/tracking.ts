@@ -5,6 +5,7 @@
  * A cache has no other way to learn that it is stale, so silence must mean that nothing has changed. Every doubt is
  * reported as `lost`: a gap in the changes, a watch that cannot be opened, and a watch that fails its periodic check.
  */
+
 import { hasCode } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
@@ -14,6 +15,7 @@ import { KeyIndex } from '../../../base/lib/key-index.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import type { Part } from '../part.ts'
 import { AllKeysWatch } from '../watch/all-keys-watch.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { Tracker, TrackingListener, TrackingService } from './ports.ts'
@@ -46,7 +48,7 @@ interface Dropped {
   readonly remove: (key: string) => void
 }
 
-export class Tracking implements TrackingService {
+export class Tracking implements TrackingService, Part {
   private readonly options: TrackingOptions
   private readonly listeners = new Set<TrackingListener>()
   private readonly index = new KeyIndex<TrackingListener>()

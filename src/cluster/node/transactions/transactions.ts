@@ -58,7 +58,6 @@ const addedMsMax = 120_000
 
 /** The entry point for transactions whose keys are in several shards. */
 export class Transactions {
-  static readonly reviewMs = 100
   readonly steps: Steps
   readonly coordinator: Coordinator
   readonly resolver: Resolver

@@ -1,5 +1,6 @@
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { callOthers } from '../every-node.ts'
+import type { Part } from '../part.ts'
 import type { PeerRequest } from '../peer-methods.ts'
 import type { OtherNodes } from '../routing/context.ts'
 
@@ -20,7 +21,8 @@ const sweepMs = 200
 const announceMs = 1_000
 const leaseMs = 3_000
 
-export class Listeners {
+export class Listeners implements Part {
+  readonly onStop = { handedOver: () => this.stop() }
   private readonly options: ListenersOptions
   private isRunning = false
   private isStopped = false

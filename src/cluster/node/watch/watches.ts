@@ -11,6 +11,7 @@ import {
 } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import { requireJoined } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
@@ -94,7 +95,7 @@ interface Shard {
   shared: { readonly name: string; readonly found: FoundChanges } | null
 }
 
-export class Watches implements WatchService, WatchOwner {
+export class Watches implements WatchService, WatchOwner, Part {
   private readonly options: WatchesOptions
   /** The peer method that reads this kind of change: that of keys, or the movements of geo objects. */
   private readonly method: 'WATCH.READ' | 'WATCH.THINGS'
@@ -113,8 +114,9 @@ export class Watches implements WatchService, WatchOwner {
   private isStopped = false
   private onEmpty: () => void = () => {}
 
-  /** The interval at which the node calls `fit`. */
   static readonly fitMs = 5_000
+  readonly periodic = [every(Watches.fitMs, () => this.fit())]
+  readonly onStop = { handedOver: () => this.stop() }
 
   constructor(options: WatchesOptions, method: Watches['method'] = 'WATCH.READ') {
     this.options = options
@@ -258,6 +260,10 @@ export class Watches implements WatchService, WatchOwner {
   progressed(replica: Replica): void {
     const shard = this.shards.get(replica.group)
     if (shard !== undefined) this.advance(shard)
+  }
+
+  stats() {
+    return { watches: this.size }
   }
 
   /** Divides the memory limit among the rings of all replicas. */
