@@ -8,6 +8,7 @@ import { commands } from '../../src/core/commands/table.ts'
 import { encodeRecord } from '../../src/core/keyspace/streams/record.ts'
 import { randomCall } from '../core/commands/redis/random-calls.ts'
 import { Shard } from '../core/commands/shard.ts'
+import { scale } from '../support/scale.ts'
 import { comparable, linesOf, restored } from './one-shard.ts'
 
 const partitionArgs = ['s/0', '1', '0'] as const
@@ -57,7 +58,7 @@ describe('a restored shard', () => {
   })
 
   it('produces the same backup after any history, and keeps working', async () => {
-    for (let seed = 1; seed <= 25; seed++) {
+    for (let seed = 1; seed <= scale(4, 25); seed++) {
       const random = new Prng(seed)
       const shard = new Shard()
       for (let i = 0; i < 200; i++) {

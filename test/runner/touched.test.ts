@@ -6,7 +6,7 @@ const tests = [
   'test/client/routing.test.ts',
   'test/client/watch/watch.test.ts',
   'test/docs/readme.e2e.test.ts',
-  'test/sim/sim.test.ts',
+  'test/sim/sim.integration.test.ts',
   'test/wire/http/http.test.ts',
   'test/wire/http/paths.test.ts',
 ]
@@ -23,7 +23,10 @@ describe('a change selects', () => {
   })
 
   it('the tests of its feature in other layers, and the scenarios of the simulator', () => {
-    assert.deepEqual(selectedBy('src/cluster/node/watch/watches.ts'), [tests[1], 'test/sim/sim.test.ts'])
+    assert.deepEqual(selectedBy('src/cluster/node/watch/watches.ts'), [
+      tests[1],
+      'test/sim/sim.integration.test.ts',
+    ])
   })
 
   it('the tests of the manual for a page', () => {

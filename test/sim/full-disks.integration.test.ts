@@ -1,15 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { boot, call, deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
-import { remedies, runFullDisks } from './full-disks.ts'
 import { SimCluster } from './sim-cluster.ts'
 import { SimVolume } from './volume.ts'
-
-describe('a cluster whose clients have filled all disks', () => {
-  for (const [seed, remedy] of remedies.entries())
-    it(`keeps deleting, and recovers under load: ${remedy}`, async () =>
-      assert.equal(await runFullDisks(seed), null))
-})
 
 describe('a follower that has missed writes and used up most of its reserve', () => {
   const reserveBytes = 2 ** 20

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { lineOf } from '../../../src/backup/format/lines.ts'
 import { isError } from '../../../src/base/errors.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
+import { scale } from '../../support/scale.ts'
 
 const whole = [
   '{"key":"a","type":"string","value":"1","expires_at_ms":4000000000000}',
@@ -71,7 +72,7 @@ describe('a line', () => {
       ':',
     ]
     let rejected = 0
-    for (let i = 0; i < 20_000; i++) {
+    for (let i = 0; i < scale(2_000, 20_000); i++) {
       const text = whole[random.below(whole.length)]!
       const from = random.below(text.length)
       const to = Math.min(text.length, from + random.below(12))
@@ -83,6 +84,6 @@ describe('a line', () => {
         rejected++
       }
     }
-    assert.ok(rejected > 10_000)
+    assert.ok(rejected > scale(1_000, 10_000))
   })
 })

@@ -28,11 +28,14 @@ describe('encoded slot heat', () => {
 
   it('decodes any input to finite, non-negative rates', () => {
     fc.assert(
-      fc.property(fc.string({ unit: 'binary' }), text => {
-        const found = new Float32Array(64)
-        addHeat(text, found)
-        assert.ok(found.every(rate => Number.isFinite(rate) && rate >= 0))
-      }),
+      fc.property(
+        fc.array(fc.nat(0xffff)).map(codes => String.fromCharCode(...codes)),
+        text => {
+          const found = new Float32Array(64)
+          addHeat(text, found)
+          assert.ok(found.every(rate => Number.isFinite(rate) && rate >= 0))
+        },
+      ),
       { numRuns: 200 },
     )
   })

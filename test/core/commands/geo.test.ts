@@ -5,6 +5,7 @@ import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
 import { commands, parseCall } from '../../../src/core/commands/table.ts'
+import { scale } from '../../support/scale.ts'
 import { plain, rejection, Shard, toBytes } from './shard.ts'
 
 /** Several shards, with calls routed among them as the router does. */
@@ -157,7 +158,7 @@ describe('geo objects', () => {
         ? (random.below(17) - 8) * (max / 8)
         : Math.round((random.next() * 2 - 1) * max * 64) / 64
     const pick = () => [draw(90), draw(180)] as const
-    for (let i = 0; i < 3_000; i++) {
+    for (let i = 0; i < scale(600, 3_000); i++) {
       const id = `t${random.below(300)}`
       if (random.below(4) === 0) {
         cluster.call('GEO.DELETE', 'a', id)

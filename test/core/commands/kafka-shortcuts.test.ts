@@ -5,6 +5,7 @@ import { Prng } from '../../../src/base/lib/prng.ts'
 import { KafkaGroup } from '../../../src/core/keyspace/groups/kafka/group.ts'
 import { Shortcuts } from '../../../src/core/keyspace/groups/kafka/shortcuts.ts'
 import { setLimits } from '../../support/limits/shrink.ts'
+import { scale } from '../../support/scale.ts'
 import { Shard } from './shard.ts'
 
 const joining = {
@@ -51,7 +52,7 @@ describe('a large classic group', () => {
   it('responds with its shortcuts as it does without them', t => {
     t.after(setLimits(new Map([['core/keyspace/groups/kafka/group:tallyLimits.untalliedMembersMax', 1]])))
     const joins = t.mock.method(Shortcuts.prototype, 'join')
-    for (let seed = 1; seed <= 8; seed++) {
+    for (let seed = 1; seed <= scale(2, 8); seed++) {
       const random = new Prng(seed)
       const pick = <Item>(...items: Item[]) => items[random.below(items.length)]!
       const rarely = <Fields>(fields: Fields) => (random.below(12) === 0 ? fields : {})
@@ -91,6 +92,6 @@ describe('a large classic group', () => {
         assert.equal(short, full, `seed ${seed}, step ${step}`)
       }
     }
-    assert.ok(joins.mock.calls.filter(({ result }) => result !== null).length > 100)
+    assert.ok(joins.mock.calls.filter(({ result }) => result !== null).length > scale(25, 100))
   })
 })

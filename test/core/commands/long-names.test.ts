@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { featureLevels } from '../../../src/base/feature-levels.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
+import { scale } from '../../support/scale.ts'
 import { plain, Shard } from './shard.ts'
 
 const long = (letter: string) => letter.repeat(600)
@@ -100,12 +101,14 @@ describe('members with equal scores that share their first 512 bytes', () => {
 
   const level = featureLevels.tiedMembers
   it('are in the order of their bytes', () => {
-    for (const seed of [1, 2]) compareWithModel(seed, () => level)
+    for (const seed of [1, 2].slice(0, scale(1, 2))) compareWithModel(seed, () => level)
   })
 
   it('are in that order also if entries of an earlier level wrote some of them', () => {
-    for (const seed of [3, 4]) compareWithModel(seed, step => (step < 200 ? level - 1 : level))
-    for (const seed of [5, 6]) compareWithModel(seed, (_, random) => level - random.below(2))
+    for (const seed of [3, 4].slice(0, scale(1, 2)))
+      compareWithModel(seed, step => (step < 200 ? level - 1 : level))
+    for (const seed of [5, 6].slice(0, scale(1, 2)))
+      compareWithModel(seed, (_, random) => level - random.below(2))
   })
 
   it('are found by reading a logarithmic number of rows', t => {

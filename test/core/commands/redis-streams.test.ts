@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { encodeEnvelope } from '../../../src/core/commands/machine/envelope.ts'
 import { limits } from '../../../src/core/keyspace/limits.ts'
+import { scale } from '../../support/scale.ts'
 import { type Plain, plain, rejection, Shard, sessionId } from './shard.ts'
 
 /** Runs commands given as one line. */
@@ -49,7 +50,7 @@ describe('a stream key', () => {
     const random = new Prng(39)
     let ids: number[] = []
     let last = 0
-    for (let step = 0; step < 120; step++) {
+    for (let step = 0; step < scale(30, 120); step++) {
       const choice = random.below(6)
       if (choice < 2) {
         const added = Array.from({ length: random.below(2) === 0 ? 1_100 : 3 }, () => ++last)

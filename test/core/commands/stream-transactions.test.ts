@@ -10,6 +10,7 @@ import { allTransactionRows } from '../../../src/core/keyspace/streams/partition
 import { decodeStored, encodeRecords } from '../../../src/core/keyspace/streams/record.ts'
 import type { Isolation } from '../../../src/core/keyspace/streams/visible-records.ts'
 import { setLimits } from '../../support/limits/shrink.ts'
+import { scale } from '../../support/scale.ts'
 import { rejection, Shard } from './shard.ts'
 
 const id = { stream: 1, partition: 0 }
@@ -222,7 +223,7 @@ describe('a transaction in a partition', () => {
         ]),
       ),
     )
-    for (let seed = 1; seed <= 20; seed++) compareWithModel(seed)
+    for (let seed = 1; seed <= scale(4, 20); seed++) compareWithModel(seed)
   })
 })
 

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { boxArea, circleArea, polygonArea, unorderedBoxArea } from '../../../src/core/geometry/area.ts'
 import { cellNumberOf, rangesOver } from '../../../src/core/geometry/cover.ts'
+import { scale } from '../../support/scale.ts'
 
 const at = (latitude: number, longitude: number) => ({ latitude, longitude })
 
@@ -51,7 +52,7 @@ describe('an area', () => {
     const random = new Prng(16)
     const draw = (max: number) =>
       random.below(2) === 0 ? (random.below(17) - 8) * (max / 8) : random.next() * 2 * max - max
-    for (let i = 0; i < 2_000; i++) {
+    for (let i = 0; i < scale(300, 2_000); i++) {
       const center = at(draw(90), draw(180))
       const area =
         i % 2 === 0

@@ -11,6 +11,7 @@ import { reportedKeysMax } from '../../../src/core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import { systemRows } from '../../../src/core/keyspace/rows/rows.ts'
 import { ChangeRing } from '../../../src/core/keyspace/watch/changes.ts'
+import { scale } from '../../support/scale.ts'
 import { type Plain, plain, rejection, Shard } from '../commands/shard.ts'
 
 function shardAt(level: number = featureLevels.flushes, database = 0): Shard {
@@ -45,7 +46,7 @@ const templates = [
 
 describe('a flush', () => {
   it('has the same replies and leaves the same rows as deleting each key', () => {
-    for (let seed = 1; seed <= 12; seed++) {
+    for (let seed = 1; seed <= scale(2, 12); seed++) {
       const random = new Prng(seed)
       const shards = [featureLevels.flushes, featureLevels.flushes - 1].map(level => shardAt(level, seed % 2))
       const [instant, keyByKey] = shards as [Shard, Shard]

@@ -3,16 +3,6 @@ import { describe, it } from 'node:test'
 import { wait } from '../by-hand.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { SimCache } from './cache.ts'
-import { runEviction } from './eviction.ts'
-
-for (let seed = 1; seed <= Number(process.env.SIM_SEEDS ?? 2); seed++)
-  it(`a cache keeps its promises through failovers, moves and changes (seed ${seed})`, async () => {
-    assert.equal(await runEviction(seed), null)
-  })
-
-it('a cache fills and evicts after a crash has held up all of its clients', async () => {
-  assert.equal(await runEviction(1_100_537), null)
-})
 
 const value = 'v'.repeat(195)
 const keys = (prefix: string, length: number) =>

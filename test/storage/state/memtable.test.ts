@@ -8,6 +8,7 @@ import { type Cursor, merged, noRows } from '../../../src/core/keyspace/rows/cur
 import { Memtable, orderLimits, rowOverheadBytes } from '../../../src/storage/state/memtable.ts'
 import { buffersOf, type MemtableImage } from '../../../src/storage/state/memtable-image.ts'
 import { unpackRows } from '../../../src/storage/state/row-codec.ts'
+import { scale } from '../../support/scale.ts'
 
 type Model = Map<string, string | null>
 
@@ -70,7 +71,7 @@ describe('Memtable', () => {
       const someKey = () => oneOf(prefixes) + random.below(keys)
       const table = new Memtable()
       const model: Model = new Map()
-      for (let step = 0; step < 12_000; step++) {
+      for (let step = 0; step < scale(3_000, 12_000); step++) {
         const key = someKey()
         const choice = random.below(100)
         if (choice < 55) {

@@ -6,6 +6,7 @@ import { Prng } from '../../../../src/base/lib/prng.ts'
 import { StateMachine } from '../../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
+import { scale } from '../../../support/scale.ts'
 import type { Shard } from '../shard.ts'
 import { differs, transcriptPath } from './compare.ts'
 import { randomCall } from './random-calls.ts'
@@ -20,7 +21,7 @@ function rowsOf(rows: MemoryRows): string {
 describe('random calls', () => {
   it('leave the same rows on every replica, even one that restarts between entries, and leak none', () => {
     const random = new Prng(3)
-    for (let run = 0; run < 20; run++) {
+    for (let run = 0; run < scale(4, 20); run++) {
       const redis = new PureRedis()
       const [shard] = redis.shards as [Shard]
       for (let i = 0; i < 150; i++) {

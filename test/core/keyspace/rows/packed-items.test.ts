@@ -14,6 +14,7 @@ import {
   type PackedType,
 } from '../../../../src/core/keyspace/rows/rows.ts'
 import { soundHeader } from '../../../../src/core/keyspace/rows/sound-header.ts'
+import { scale } from '../../../support/scale.ts'
 import { Shard } from '../../commands/shard.ts'
 
 const headerOf = (type: PackedType, items: readonly Bytes[]) =>
@@ -86,7 +87,7 @@ describe('packed items', () => {
         'ZRANGE k 0 -1 WITHSCORES,ZINCRBY k 1 a,ZREM k b,ZPOPMAX k 2,ZSCAN k 0',
       ],
     ] as const
-    for (let run = 0; run < 2_000; run++) {
+    for (let run = 0; run < scale(300, 2_000); run++) {
       const [header, calls] = samples[run % samples.length]!
       const bytes = header.slice(0, header.length - (random.below(8) === 0 ? random.below(12) : 0))
       for (let flips = 1 + random.below(2); flips > 0; flips--)

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { wrongRowsIn } from '../../../sim/row-rules.ts'
+import { scale } from '../../../support/scale.ts'
 import { PureRedis } from '../../commands/redis/target.ts'
 import { Shard } from '../../commands/shard.ts'
 
@@ -68,7 +69,7 @@ describe('set operations', () => {
     const universe = Array.from({ length: 600 }, (_, i) =>
       i === 0 ? long : i % 10 === 1 ? long + i : `${i % 2 === 0 ? 'a' : 'z'}${i}`,
     )
-    for (let run = 0; run < 60; run++) {
+    for (let run = 0; run < scale(12, 60); run++) {
       const redis = new PureRedis()
       const keys = ['{s}1', '{s}2', '{s}3'].slice(0, 1 + random.below(3))
       const sets = keys.map(key => {
