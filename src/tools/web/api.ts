@@ -36,17 +36,28 @@ export function isConflict(problem: Problem): boolean {
   return problem instanceof Failure && problem.code === 'KEY_CHANGED'
 }
 
-/** Throws a Failure with the node's error message. */
-export async function call(path: string, options: RequestInit = {}): Promise<Response> {
-  // A view loads with a signal, to stop when it is closed. What the user does, such as running a command, has none.
+/** Whether an edit was rejected because it deletes data in bulk, and the user has not confirmed that. */
+export function isUnconfirmed(error: unknown): boolean {
+  return error instanceof Failure && error.code === 'UNCONFIRMED'
+}
+
+/**
+ * Throws a Failure with the node's error message. A view loads with a signal, to stop when it is closed. What the user does has
+ * none, unless the user can cancel it.
+ */
+export async function call(
+  path: string,
+  options: RequestInit = {},
+  isOfView = options.signal != null,
+): Promise<Response> {
   const headers = new Headers(options.headers)
-  if (options.signal != null) headers.set(viewHeader, '1')
+  if (isOfView) headers.set(viewHeader, '1')
   let response: Response
   try {
     response = await fetch(path, { ...options, headers })
   } catch (error) {
     if (options.signal?.aborted) throw error
-    const doubt = options.signal == null ? ' It may still have applied the request.' : ''
+    const doubt = isOfView ? '' : ' It may still have applied the request.'
     throw new Failure(0, 'UNREACHABLE', `The node is not responding.${doubt}`)
   }
   if (response.ok) return response
@@ -79,14 +90,23 @@ export function selectedDatabase(): number {
 }
 
 /** Posts JSON to a route that acts on the selected database. */
-export async function post<Value>(path: string, body: unknown, signal?: AbortSignal): Promise<Value> {
+export async function post<Value>(
+  path: string,
+  body: unknown,
+  signal?: AbortSignal,
+  isOfView?: boolean,
+): Promise<Value> {
   const database = selectedDatabase()
-  const response = await call(database === 0 ? path : `${path}?database=${database}`, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify(body),
-    signal: signal ?? null,
-  })
+  const response = await call(
+    database === 0 ? path : `${path}?database=${database}`,
+    {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+      signal: signal ?? null,
+    },
+    isOfView,
+  )
   return parseExactly(await response.text()) as Value
 }
 

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { type Live, useLive } from './live.ts'
 import { ErrorMessage, SignInLink } from './parts.tsx'
 import { type Choice, chooseTheme, chosenTheme } from './theme.ts'
-import { mayLeave } from './unsaved.ts'
+import { mayDiscard } from './unsaved.ts'
 import { ClusterView } from './views/cluster.tsx'
 import { DatabasesView } from './views/databases.tsx'
 import { EventsView } from './views/events.tsx'
@@ -30,7 +30,7 @@ export function usePath(): readonly string[] {
   const [hash, setHash] = useState(location.hash)
   useEffect(() => {
     const listener = ({ oldURL }: HashChangeEvent) => {
-      if (mayLeave()) setHash(location.hash)
+      if (mayDiscard()) setHash(location.hash)
       else history.pushState(null, '', oldURL)
     }
     addEventListener('hashchange', listener)

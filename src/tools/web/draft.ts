@@ -31,7 +31,10 @@ function textIn(form: Draft['form'], value: string): string {
   return value.replaceAll('\\', '\\\\').replace(new RegExp(controls, 'gu'), run => escapedBytes(bytesOf(run)))
 }
 
-/** Replaces the text from `start` to `end` with exactly `inserted`, and changes the form if that cannot hold it. */
+/**
+ * Replaces the text from `start` to `end` with exactly `inserted`, and changes the form if that cannot hold it. Text that replaces
+ * everything gets its own form.
+ */
 export function withInserted(
   { form, text }: Draft,
   start: number,
@@ -39,7 +42,7 @@ export function withInserted(
   inserted: string,
 ): { readonly draft: Draft; readonly caret: number } {
   const [before, after] = [text.slice(0, start), text.slice(end)]
-  if (form === 'escaped') {
+  if (form === 'escaped' && before + after !== '') {
     const head = before + textIn(form, inserted)
     return { draft: { form, text: head + after }, caret: head.length }
   }

@@ -58,14 +58,20 @@ function Field(props: Props & { readonly attributes: JSX.IntrinsicElements['text
     nextCaret.current = null
   })
   /** Text that was copied from this field is already in the draft's form, although Windows gives it CRLF. */
-  const copied = useRef('')
+  const copied = useRef(emptyDraft)
   const remember = () => {
-    copied.current = draft.text.slice(area.current!.selectionStart, area.current!.selectionEnd)
+    const { selectionStart, selectionEnd } = area.current!
+    copied.current = { form: draft.form, text: draft.text.slice(selectionStart, selectionEnd) }
   }
   const insert = (event: Event, text: string | null | undefined) => {
-    if (!text || isBusy || !controls.test(text) || text.replaceAll('\r\n', '\n') === copied.current) return
+    if (!text || isBusy) return
+    if (copied.current.form === draft.form && copied.current.text === text.replaceAll('\r\n', '\n')) return
+    const { selectionStart: start, selectionEnd: end } = area.current!
+    const next = withInserted(draft, start, end, text)
+    // If the browser's own insertion has the same result, the user can also undo it.
+    const native = draft.text.slice(0, start) + text + draft.text.slice(end)
+    if (next.draft.form === draft.form && next.draft.text === native) return
     event.preventDefault()
-    const next = withInserted(draft, area.current!.selectionStart, area.current!.selectionEnd, text)
     nextCaret.current = next.caret
     onInput(next.draft)
   }
@@ -80,9 +86,12 @@ function Field(props: Props & { readonly attributes: JSX.IntrinsicElements['text
         value={draft.text}
         onCopy={remember}
         onCut={remember}
+        onDragStart={remember}
         onPaste={event => insert(event, event.clipboardData?.getData('text/plain'))}
         onDrop={event => insert(event, event.dataTransfer?.getData('text/plain'))}
-        onBeforeInput={event => event.inputType === 'insertText' && insert(event, event.data)}
+        onBeforeInput={event =>
+          event.inputType === 'insertText' && controls.test(event.data ?? '') && insert(event, event.data)
+        }
         onInput={event => onInput({ form: draft.form, text: event.currentTarget.value })}
       />
       {captions[draft.form] !== null && <p class="caption">{captions[draft.form]}</p>}

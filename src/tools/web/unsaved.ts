@@ -20,7 +20,7 @@ export function useUnsaved(isUnsaved: boolean): void {
 
 export const hasUnsaved = () => drafts.size > 0
 
-export const mayLeave = () => !hasUnsaved() || confirm('Discard your unsaved changes?')
+export const mayDiscard = () => !hasUnsaved() || confirm('Discard your unsaved changes?')
 
 /** Opens another view once the view at the URL fragment `from` has done its work, unless the user has left it meanwhile. */
 export function leave(from: string, to: string): void {

@@ -8,7 +8,11 @@ import { Command } from './parts.tsx'
 const titles = { healthy: 'Healthy', degraded: 'Degraded', unavailable: 'Unavailable' } as const
 const tones = { healthy: 'good', degraded: 'warning', unavailable: 'bad' } as const
 
-export function VerdictBanner({ verdict: { state, summary, findings } }: { readonly verdict: Verdict }) {
+export function VerdictBanner({
+  verdict: { state, summary, safety, findings },
+}: {
+  readonly verdict: Verdict
+}) {
   const reasons = findings.map(({ message }) => message).join('; ')
   return (
     <Statement tone={tones[state]}>
@@ -17,6 +21,7 @@ export function VerdictBanner({ verdict: { state, summary, findings } }: { reado
         {reasons !== '' && <span class="reasons">{`${state === 'healthy' ? ', but' : ':'} ${reasons}`}</span>}
       </h1>
       <p>{summary}</p>
+      {safety !== undefined && <p class="safety">{safety}</p>}
       {findings.length > 0 && <Actions actions={findings.flatMap(({ actions }) => actions)} />}
     </Statement>
   )

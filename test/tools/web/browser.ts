@@ -19,6 +19,8 @@ export interface Browsing {
 
 export type Shared = ReturnType<typeof Cluster.shared>
 
+const awaitingDialog = new WeakSet<Page>()
+
 /** Call it inside a `describe`. */
 export function sharedBrowser(program: string | null): Browsing {
   let browser: Browser
@@ -39,6 +41,7 @@ export function sharedBrowser(program: string | null): Browsing {
       mishaps.set(page, seen)
       page.on('pageerror', error => seen.push(String(error)))
       page.on('dialog', dialog => {
+        if (awaitingDialog.delete(page)) return
         seen.push(`dialog ${dialog.message()}`)
         void dialog.dismiss()
       })
@@ -95,6 +98,17 @@ export async function paste(target: Locator, text: string): Promise<void> {
   await target.focus()
   await page.evaluate(`navigator.clipboard.writeText(${JSON.stringify(text)})`)
   await target.press('ControlOrMeta+V')
+}
+
+/** Expects `action` to open a dialog, and returns its message. */
+export async function respond(
+  page: Page,
+  choice: 'accept' | 'dismiss',
+  action: () => Promise<unknown>,
+): Promise<string> {
+  awaitingDialog.add(page)
+  const shown = page.waitForEvent('dialog').then(dialog => dialog[choice]().then(() => dialog.message()))
+  return (await Promise.all([shown, action()]))[0]
 }
 
 export async function assertFits(page: Page): Promise<void> {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import type { Page } from 'playwright-core'
 import { eventually } from '../../support/cluster-harness.ts'
-import { assertFits, type Browsing, button, field, phone, type Shared } from './browser.ts'
+import { assertFits, type Browsing, button, field, phone, respond, type Shared } from './browser.ts'
 import { command, conflict, editRow, keyTest, saveValue, show, submit } from './key-view.ts'
 
 const conflicts = /status of 412/
@@ -32,7 +32,7 @@ export function describeConflicts(browsing: Browsing, shared: Shared): void {
         await command(page, 'HGET shared owner')
         await field(page, 'Value').fill('mine again')
         await button(page, 'Save').click()
-        await button(conflict(page), 'Reload').click()
+        await respond(page, 'accept', () => button(conflict(page), 'Reload').click())
         await page.locator('.element').waitFor({ state: 'detached' })
         assert.equal(await run('HGET', 'shared', 'owner'), 'theirs')
 
@@ -61,6 +61,60 @@ export function describeConflicts(browsing: Browsing, shared: Shared): void {
         assert.equal(await run('GET', 'gone'), 'mine')
       },
       conflicts,
+    )
+
+    test(
+      'overwrites only the value that the conflict has shown',
+      async (page, run) => {
+        await run('SET', 'raced', 'first')
+        await show(page, 'raced')
+        await field(page, 'Value').fill('mine')
+        await run('SET', 'raced', 'second')
+        await button(page, 'Save').click()
+        await conflict(page).getByText('second').waitFor()
+        await run('SET', 'raced', 'third')
+        await button(page, 'Overwrite it').click()
+        await conflict(page).getByText('third').waitFor()
+        assert.equal(await run('GET', 'raced'), 'third')
+        await button(page, 'Overwrite it').click()
+        await button(page, 'Save').and(page.locator(':disabled')).waitFor()
+        assert.equal(await run('GET', 'raced'), 'mine')
+      },
+      conflicts,
+    )
+
+    test('stops showing what has expired, and keeps a draft', async (page, run) => {
+      await run('SET', 'brief', 'stored')
+      await show(page, 'brief')
+      await field(page, 'Value').fill('typed')
+      await submit(page, 'PEXPIRE brief 3000')
+      await page.getByText('This key has reached its expiry. Your draft is kept.').waitFor()
+      assert.equal(await field(page, 'Value').inputValue(), 'typed')
+      await field(page, 'Value').fill('stored')
+      await page.getByText('There is no such key.').waitFor()
+
+      await run('HSET', 'brief:fields', 'token', 'secret', 'user', 'ada')
+      await show(page, 'brief:fields')
+      await command(page, 'HPEXPIRE brief:fields 1500 FIELDS 1 token')
+      await page.locator('.facts').getByText('1 field', { exact: true }).waitFor()
+      assert.equal(await page.getByText('secret').count(), 0)
+    })
+
+    test(
+      'does not show the old value if the reload after a save fails',
+      async (page, run) => {
+        await run('SET', 'unloaded', 'old')
+        await show(page, 'unloaded')
+        await field(page, 'Value').fill('new')
+        await page.route(/\/command/, route => route.abort())
+        await button(page, 'Save').click()
+        await page.getByText('Your change was saved, but').waitFor()
+        await field(page, 'Value').waitFor({ state: 'detached' })
+        await page.unroute(/\/command/)
+        await button(page, 'Try again').click()
+        assert.equal(await field(page, 'Value').inputValue(), 'new')
+      },
+      /net::ERR_FAILED/,
     )
 
     test("keeps a draft during the user's own commands, which are no conflict", async (page, run) => {

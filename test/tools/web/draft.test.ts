@@ -33,6 +33,14 @@ describe('the draft of a value', () => {
     fc.assert(property, { seed, numRuns: 2_000 })
   })
 
+  it('takes the form of text that replaces all of it', () => {
+    for (const value of ['a\x1b', 'a\r\nb', 'a', { base64: '/w==' }])
+      for (const pasted of ['C:\\\\temp', 'c\nd', 'c\r\nd', '\x1b\\']) {
+        const draft = draftOf(value)
+        assert.deepEqual(withInserted(draft, 0, draft.text.length, pasted).draft, draftOf(pasted))
+      }
+  })
+
   it('rejects what is not an escape or not Unicode', () => {
     for (const text of ['\\', '\\x4', '\\xzz', '\\n', 'a\\\nb'])
       assert.throws(() => storedOf({ form: 'escaped', text }), /is not an escape/)

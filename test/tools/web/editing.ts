@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import type { JsonBytes } from '../../../src/base/api/json/bytes.ts'
 import { eventually } from '../../support/cluster-harness.ts'
-import { assertFits, type Browsing, button, field, paste, phone, type Shared } from './browser.ts'
+import { assertFits, type Browsing, button, field, paste, phone, respond, type Shared } from './browser.ts'
 import { command, editRow, finishElement, keyTest, saveValue, show, submit } from './key-view.ts'
 
 const awkward = ['Pixel 8', "O'Brien", '{"a":1}', 'C:\\temp', ' two\nlines ']
@@ -152,6 +152,42 @@ export function describeEditing(browsing: Browsing, shared: Shared): void {
       assert.equal(await run('HGET', 'pasted-hash', 'x\r\ny'), pasted)
     })
 
+    test('stores pasted text exactly, whatever form the value had', async (page, run) => {
+      const cases = [
+        ['a\x1b', 'ControlOrMeta+A', 'C:\\\\temp', ''],
+        ['a\r\nb', 'ControlOrMeta+A', 'c\nd', ''],
+        ['a\x1b', 'Control+End', '\\x41', 'a\x1b'],
+        ['a\r\nb', 'Control+End', 'c\nd', 'a\r\nb'],
+      ] as const
+      for (const [i, [stored, keys, pasted, kept]] of cases.entries()) {
+        await run('SET', `over${i}`, stored)
+        await show(page, `over${i}`)
+        await field(page, 'Value').press(keys)
+        await paste(field(page, 'Value'), pasted)
+        await saveValue(page)
+        assert.equal(await run('GET', `over${i}`), kept + pasted)
+      }
+    })
+
+    test(
+      'asks before a flush, and cancels a blocking command',
+      async (page, run) => {
+        await run('SET', 'open', 'stored')
+        await show(page, 'open')
+        await submit(page, 'BLPOP queue 0')
+        await button(page, 'Cancel').click()
+        await page.getByRole('alert').getByText('Canceled.').waitFor()
+        await command(page, 'RPUSH queue job')
+        assert.match(await respond(page, 'dismiss', () => submit(page, 'flushdb')), /^FLUSHDB is not limited/)
+        await command(page, 'GET open')
+        assert.deepEqual(await run('LRANGE', 'queue', '0', '-1'), ['job'])
+        await respond(page, 'accept', () => submit(page, 'FLUSHDB'))
+        await page.getByText('There is no such key.').waitFor()
+        assert.equal(await run('DBSIZE'), 0)
+      },
+      /status of 428/,
+    )
+
     test('rejects two pasted commands, and splits no word at a space of Unicode', async (page, run) => {
       await run('SADD', 'names', 'first')
       await show(page, 'names')
@@ -172,15 +208,11 @@ export function describeEditing(browsing: Browsing, shared: Shared): void {
       await run('SET', 'left:string', 'stored')
       await run('RPUSH', 'left:list', 'stored')
       await page.reload()
-      page.removeAllListeners('dialog')
       const link = (name: string) => () => page.getByRole('link', { name, exact: true }).click()
-      const respond = async (choice: 'accept' | 'dismiss', leave: () => Promise<unknown>) => {
-        await Promise.all([page.waitForEvent('dialog').then(dialog => dialog[choice]()), leave()])
-      }
       const stays = async (label: string, leave: () => Promise<unknown>) => {
         const hash = await page.evaluate<string>('location.hash')
         await field(page, label).fill('typed')
-        await respond('dismiss', leave)
+        await respond(page, 'dismiss', leave)
         await eventually(
           'the URL is restored',
           20_000,
@@ -189,9 +221,10 @@ export function describeEditing(browsing: Browsing, shared: Shared): void {
         assert.equal(await field(page, label).inputValue(), 'typed')
       }
       await stays('Value', link('left:string'))
-      await respond('accept', link('left:string'))
+      await respond(page, 'accept', link('left:string'))
       await field(page, 'Command').waitFor()
       await stays('Value', link('left:list'))
+      await stays('Value', () => button(page, 'Reload').click())
       await stays('Value', () => page.evaluate('history.back()'))
       const databases = page.getByRole('combobox', { name: 'Database' })
       await stays('Value', () => databases.selectOption('1'))

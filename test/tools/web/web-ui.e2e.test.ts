@@ -7,7 +7,7 @@ import { ByteBar } from '../../../src/tools/cli/backup/byte-bar.ts'
 import { Nodes } from '../../../src/tools/cli/core/connection.ts'
 import { Cluster, fastFlags } from '../../support/cluster-harness.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
-import { request, sharedBrowser } from './browser.ts'
+import { otherClient, request, sharedBrowser } from './browser.ts'
 import { findChromium } from './chromium.ts'
 import { describeConflicts } from './conflicts.ts'
 import { describeEditing } from './editing.ts'
@@ -240,6 +240,11 @@ describe('the web UI in a browser', { skip }, () => {
         const width = await page.evaluate<number>('document.documentElement.scrollWidth')
         assert.ok(width <= 390, `${hash} is ${width} pixels wide`)
       }
+      for (const width of [320, 390, 700]) {
+        await page.setViewportSize({ width, height: 844 })
+        const clipped = `[...document.querySelectorAll('.bar, .bar *')].filter(each => each.scrollWidth > each.clientWidth + 1).length`
+        assert.equal(await page.evaluate(clipped), 0, `the header at ${width} pixels`)
+      }
       await end(page)
     }),
   )
@@ -304,6 +309,10 @@ describe('the web UI in a browser', { skip }, () => {
       await shows('1/7', 50)
       await seek('7', 'all')
       await page.getByRole('alert').getByText('Select a partition.').waitFor()
+      await page.getByTitle('Show the unread records').click()
+      await page.getByRole('alert').waitFor({ state: 'detached' })
+      await seek('7', '1')
+      await shows('1/7', 50)
 
       // The time that the list shows is local, and the form accepts it.
       const shown = await page.locator('.tail time').first().innerText()
@@ -320,6 +329,44 @@ describe('the web UI in a browser', { skip }, () => {
       const clipped = `[...document.querySelectorAll('html, .scroll')].filter(each => each.scrollWidth > each.clientWidth).length`
       assert.equal(await page.evaluate(clipped), 0)
       await end(page)
+    }),
+  )
+
+  it(
+    'shows the lag of every stream, tells unknown from none, and labels many partitions',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[0]!
+      const create = async (name: string, partitions: number, records: number, groups: number) => {
+        const { id } = (await request(address, 'PUT', `/streams/${name}?partitions=${partitions}`)) as {
+          id: number
+        }
+        await request(
+          address,
+          'POST',
+          `/streams/${name}/records?partition=0`,
+          Array(records).fill({ value: 'v' }),
+        )
+        for (let i = 0; i < groups; i++)
+          await otherClient(address)('GROUP.RESET', `${name}${i}`, String(id), '0', '0')
+      }
+      await create('far', 1, 9, 21)
+      await create('near', 64, 1, 1)
+      await create('wide', 257, 1, 0)
+      const page = await open(address, '#/streams')
+      await page.getByRole('row', { name: /^near 64 1 .* near0: 1$/ }).waitFor()
+      await page.getByRole('row', { name: 'wide 257 unknown unknown unlimited none' }).waitFor()
+
+      await page.getByRole('link', { name: 'near' }).click()
+      await page.getByRole('option', { name: 'All partitions' }).waitFor({ state: 'attached' })
+      await request(address, 'PATCH', '/streams/near?partitions=100')
+      await page.getByText('in 100 partitions').waitFor()
+      assert.equal(await page.getByRole('combobox', { name: 'Partition' }).inputValue(), '0')
+      await page.setViewportSize({ width: 390, height: 844 })
+      const labels = await page.locator('.lags small:not(.unseen)').all()
+      const boxes = await Promise.all(labels.map(async label => (await label.boundingBox())!))
+      assert.ok(boxes.length > 4 && boxes.slice(1).every(({ x }, i) => x > boxes[i]!.x + boxes[i]!.width))
+      for (const name of ['far', 'near', 'wide']) await request(address, 'DELETE', `/streams/${name}`)
+      await end(page, /status of 404/)
     }),
   )
 
@@ -367,6 +414,7 @@ describe('the web UI in a browser', { skip }, () => {
       await cluster.node(2).kill()
       await page.getByRole('heading', { name: 'Degraded: node2 is down' }).waitFor()
       await page.getByText('32 of 32 shards available').waitFor()
+      await page.getByText(/^Your data is safe: .* cannot survive another failure/).waitFor()
       assert.deepEqual(await page.getByRole('slider').boundingBox(), ring)
       await page
         .getByRole('row', { name: /^node2 (dead|suspect|unreachable) / })

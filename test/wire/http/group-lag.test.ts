@@ -42,13 +42,16 @@ describe('the consumer lag metric', () => {
 
   it('updates the other groups while the shard of one is unavailable', async () => {
     const { lags, state } = cluster(['a', 'b'])
+    assert.equal(lags.isComplete, false)
     await lags.refresh()
+    assert.equal(lags.isComplete, true)
     Object.assign(state, { end: 11, unavailable: 'b' })
     await lags.refresh()
     assert.deepEqual(
       lags.read().map(({ group, records }) => `${group} ${records}`),
       ['a 10', 'b 1'],
     )
+    assert.equal(lags.isComplete, false)
   })
 
   it('counts the series that it omits', () => {

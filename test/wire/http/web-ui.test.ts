@@ -88,7 +88,7 @@ describe('the web UI', () => {
     await until('each has two messages', () => readers.every(({ messages }) => messages.length >= 2))
     for (const { close } of readers) close()
     const [first, second] = readers[0]!.messages
-    assert.deepEqual(Object.keys(first!), ['cluster', 'shards', 'seconds', 'heat', 'ring', 'sizes'])
+    assert.deepEqual(Object.keys(first!), ['cluster', 'shards', 'seconds', 'heat', 'ring', 'sizes', 'lags'])
     assert.deepEqual(first!.shards, [
       [0, [0], [], 3, 'serving'],
       [-1, [0], [], 4, 'no_leader'],
@@ -161,18 +161,21 @@ describe('the web UI', () => {
       return status === 200 ? JSON.parse(text).reply : JSON.parse(text).error.code
     }
     await edit(0, ['HSET', 'e', 'a', '1'])
-    const seen = await edit(null, ['KEY.REVISION', 'e'])
+    const seen = await edit(0, ['KEY.REVISION', 'e'])
     assert.equal(await edit(seen, ['HSET', 'e', 'b', '2'], ['HDEL', 'e', 'a']), 1)
     assert.equal(await edit(seen, ['del', 'e']), 'KEY_CHANGED')
     assert.equal(await edit(seen, ['RENAME', '{e}other', 'e']), 'KEY_CHANGED')
     assert.equal(
-      await edit(await edit(null, ['KEY.REVISION', 'e']), ['SET', 'e', 'x', 'NX']),
+      await edit(await edit(0, ['KEY.REVISION', 'e']), ['SET', 'e', 'x', 'NX']),
       'CONDITION_NOT_MET',
     )
     assert.deepEqual(await edit(seen, ['HGETALL', 'e']), [{ key: 'b', value: '2' }])
-    assert.equal(await edit(null, ['DEL', 'e']), 1)
-    assert.equal(await edit(null, ['SET', 'e', 'x', 'KEEPTTL']), 'KEY_CHANGED')
-    for (const revision of [undefined, '1', -1, 0.5])
+    const last = await edit(0, ['KEY.REVISION', 'e'])
+    for (const bulk of [['flushdb'], ['FLUSHALL', 'ASYNC'], ['GEO.DROP', 'cars']])
+      assert.equal(await edit(last, bulk), 'UNCONFIRMED')
+    assert.equal(await edit(last, ['DEL', 'e']), 1)
+    assert.equal(await edit(last, ['SET', 'e', 'x', 'KEEPTTL']), 'KEY_CHANGED')
+    for (const revision of [undefined, null, '1', -1, 0.5])
       assert.equal(await edit(revision, ['DEL', 'e']), 'INVALID_ARGUMENT')
     assert.equal(await edit(0), 'INVALID_ARGUMENT')
   })

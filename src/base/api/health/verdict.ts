@@ -6,11 +6,14 @@ import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 import { downNodes, isAvailable, shardState } from './availability.ts'
 import { checks, type Finding, severities } from './findings.ts'
+import { safetyOf } from './safety.ts'
 
 export interface Verdict {
   readonly state: 'healthy' | 'degraded' | 'unavailable'
   /** The counts behind the state: `3 of 3 nodes up, 64 of 64 shards available, 3 voters per shard`. */
   readonly summary: string
+  /** Present while a node is down: whether the data is safe, and whether the cluster survives another failure. */
+  readonly safety?: string
   /** Most severe first. A healthy cluster can have warnings. */
   readonly findings: readonly Finding[]
 }
@@ -21,7 +24,9 @@ export function verdictOf(status: StatusResponse): Verdict {
   const rank = ({ severity }: Finding) => severities.indexOf(severity)
   const findings = checks.flatMap(check => check(status)).sort((a, b) => rank(a) - rank(b))
   const worst = findings[0]?.severity ?? 'warning'
-  return { state: worst === 'warning' ? 'healthy' : worst, summary: summaryOf(status), findings }
+  const state = worst === 'warning' ? 'healthy' : worst
+  const safety = safetyOf(status)
+  return { state, summary: summaryOf(status), ...(safety !== null && { safety }), findings }
 }
 
 const notJoined: Finding = {

@@ -21,6 +21,12 @@ export interface Overview {
   readonly ring: RingPart | null
   /** Indexed by shard: the size of one replica, or null if no voter has reported it. */
   readonly sizes: readonly (Size | null)[]
+  readonly lags: {
+    /** For each stream that has a lag, the consumer group with the largest one. Sorted by lag, largest first. */
+    readonly largest: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
+    /** If false, the lag of any other stream is unknown. */
+    readonly isComplete: boolean
+  }
 }
 
 /** `bytes` is approximate and includes stream records and storage overhead. */
@@ -53,8 +59,6 @@ export interface ClusterPart {
   }
   /** The nodes with replicas that are not in sync. */
   readonly lagging: readonly NodeLag[]
-  /** Consumer group lags, largest first. */
-  readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
   /** When the latest complete backup finished, or null if there has been none. */
   readonly backupMs: number | null
   /** The continuous backups. */

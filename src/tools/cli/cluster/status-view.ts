@@ -74,7 +74,7 @@ function labeledLines(colors: Colors, status: StatusResponse): string[] {
 /** The state and its counts on the first line, then each finding with its actions. */
 export function verdictText(
   colors: Colors,
-  { state, summary, findings }: Verdict,
+  { state, summary, safety, findings }: Verdict,
   columns = unlimited,
 ): string {
   const color = {
@@ -96,6 +96,7 @@ export function verdictText(
       else lines.push(wrapped(`    ${text}`, columns, 4), ...(shown === '' ? [] : [`     ${shown}`]))
     }
   }
+  if (safety !== undefined) lines.push(wrapped(`  ${safety}`, columns))
   return lines.join('\n')
 }
 

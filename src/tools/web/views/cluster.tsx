@@ -60,7 +60,7 @@ export function ClusterView({ overview }: { readonly overview: Overview }) {
 /** A total is unknown unless every part has been reported. */
 function Totals({ overview: { cluster, sizes } }: { readonly overview: Overview }) {
   const total = (parts: readonly (Size | null)[], field: 0 | 1, text: (value: number) => string) =>
-    parts.includes(null) ? '–' : text(parts.reduce((sum, size) => sum + size![field], 0))
+    parts.includes(null) ? 'unknown' : text(parts.reduce((sum, size) => sum + size![field], 0))
   const live = cluster.nodes.filter(node => !node.isDown).map(({ own }) => own?.size ?? null)
   return (
     <Facts
@@ -142,11 +142,11 @@ function Rates({ overview: { seconds } }: { readonly overview: Overview }) {
   )
 }
 
-function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
+function Gauges({ overview: { cluster, lags } }: { readonly overview: Overview }) {
   const own = cluster.nodes.flatMap(node => (node.own === null ? [] : [{ ...node.own, nodeId: node.nodeId }]))
   const usedOf = (each: (typeof own)[number]) => 1 - each.diskFreeBytes / Math.max(1, each.diskTotalBytes)
   const fullest = own.toSorted((a, b) => usedOf(b) - usedOf(a))[0]
-  const [lag] = cluster.lags
+  const [lag] = lags.largest
   const clock = own.toSorted((a, b) => Math.abs(b.clockAheadMs) - Math.abs(a.clockAheadMs))[0]
   return (
     <dl class="gauges">
@@ -167,8 +167,12 @@ function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
       <div>
         <dt>Largest consumer lag</dt>
         <dd>
-          {lag === undefined || lag.records === 0 ? (
-            'None'
+          {lag === undefined ? (
+            lags.isComplete ? (
+              'None'
+            ) : (
+              'Unknown'
+            )
           ) : (
             <a href={`#/streams/${encodeURIComponent(lag.stream)}`}>
               <b>{countText(lag.records)}</b> offsets, {lag.group} on {lag.stream}
@@ -225,7 +229,9 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
   )
   const progress = [
-    `${movesDone} of ${amount(movesTotal, 'replica')} moved`,
+    movesTotal === 0
+      ? 'Updating the members and their votes'
+      : `${movesDone} of ${amount(movesTotal, 'replica')} moved`,
     bytesTotal > 0 && `${bytesText(bytesDone)} of ${bytesText(bytesTotal)}`,
     bytesPerSecond > 0 && `${bytesText(Math.round(bytesPerSecond))}/s`,
     etaSeconds !== null && `about ${durationText(etaSeconds * 1_000)} left`,

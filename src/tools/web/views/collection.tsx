@@ -20,6 +20,8 @@ export interface Table {
   readonly rows: readonly Row[]
   /** A note on the rows that the table omits. */
   readonly caption: string
+  /** The time until the first of the rows expires, if any does. */
+  readonly ttlMs?: number
 }
 
 export interface Collection {
@@ -117,6 +119,7 @@ async function withExpiries(key: JsonBytes, table: Table, signal: AbortSignal): 
   const text = (ms: number) => (ms === -1 ? 'never' : ms < 0 ? 'expired' : `in ${durationText(ms)}`)
   return {
     ...table,
+    ttlMs: Math.min(...ttlsMs.filter(ms => ms >= 0)),
     heads: [...table.heads, 'Expires'],
     rows: table.rows.map((row, i) => [...row, text(ttlsMs[i]!)]),
   }

@@ -32,14 +32,16 @@ export function Elements(props: Props) {
   return (
     <>
       {edited === null ? (
-        <p class="actions editor">
-          <Button onClick={() => setEdited({ old: null })}>Add {commands.noun}</Button>
-          <Button onClick={() => void props.open.reload()}>Reload</Button>
-        </p>
+        !props.open.isOutdated && (
+          <p class="actions editor">
+            <Button onClick={() => setEdited({ old: null })}>Add {commands.noun}</Button>
+            <Button onClick={() => void props.open.reload()}>Reload</Button>
+          </p>
+        )
       ) : (
         <ElementEditor {...props} old={edited.old} onClose={() => setEdited(null)} />
       )}
-      <TableView table={table} action={editButton} />
+      {!props.open.isOutdated && <TableView table={table} action={editButton} />}
     </>
   )
 }
@@ -52,9 +54,14 @@ function ElementEditor(props: Props & { readonly old: Element | null; readonly o
     drafts: labels.map((_, i) => draftOf(old?.cells[i] ?? '')),
   }))
   const [drafts, setDrafts] = useState(initial.drafts)
-  useUnsaved(!isSame(drafts, initial.drafts))
+  const isChanged = !isSame(drafts, initial.drafts)
+  useUnsaved(isChanged)
   // A new element is based on nothing, so it survives a reload.
-  const { apply, isBusy, notice, clearProblem } = useEdit(open, () => old !== null && onClose())
+  const { apply, isBusy, notice, clearProblem } = useEdit(
+    open,
+    () => old !== null && onClose(),
+    old !== null && isChanged,
+  )
   const section = useRef<HTMLElement>(null)
   useEffect(() => section.current!.querySelector('textarea')!.focus(), [])
   // A newer revision in which the element is the same, as after EXPIRE, is no conflict.
@@ -88,7 +95,7 @@ function ElementEditor(props: Props & { readonly old: Element | null; readonly o
         ))}
         {notice}
         <p class="actions">
-          <Button class="primary" disabled={old !== null && isSame(drafts, initial.drafts)}>
+          <Button class="primary" disabled={old !== null && !isChanged}>
             Save
           </Button>
           <Button onClick={onClose}>Cancel</Button>

@@ -24,6 +24,7 @@ export function Group(props: Props) {
   const lags = parts.map(({ lag }) => lag)
   const total = totalLag(lags)
   const max = Math.max(1, ...lags.map(lag => lag ?? 0))
+  const labelStep = parts.length <= 16 ? 1 : parts.length <= 50 ? 5 : parts.length <= 100 ? 10 : 20
   return (
     <section class="group" aria-label={`Group ${name}`}>
       <h3>{name}</h3>
@@ -36,17 +37,17 @@ export function Group(props: Props) {
         , {amount(members.length, 'member')}
         {state === 'moving' ? ', reassigning partitions' : ''}.
       </p>
-      <ol class="lags" start={0}>
+      <ol class={labelStep > 1 ? 'lags dense' : 'lags'} start={0}>
         {parts.map(({ lag, member }, partition) => (
           <li
             key={partition}
             class={member === null ? 'free' : ''}
-            title={member === null ? 'Not assigned' : `Read by ${member}`}
+            title={`Partition ${partition}: ${behindText(lag)}, ${member === null ? 'not assigned' : `read by ${member}`}`}
           >
             <span class="column">
               <i style={{ height: `${(100 * (lag ?? 0)) / max}%` }} />
             </span>
-            <small>{partition}</small>
+            <small class={partition % labelStep === 0 ? '' : 'unseen'}>{partition}</small>
             <span class="unseen">: {behindText(lag)}</span>
           </li>
         ))}
@@ -83,7 +84,7 @@ function Offsets({ group: { name, parts }, stream, onSeek }: Props) {
     return [
       partition,
       committed ?? 'none',
-      lag === null ? '–' : end,
+      lag === null ? 'unknown' : end,
       lag === null || lag === 0 ? (
         lagText(lag)
       ) : (

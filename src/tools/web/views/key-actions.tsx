@@ -1,5 +1,5 @@
 /** The forms that run a command on the open key, delete it, and create a key. */
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { Button, Form, useAction } from '../action.tsx'
 import { run } from '../api.ts'
 import { type Draft, draftOf, emptyDraft, storedOf } from '../draft.ts'
@@ -10,11 +10,23 @@ import { leave, useUnsaved } from '../unsaved.ts'
 import { typedWord, wordsOf } from '../words.ts'
 import { type OpenKey, useEdit } from './editor.tsx'
 
+/** A button that appeared at once would take the second click of a double click. */
+const cancelAfterMs = 500
+
 export function CommandLine({ open, type }: { readonly open: OpenKey; readonly type: string }) {
   const name = (typeof open.name === 'string' ? typedWord(open.name) : null) ?? 'KEY'
   const [line, setLine] = useState(emptyDraft)
   const [result, setResult] = useState('')
-  const { apply, isBusy, notice, clearProblem } = useEdit(open)
+  const { apply, cancel, isBusy, notice, clearProblem } = useEdit(open)
+  // A blocking pop must not take an element after its view is closed.
+  useEffect(() => cancel, [])
+  const [isWaiting, setWaiting] = useState(false)
+  useEffect(() => {
+    setWaiting(false)
+    if (!isBusy) return
+    const timer = setTimeout(() => setWaiting(true), cancelAfterMs)
+    return () => clearTimeout(timer)
+  }, [isBusy])
   const send = () => {
     setResult('')
     apply({
@@ -43,6 +55,7 @@ export function CommandLine({ open, type }: { readonly open: OpenKey; readonly t
         }}
       />
       <Button disabled={line.text.trim() === ''}>Run</Button>
+      {isWaiting && <Button onClick={cancel}>Cancel</Button>}
       {notice}
       {result !== '' && (
         <pre class="user-text">

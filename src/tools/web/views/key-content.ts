@@ -42,6 +42,12 @@ export async function loadKey(key: JsonBytes, isWholeWanted: boolean, signal: Ab
   return { ...common, ...rest, size, value: (await run(['GET', key], signal)).reply as JsonBytes | null }
 }
 
+/** The time until the key or one of its shown elements expires. */
+export function lifetimeMsOf({ ttlMs, tables }: Content): number {
+  const ttlsMs = [ttlMs, ...tables.map(table => table.ttlMs ?? -1)]
+  return Math.min(...ttlsMs.filter(ms => ms >= 0))
+}
+
 export function factsOf({ type, size, unit, ttlMs }: Content): (readonly [name: string, value: string])[] {
   return [
     ['Type', type],

@@ -1,5 +1,5 @@
 /** The form and the pages for seeking in a stream. */
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { StreamView } from '../../../base/api/json/stream-view.ts'
 import { Form, useAction } from '../action.tsx'
 import { call } from '../api.ts'
@@ -23,14 +23,26 @@ export async function readRecords(
     .map(line => JSON.parse(line) as ShownRecord)
 }
 
-export function SeekForm(props: { readonly partitions: number; readonly onSeek: (cursor: Cursor) => void }) {
+export function SeekForm(props: {
+  readonly partitions: number
+  /** The pages that are shown. An error of the form ends when they change. */
+  readonly cursors: readonly Cursor[]
+  readonly onSeek: (cursor: Cursor) => void
+}) {
   const all = Array.from({ length: props.partitions }, (_, partition) => partition)
   const mayMerge = all.length <= mergedPartitionsMax
   const [text, setText] = useState('')
-  const [selected, setSelected] = useState(mayMerge ? 'all' : '0')
-  const { start: seek, problem } = useAction(async () =>
+  const [chosen, setChosen] = useState('all')
+  // The stream can gain partitions while it is shown.
+  const selected = chosen === 'all' && !mayMerge ? '0' : chosen
+  const {
+    start: seek,
+    problem,
+    clearProblem,
+  } = useAction(async () =>
     props.onSeek(cursorOf(text, selected === 'all' ? all : [Number(selected)], Date.now())),
   )
+  useLayoutEffect(clearProblem, [text, selected, props.cursors])
   return (
     <Form class="line" onSubmit={seek}>
       <input
@@ -42,7 +54,7 @@ export function SeekForm(props: { readonly partitions: number; readonly onSeek: 
       <select
         aria-label="Partition"
         value={selected}
-        onChange={event => setSelected(event.currentTarget.value)}
+        onChange={event => setChosen(event.currentTarget.value)}
       >
         {mayMerge && <option value="all">All partitions</option>}
         {all.map(partition => (

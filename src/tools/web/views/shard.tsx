@@ -69,8 +69,8 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
           ...voters.filter(index => index !== leader).map(index => ['Follower', member(index)] as const),
           ...learners.map(index => ['Learner', member(index)] as const),
           ['Term', String(term)],
-          ['Keys', size?.[0].toLocaleString('en') ?? '–'],
-          ['Data', size === null ? '–' : bytesText(size[1])],
+          ['Keys', size?.[0].toLocaleString('en') ?? 'unknown'],
+          ['Data', size === null ? 'unknown' : bytesText(size[1])],
           ['Operations', `${countText(total)} per second`],
         ]}
       />

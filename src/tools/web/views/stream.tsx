@@ -64,7 +64,7 @@ function Stream(props: {
         {partitioner}.
       </p>
       {problem !== null && <ErrorMessage problem={problem} />}
-      <SeekForm partitions={parts.length} onSeek={seek} />
+      <SeekForm partitions={parts.length} cursors={cursors} onSeek={seek} />
       {cursors.length === 0 ? (
         <Tail stream={stream} />
       ) : (

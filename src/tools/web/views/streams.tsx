@@ -14,7 +14,13 @@ export function StreamsView({ live }: { readonly live: Live }) {
     signal => get<StreamSummary[]>('/page/streams', signal),
     everyMs,
   )
-  const lags = live.overview?.cluster.lags ?? []
+  const { largest = [], isComplete = false } = (live.problem === null && live.overview?.lags) || {}
+  const lags = new Map(largest.map(lag => [lag.stream, lag]))
+  const lagText = (stream: string) => {
+    const lag = lags.get(stream)
+    if (lag === undefined) return isComplete ? 'none' : 'unknown'
+    return `${lag.group}: ${countText(lag.records)}`
+  }
   return (
     <>
       <h1>Streams</h1>
@@ -42,18 +48,21 @@ export function StreamsView({ live }: { readonly live: Live }) {
             'Retention',
             'Largest lag',
           ]}
-          rows={streams.map(({ name, partitions, records, bytes, retentionMs, retentionBytes }) => {
-            const lag = lags.find(each => each.stream === name && each.records > 0)
-            return [
-              <a href={`#/streams/${encodeURIComponent(name)}`}>{name}</a>,
-              partitions,
-              records === null ? '–' : countText(records),
-              bytes === null ? '–' : bytesText(bytes),
-              retentionText(retentionMs, retentionBytes),
-              lag === undefined ? '–' : `${lag.group}: ${countText(lag.records)}`,
-            ]
-          })}
+          rows={streams.map(({ name, partitions, records, bytes, retentionMs, retentionBytes }) => [
+            <a href={`#/streams/${encodeURIComponent(name)}`}>{name}</a>,
+            partitions,
+            records === null ? 'unknown' : countText(records),
+            bytes === null ? 'unknown' : bytesText(bytes),
+            retentionText(retentionMs, retentionBytes),
+            lagText(name),
+          ])}
         />
+      )}
+      {streams?.some(({ records }) => records === null) && (
+        <p class="caption">
+          A size is unknown if a partition does not respond, or if the list has too many partitions to count.
+          Open the stream to see its partitions.
+        </p>
       )}
     </>
   )

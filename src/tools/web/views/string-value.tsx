@@ -23,12 +23,17 @@ export function StringValue(props: {
   const { open, value, isEditable } = props
   const [change, setChange] = useState<Change | null>(null)
   const [isEditing, setEditing] = useState(false)
-  const { apply, isBusy, hasConflict, notice, reload, clearProblem } = useEdit(open, () => setChange(null))
+  const { apply, isBusy, hasConflict, notice, reload, clearProblem } = useEdit(
+    open,
+    () => setChange(null),
+    change !== null,
+  )
   // JSON is formatted for reading only. The editor always holds the stored text.
   const formatted = useMemo(() => (typeof value === 'string' ? readable(value) : value), [value])
   const stored = useMemo(() => (isEditable ? draftOf(value) : null), [value, isEditable])
   const draft = change?.draft ?? stored
   useUnsaved(!isSame(draft, stored))
+  if (open.isOutdated && change === null) return null
   const isPlain = typeof value === 'string' && formatted === value
   if (draft === null || (change === null && !isPlain && !isEditing))
     return (
@@ -62,7 +67,7 @@ export function StringValue(props: {
     <div class="editor">
       <DraftField label="Value" draft={draft} isBusy={isBusy} onInput={onInput} />
       {/* Every edit is based on the loaded value, so the draft must not hide a new one. */}
-      {change !== null && !isSame(change.base, value) && (
+      {change !== null && !open.isOutdated && !isSame(change.base, value) && (
         <section aria-label="Stored value">
           <p class="caption">Since you started to type, the stored value has changed to:</p>
           <pre class="user-text stored">
@@ -75,7 +80,7 @@ export function StringValue(props: {
         <Button class="primary" disabled={isSame(draft, stored)} onClick={save}>
           Save
         </Button>
-        {!hasConflict && <Button onClick={reload}>Reload</Button>}
+        {!hasConflict && <Button onClick={() => void reload()}>Reload</Button>}
       </p>
     </div>
   )

@@ -38,6 +38,7 @@ export class GroupLags {
   private sorted: readonly GroupLag[] = []
   private refreshedMs = Number.NEGATIVE_INFINITY
   private isRefreshing = false
+  private hasGaps = false
 
   constructor(service: LagSource, clock: Clock) {
     this.service = service
@@ -50,36 +51,50 @@ export class GroupLags {
     return this.sorted
   }
 
+  /** Whether the result is recent and covers every group and partition. Only then does a missing lag mean that there is none. */
+  get isComplete(): boolean {
+    return !this.hasGaps && this.clock.now() - this.refreshedMs < 3 * lagLimits.freshMs
+  }
+
   /**
    * Never rejects. A group whose shard is unavailable keeps its previous lag, and the others are still updated. A shard
    * without a leader has its own alerts.
    */
   async refresh(): Promise<void> {
     this.isRefreshing = true
-    const names = await this.list('GROUP.LIST').then(
-      groups => groups.map(([name]) => name),
-      () => [...this.byGroup.keys()],
-    )
-    const describe = this.describer()
+    const groups = await this.list('GROUP.LIST').catch(() => null)
+    const names = groups?.map(([name]) => name) ?? [...this.byGroup.keys()]
+    let hasGaps = groups === null
+    const describe = this.describer(() => {
+      hasGaps = true
+    })
     const found = new Map<string, readonly GroupLag[]>()
     await inParallel(names, lagLimits.groupsInFlightMax, async name => {
-      found.set(name, await this.lagsOf(name, describe).catch(() => this.byGroup.get(name) ?? []))
+      const lags = await this.lagsOf(name, describe).catch(() => null)
+      hasGaps ||= lags === null
+      found.set(name, lags ?? this.byGroup.get(name) ?? [])
     })
     this.byGroup = found
+    this.hasGaps = hasGaps
     this.sorted = names.flatMap(name => found.get(name)!).sort((a, b) => b.records - a.records)
     this.isRefreshing = false
     this.refreshedMs = this.clock.now()
   }
 
-  /** Returns a function that describes each stream at most once. */
-  private describer(): Describe {
+  /** Returns a function that describes each stream at most once. `onGap` is called if a partition does not respond. */
+  private describer(onGap: () => void): Describe {
     const { streams } = this.service
     const names = new Map(streams.list().map(each => [String(each.id), each.name]))
     const described = new Map<string, Promise<StreamDescription>>()
+    const describe = async (name: string) => {
+      const description = await streams.describe(name)
+      if (description.partitions.some(({ error }) => error !== null)) onGap()
+      return description
+    }
     return id => {
       const name = names.get(id)
       if (name === undefined) return null
-      if (!described.has(id)) described.set(id, streams.describe(name))
+      if (!described.has(id)) described.set(id, describe(name))
       return described.get(id)!
     }
   }

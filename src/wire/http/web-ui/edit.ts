@@ -19,7 +19,7 @@ import { runner } from '../run.ts'
 import type { Route } from '../service.ts'
 
 const commandsMax = 8
-const accepted = `{"key": …, "revision": …, "commands": […]} with 1 to ${commandsMax} commands; a null revision stands for any, if the key exists`
+const accepted = `{"key": …, "revision": …, "commands": […]} with 1 to ${commandsMax} commands`
 
 export function editRoute(options: ProtocolOptions): Route {
   const { clock } = options
@@ -38,11 +38,14 @@ export function editRoute(options: ProtocolOptions): Route {
     takes: ['application/json'],
     need: 'client',
     async serve(request) {
-      const { key, revision, given } = parse(await jsonOfBody(request, commandBodyBytesMax, accepted, clock))
+      const body = await jsonOfBody(request, commandBodyBytesMax, accepted, clock)
+      const { key, revision, isConfirmed, given } = parse(body)
       const operations = await commandsOf(request, given, accepted, clock)
+      if (!isConfirmed && operations.some(deletesInBulk))
+        return errorResponse(428, 'UNCONFIRMED', 'this command deletes data in bulk; nothing was written')
       // The guard is in the same transaction as the writes, so no other write can come between them.
       const isGuarded = operations.some(each => mayChange(each, key))
-      if (isGuarded) operations.unshift(guardOf(key, revision))
+      if (isGuarded) operations.unshift({ command: 'KEY.GUARD', args: [key, integerBytes(revision)] })
       try {
         const result = await runAll(request, key, operations)
         return await respondWith(clock, request, result.reply, commandJson(result, { isGuarded }))
@@ -51,27 +54,30 @@ export function editRoute(options: ProtocolOptions): Route {
         // Nothing was written. This read only tells the guard from a command's own condition, such as NX.
         const { reply } = await run(request, 'KEY.REVISION', [key])
         const current = reply.kind === 'count' ? Number(reply.count) : 0
-        if (revision === null ? current > 0 : current === revision) throw error
+        if (current === revision) throw error
         return errorResponse(412, 'KEY_CHANGED', 'the key has changed or expired; nothing was written')
       }
     },
   }
 }
 
-/** Even a write to any revision must not create an expired key again, because it would have no expiry. */
-function guardOf(key: Bytes, revision: number | null): Operation {
-  if (revision === null) return { command: 'KEY.MATCH', args: [key, Buffer.from('*'), Buffer.alloc(0)] }
-  return { command: 'KEY.GUARD', args: [key, integerBytes(revision)] }
-}
-
 function parse(body: unknown) {
-  const { revision, commands, ...fields } = fieldsOf(body, ['key', 'revision', 'commands'], 'the body')
+  const { revision, commands, ...fields } = fieldsOf(
+    body,
+    ['key', 'revision', 'commands', 'isConfirmed'],
+    'the body',
+  )
   const key = bytesOfJson(fields.key)
-  const isRevision = revision === null || (Number.isSafeInteger(revision) && (revision as number) >= 0)
+  const isRevision = Number.isSafeInteger(revision) && (revision as number) >= 0
   const count = Array.isArray(commands) ? commands.length : 0
   if (key === null || !isRevision || count === 0 || count > commandsMax) throw invalid('body', accepted)
   const given = (commands as unknown[]).map((given, i) => ({ given, where: `command ${i + 1}` }))
-  return { key, revision: revision as number | null, given }
+  return { key, revision: revision as number, isConfirmed: fields.isConfirmed === true, given }
+}
+
+function deletesInBulk({ command }: Operation): boolean {
+  const name = command.toUpperCase()
+  return table.get(name)?.destroys === true || name === 'GEO.DROP'
 }
 
 /** A command that cannot be in a transaction, such as GEO.DROP, names no key that the web UI can open. */

@@ -16,7 +16,7 @@ import type { ClusterStatus, NodeMetrics, NodeStatus } from '../../../cluster/no
 import type { NodeService } from '../../../cluster/node/node-service.ts'
 import { statusMessage } from '../../admin/status-messages.ts'
 import type { HttpResponse, ResponseSink } from '../exchange.ts'
-import { GroupLags } from '../metrics/group-lag.ts'
+import { type GroupLag, GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
 
 const tickMs = 1_000
@@ -25,7 +25,6 @@ const freshMs = 5_000
 /** The latest rows are sent again, because some nodes report them late. */
 const settlingSeconds = 5
 const secondsMax = 300
-const lagsMax = 20
 /** A reader must reconnect after this time, which authenticates it again. */
 const readerMsMax = 60_000
 
@@ -164,6 +163,7 @@ export class Feed {
       heat: JSON.stringify(this.heat(nowMs)),
       ring: JSON.stringify(this.service.metrics.ring()),
       sizes: JSON.stringify(this.sizes(status, nowMs)),
+      lags: JSON.stringify(this.largestLags()),
     }
     const changed = (Object.keys(next) as Part[]).filter(part => next[part] !== this.parts.get(part))
     for (const part of changed) this.parts.set(part, next[part])
@@ -211,6 +211,13 @@ export class Feed {
     return sizes
   }
 
+  private largestLags(): Overview['lags'] {
+    const byStream = new Map<string, GroupLag>()
+    for (const lag of this.lags.read())
+      if (lag.records > 0 && !byStream.has(lag.stream)) byStream.set(lag.stream, lag)
+    return { largest: [...byStream.values()], isComplete: this.lags.isComplete }
+  }
+
   private heat(nowMs: number): string {
     const known = [...this.reports.values()].filter(({ atMs }) => nowMs - atMs < freshMs)
     const active = known.filter(({ metrics }) => metrics.heat !== '')
@@ -235,7 +242,6 @@ export class Feed {
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance,
       lagging: lagByNode(message.lagging),
-      lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
       backupMs: this.service.eventLog.backupMs() ?? scheduledMs,
       archives: message.archives.map(each => ({

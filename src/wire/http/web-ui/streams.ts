@@ -16,7 +16,7 @@ import type { Route } from '../service.ts'
 import { nameOf } from '../streams.ts'
 
 const sharedMs = 900
-/** The stream list queries at most this many partitions; further streams are listed without sizes. */
+/** The stream list queries at most this many partitions; streams that do not fit are listed without sizes. */
 const partitionsMax = 256
 const groupsMax = 50
 
@@ -27,8 +27,8 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
     let requestCount = 0
     return Promise.all(
       streams.list().map(async stream => {
+        if (requestCount + stream.partitions > partitionsMax) return summaryOf(stream, null)
         requestCount += stream.partitions
-        if (requestCount > partitionsMax) return summaryOf(stream, null)
         // A stream that was just deleted is listed without sizes until the next update.
         return summaryOf(stream, await streams.describe(stream.name).catch(() => null))
       }),

@@ -177,6 +177,37 @@ describe('the verdict', () => {
     }
   })
 
+  it('says whether the data is safe while nodes are down, and whether another may fail', () => {
+    const safety = (
+      down: readonly string[],
+      voters: readonly string[][],
+      more: Partial<StatusResponse> = {},
+    ) => {
+      const status = statusOf({ n1: '', n2: '', n3: '', n4: '', n5: '' }, more)
+      return verdictOf({
+        ...status,
+        nodes: status.nodes.map(node => (down.includes(node.nodeId) ? { ...node, state: 'dead' } : node)),
+        shards: status.shards.map((shard, i) =>
+          voters[i] === undefined ? shard : { ...shard, voters: voters[i], failuresTolerated: 1 },
+        ),
+      }).safety
+    }
+    const three = [['n1', 'n4', 'n5']]
+    assert.equal(safety([], []), undefined)
+    assert.match(safety(['n5'], [])!, /^Your data is safe.* survives the failure of 1 more node\.$/)
+    assert.match(safety(['n5'], three)!, /^Your data is safe.* 1 of 2 shards cannot survive another failure/)
+    const lagging = [{ shardId: 1, nodeId: 'n2', voter: true, state: 'log', bytes: 1n, writesSlowed: false }]
+    assert.match(safety(['n5'], [], { lagging })!, /1 of 2 shards cannot survive another failure/)
+    assert.match(
+      safety(['n4', 'n5'], three)!,
+      /^The latest writes to 1 of 2 shards may exist only on the nodes/,
+    )
+    assert.match(
+      safety(['n3', 'n4', 'n5'], [])!,
+      /^The latest writes may .* cannot reach\. Nothing is lost if/,
+    )
+  })
+
   it('points to the network if a node is only suspect', () => {
     const advice = (state: string) =>
       verdict([{}, { state, address: 'n2:8080' }]).findings[0]!.actions[2]?.text
