@@ -130,7 +130,7 @@ export class ClusterSource implements Source {
     position: Position | null,
     signal: AbortSignal,
   ): Promise<Subscription> {
-    const { source, target, ledgerOf, overwrites, filter } = this.options
+    const { source, target, ledgerOf, overwrites, vanished, filter } = this.options
     // Both clusters have responded before, so an interruption does not mean a wrong address.
     await changes.retry(() => this.checkBoth())
     const { auditStream } = await catalogOf(target)
@@ -143,6 +143,7 @@ export class ClusterSource implements Source {
       isCopied,
       signal,
       failures,
+      vanished,
       ledger: ledgerOf(this.name),
       onCopied: changes.copied,
     }

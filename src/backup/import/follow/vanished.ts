@@ -8,7 +8,7 @@ import { quote } from '../../../base/lib/bytes.ts'
 import type { Subscription } from '../source.ts'
 import type { Destination } from './copy-keys.ts'
 
-/** `keep` gives the keys that are gone at the start to the application, and is `stop` afterward. */
+/** `keep` gives the keys that are gone at the start to the application, and is `stop` for keys afterward. */
 export type VanishedRule = 'stop' | 'delete' | 'keep'
 
 export class VanishedKeys {

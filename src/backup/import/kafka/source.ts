@@ -7,6 +7,7 @@ import { RemoteError } from '../../../base/errors.ts'
 import { streamLimits } from '../../../core/metadata/streams.ts'
 import { Failures } from '../failures.ts'
 import type { Ledger } from '../follow/ledger.ts'
+import type { VanishedRule } from '../follow/vanished.ts'
 import type { Changes, Difference, KeyReader, Preview, Retry, Source, Subscription } from '../source.ts'
 import { checkRights, checkStreams } from '../streams/checks.ts'
 import { streamDifferences } from '../streams/compare.ts'
@@ -24,6 +25,7 @@ export interface KafkaSourceOptions extends Omit<KafkaReaderOptions, 'failures' 
   readonly brokers: Brokers
   readonly target: Cluster
   readonly overwrites: boolean
+  readonly vanished: VanishedRule
   ledgerOf(name: string): Ledger
   log(line: string): void
 }
@@ -146,13 +148,14 @@ export class KafkaSource implements Source {
   }
 
   private async contextOf(signal: AbortSignal, onCopied: Changes['copied']): Promise<StreamsContext> {
-    const { brokers, target, ledgerOf, isSelected } = this.options
+    const { brokers, target, ledgerOf, isSelected, vanished } = this.options
     const { from, failures, name: source } = this
     const { auditStream } = await catalogOf(target)
     return {
       from,
       target,
       failures,
+      vanished,
       signal,
       ledger: ledgerOf(source),
       partitionsAtOnce,

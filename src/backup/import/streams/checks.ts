@@ -99,7 +99,7 @@ export async function checkRights(context: StreamsContext, isAll: boolean, log: 
         'deletes stay here until the drain, and any other denied change makes the import incomplete',
     )
   // With a selection, the user may have rights only on its streams, and this probe would be denied for its name.
-  if (!isAll) return
+  if (!isAll || context.vanished !== 'delete') return
   const denial = await denialOf(
     target.call('write', StreamsClient, each => each.delete, { name: randomUUID() }),
   )

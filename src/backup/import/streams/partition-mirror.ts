@@ -52,6 +52,8 @@ export interface PartitionOptions extends StreamSides {
   readonly signal: AbortSignal
   /** Returns the offset up to which the copy with this ID is known to have only copied records. */
   ownEndOf?(id: bigint, partition: number): number
+  /** Whether an import may delete the copy's records before this offset. A mirror deletes none. */
+  mayDelete?(partition: number, before: number): Promise<boolean>
   readonly onCopied: Changes['copied']
   beforeAppend(): Promise<void>
   describeAgain(): Promise<Ranges>
@@ -109,7 +111,7 @@ export class PartitionMirror {
   /** The tombstones that the copy lacks were appended after this time. Null while it is empty. */
   private syncedMs: number | null = null
   /** The copy has no records before this offset. */
-  private start = 0
+  start = 0
   /** The copy continues at this offset, after a gap. */
   private skippedTo = 0
   /** The source as it was last described. */
@@ -293,15 +295,16 @@ export class PartitionMirror {
   }
 
   private async skipTo(copy: Range, to: number): Promise<void> {
-    const { skipGaps, ownEndOf } = this.options
+    const { skipGaps, mayDelete, partition } = this.options
     const isEmpty = copy.start === copy.end
     // A copy that has never had a record can start anywhere.
+    const gap = `the source deleted records ${copy.end} to ${to - 1} before they were copied`
     if (!(isEmpty && copy.end === 0) && !skipGaps)
-      throw this.rejection(
-        `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps continues after the gap`,
-      )
+      throw this.rejection(`${gap}; --skip-gaps continues after the gap`)
+    if (!isEmpty && (await mayDelete?.(partition, copy.end)) === false)
+      throw this.rejection(`${gap}; --vanished delete deletes the earlier ones here, and continues after the gap`)
     // The source no longer has the copy's records, so only an import can tell them from those of a client. A mirror keeps them.
-    const keeps = !isEmpty && ownEndOf === undefined
+    const keeps = !isEmpty && mayDelete === undefined
     if (keeps && this.options.copy.compactAfterMs !== undefined)
       throw this.rejection(
         'the gap may have had tombstones of its keys; delete the stream here, and restart the mirror',
@@ -322,7 +325,6 @@ export class PartitionMirror {
 
   /** Removes the records before the source's start. Call it after `run`. `timestampMs` is that of the source's last record. */
   async startAt(start: number, timestampMs: bigint): Promise<void> {
-    if (start <= this.start) return
     const { target, stream: name, partition } = this.options
     const { stream, partitions } = await describe(target, name)
     requireSame(this.options.copy, stream!)

@@ -1,7 +1,7 @@
 /** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
-import { notReady, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
 import {
   type ChangeStreamRequest,
   type Stream,
@@ -20,11 +20,21 @@ import { describe } from './reads.ts'
 
 export type StreamOptions = Pick<
   PartitionOptions,
-  'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal' | 'ownEndOf' | 'onCopied'
+  'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal' | 'ownEndOf' | 'mayDelete' | 'onCopied'
 >
 
 /** Each holds a few MiB of records. */
 export const partitionsAtOnce = 16
+
+/** The settings by which a stream deletes records. A higher value keeps more, and an absent one keeps all. */
+const limitNames = { retentionMs: 'retention', retentionBytes: 'size limit', compactAfterMs: 'compaction' } as const
+type Limit = keyof typeof limitNames
+
+/** Returns the limits by which the copy deletes records that the source keeps. */
+const stricterLimits = (copy: Stream, source: Stream): Limit[] =>
+  (Object.keys(limitNames) as Limit[]).filter(
+    limit => (copy[limit] ?? Number.POSITIVE_INFINITY) < (source[limit] ?? Number.POSITIVE_INFINITY),
+  )
 
 export class StreamMirror {
   readonly name: string
@@ -35,21 +45,22 @@ export class StreamMirror {
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
-  private readonly wasCompacted: boolean
+  /** The settings that the copy had when it last deleted nothing that the source keeps, or null if it always did. */
+  private followed: Stream | null
   private readonly sides: StreamSides
   private readonly options: StreamOptions
 
   private constructor(
-    { name, id, compactAfterMs }: Stream,
+    source: Stream,
     copy: Stream,
     sides: StreamSides,
     options: StreamOptions,
   ) {
-    this.name = name
-    this.id = id
+    this.name = source.name
+    this.id = source.id
     this.copyId = copy.id
     this.copy = copy
-    this.wasCompacted = compactAfterMs !== undefined
+    this.followed = stricterLimits(copy, source).length === 0 ? copy : null
     this.sides = sides
     this.options = options
   }
@@ -136,6 +147,7 @@ export class StreamMirror {
     if (sourceId > id) throw this.rejection(recreatedText)
     if (sourceId < id || [source, copy].some(side => side !== null && side.partitions.length < parts.length))
       throw notReady(`a node has an outdated ${name}`)
+    if (source?.stream) await this.followLimits(source.stream)
     const tombstoneMs = source?.stream ? sides.from.tombstoneMsOf(source.stream) : Number.POSITIVE_INFINITY
     const isCompacted = source?.stream?.compactAfterMs !== undefined
     return parts.map(({ progress }, i) => {
@@ -144,15 +156,31 @@ export class StreamMirror {
     })
   }
 
-  /** Runs before each append, because the copy must not compact records that the source keeps. */
+  /** Runs before each append, because the copy may compact a record as soon as it has the next one of its key. */
   private async followCompaction(): Promise<void> {
-    // An import leaves compaction off until its drain.
     if (this.options.isPlainLog || this.options.ownEndOf || this.copy.compactAfterMs === undefined) return
-    const streams = await this.sides.from.list(this.name)
-    if (!streams.some(({ id, compactAfterMs }) => id === this.id && compactAfterMs === undefined)) return
-    // A client may have turned it on here.
-    if (!this.wasCompacted)
-      throw this.rejection('it is compacted only here; turn that off, and restart the mirror')
-    await this.change({ compactAfterMs: 0n })
+    const source = (await this.sides.from.list(this.name)).find(({ id }) => id === this.id)
+    if (source !== undefined) await this.followLimits(source)
+  }
+
+  /** Lifts the limits of a mirror's copy as far as the source has. Throws MIRROR for a stricter limit that a client may have set. */
+  private async followLimits(source: Stream): Promise<void> {
+    // An import sets no limits until its drain.
+    if (this.options.ownEndOf || stricterLimits(this.copy, source).length === 0) return
+    const copy = (await describe(this.sides.target, this.name)).stream!
+    const stricter = stricterLimits(copy, source)
+    const foreign = stricter.find(limit => copy[limit] !== this.followed?.[limit])
+    if (foreign !== undefined)
+      throw this.rejection(
+        `its ${limitNames[foreign]} here deletes records that the source keeps; give it the source's setting, or delete the stream here`,
+      )
+    this.copy = copy
+    // 0 removes a limit.
+    const lifted = Object.fromEntries(stricter.map(limit => [limit, source[limit] ?? 0n]))
+    if (stricter.length > 0)
+      await this.change({ ...lifted, force: true, ifId: copy.id, ifRevision: copy.revision ?? 0n }).catch(error => {
+        throw hasCode(error, 'STREAM_CHANGED') ? notReady(`${this.name} has just been changed here`) : error
+      })
+    this.followed = this.copy
   }
 }

@@ -2,10 +2,13 @@
  * Keeps the streams of the destination equal to those of the source. Each wave mirrors the partitions that have grown.
  *
  * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may
- * have changed meanwhile, and no later wave could put them back. It follows the start of the source's partitions instead.
+ * have changed meanwhile, and no later wave could put them back. It follows the source's retention instead.
+ *
+ * A source that has lost its disk looks like one that has deleted its streams, and the copies may then be all that is left. So
+ * nothing is deleted merely because the source lacks it, unless the rule for vanished data is `delete`.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { hasCode, notReady, nullIf, RemoteError, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import { type Stream, type StreamPartition, StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -15,7 +18,7 @@ import { GroupsCopy } from './groups-copy.ts'
 import { keyOf, OwnWrites, type Values } from './own-writes.ts'
 import { distrust, type PartitionMirror } from './partition-mirror.ts'
 import type { StreamReader } from './ports.ts'
-import { callsMax, catalogOf, describe, firstRecord, groupsOf, isWritten, readerOf } from './reads.ts'
+import { callsMax, catalogOf, describe, firstRecord, groupsOf, isWritten, rangeOf, readerOf } from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 import { requireRead } from './unread-records.ts'
 
@@ -40,6 +43,8 @@ const nameIn = (entry: string) => entry.slice(entry.indexOf(' ') + 1)
 
 const rejection = (partition: string, why: string) => new RoundhouseError('MIRROR', { partition, why })
 
+const copyAgainText = 'to replace the copy, delete the stream here or use --vanished delete'
+
 const hasRetention = (stream: Stream) => (stream.retentionMs ?? stream.retentionBytes) !== undefined
 
 /** Removes from the ledger the streams and groups that the source no longer has, so that they are never deleted. */
@@ -59,7 +64,7 @@ export class StreamsCopy {
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
   private readonly mirrors = new Map<string, StreamMirror | null>()
-  /** The starts that the destination has denied, and that are left to its retention. */
+  /** The starts of the source that the copy does not follow. */
   private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
   /** The last wave has not ended normally. */
@@ -211,24 +216,37 @@ export class StreamsCopy {
 
   private async followStart(stream: Stream, part: PartitionMirror, range: StreamPartition): Promise<void> {
     const start = Number(range.startOffset)
-    if (this.retained.get(part) === start) return
-    await part.startAt(start, range.timestampMs).catch(async error => {
-      if (!hasCode(error, 'DENIED') || !(await this.isRetention(stream, range))) throw error
-      this.retained.set(part, start)
-    })
+    if (start <= part.start || this.retained.get(part) === start) return
+    // The copy's own limit will delete the records, once it is turned on.
+    const isLimited = stream.retentionBytes !== undefined
+    if (await this.mayDelete(stream, range.partition, start))
+      return await part.startAt(start, range.timestampMs).catch(async error => {
+        if (!hasCode(error, 'DENIED')) throw error
+        if (!isLimited && !(await this.hasExpired(stream, range.partition, start))) throw error
+        this.retained.set(part, start)
+      })
+    this.retained.set(part, start)
+    if (!hasRetention(stream))
+      this.context.failures.note(`the truncation of ${stream.name}; --vanished delete deletes those records here too`)
   }
 
-  /** Whether the copy's own retention will delete its records before the source's start, once it is turned on. */
-  private async isRetention({ name, retentionMs, retentionBytes }: Stream, range: StreamPartition) {
-    const last = { stream: name, partition: range.partition, offset: Number(range.startOffset) - 1 }
-    const record = await firstRecord(readerOf(this.context.target), last, Number.POSITIVE_INFINITY).catch(
-      nullIf('OFFSET_OUT_OF_RANGE'),
-    )
-    if (!record) return false
-    return (
-      retentionBytes !== undefined ||
-      (retentionMs !== undefined && record.timestampMs + retentionMs <= Date.now())
-    )
+  /** Whether the copy may lose its records before this offset, which the source no longer has. */
+  private async mayDelete(stream: Stream, partition: number, before: number): Promise<boolean> {
+    return this.context.vanished === 'delete' || (await this.hasExpired(stream, partition, before))
+  }
+
+  /** Whether the copy has no record before this offset that is within the source's age limit. */
+  private async hasExpired({ name, retentionMs }: Stream, partition: number, before: number): Promise<boolean> {
+    const { target } = this.context
+    const { start, end } = rangeOf((await describe(target, name)).partitions[partition]!)
+    const last = Math.min(before, end) - 1
+    const recordFrom = (offset: number, to: number) =>
+      firstRecord(readerOf(target), { stream: name, partition, offset }, to)
+    if (last < start || (await recordFrom(start, last + 1)) === undefined) return true
+    if (retentionMs === undefined) return false
+    const { timestampMs, producerTimestampMs = timestampMs } = (await recordFrom(last, end))!
+    // Kafka's retention counts from the producer's time, and the copy of its record is younger.
+    return Math.min(Number(timestampMs), Number(producerTimestampMs)) + Number(retentionMs) <= Date.now()
   }
 
   private attempt<Result>(stream: Stream, work: () => Promise<Result>, kind = 'stream') {
@@ -237,7 +255,7 @@ export class StreamsCopy {
     )
   }
 
-  /** Rethrows the error unless the source has deleted the stream meanwhile. The next wave deletes the copy. */
+  /** Rethrows the error unless the source has deleted the stream meanwhile. The next wave handles its copy. */
   private async unlessDeleted({ id }: Stream, error: unknown): Promise<undefined> {
     const mayBeDeleted = hasCode(error, 'NO_SUCH_STREAM', 'MIRROR', 'INVALID_ARGUMENT')
     if (!mayBeDeleted || (await this.context.from.list()).some(each => each.id === id)) throw error
@@ -245,7 +263,7 @@ export class StreamsCopy {
   }
 
   private async create(stream: Stream): Promise<StreamMirror> {
-    const { target, ledger, signal, onCopied } = this.context
+    const { target, ledger, signal, onCopied, vanished } = this.context
     const { name } = stream
     const entry = streamEntry(stream)
     const isResumed = this.mirrors.has(entry)
@@ -258,6 +276,8 @@ export class StreamsCopy {
         const remedy = isCopy && use !== null ? 'delete it' : 'delete it, or use --overwrite'
         if (use !== null || (!this.overwrites && (await isWritten(target, name))))
           throw rejection(name, `a client has used a stream of this name in the destination; ${remedy}`)
+        if (isCopy && vanished !== 'delete' && (await isWritten(target, name)))
+          throw rejection(name, `it has the records of a stream that the source no longer has; ${copyAgainText}`)
         await this.deleteCopy(existing)
       }
       await ledger.add('streams', [Buffer.from(entry)])
@@ -266,7 +286,11 @@ export class StreamsCopy {
     }
     const held = { ...stream, retentionMs: undefined, retentionBytes: undefined, compactAfterMs: undefined }
     const ownEndOf = (id: bigint, partition: number) => this.own.endOf(id, partition)
-    const options = { skipGaps: true, isPlainLog: false, signal, ownEndOf, onCopied }
+    const mayDelete = async (partition: number, before: number) => {
+      const [current = stream] = await this.context.from.list(name)
+      return await this.mayDelete(current, partition, before)
+    }
+    const options = { skipGaps: true, isPlainLog: false, signal, ownEndOf, mayDelete, onCopied }
     const mirror = await StreamMirror.open(held, this.context, options)
     // A client may have replaced the copy with its own stream, whose settings must stay.
     if (isResumed && this.own.of(settingsKeyOf(mirror)).length === 0) await mirror.verify(stream.partitions)
@@ -274,19 +298,28 @@ export class StreamsCopy {
     return mirror
   }
 
-  /** `reason` says why the stream must be copied again, and is null if the source has deleted it. A copy that clients use stays. */
+  /** `reason` says why the stream must be copied again, and is null if the source has deleted it. A copy that clients use always stays. */
   private async delete(entry: string, reason: string | null): Promise<void> {
-    const { target, ledger, requireDeleted, onCopied, failures } = this.context
+    const { target, ledger, requireDeleted, onCopied, failures, vanished } = this.context
     const name = nameIn(entry)
     if (reason === null) await requireDeleted?.(name)
     const copy = await this.existing(name)
     const use = copy === undefined ? null : await this.own.useOf(target, name)
     if (use !== null && reason !== null)
       throw rejection(name, `it must be copied again, because ${reason}, but ${use}; delete the stream here`)
-    if (use !== null)
-      failures.note(`the deletion of ${name}, because ${use}; it stays, without retention or compaction`)
-    // A deletion has no condition, so a client's first write can still fall between these two calls.
-    else if (copy !== undefined) await this.deleteCopy(copy)
+    if (copy !== undefined && use === null && vanished === 'delete')
+      // A deletion has no condition, so a client's first write can still fall between these two calls.
+      await this.deleteCopy(copy)
+    else if (copy !== undefined) {
+      if (reason !== null) throw rejection(name, `it must be copied again, because ${reason}; ${copyAgainText}`)
+      if (use === null && vanished === 'stop')
+        throw rejection(
+          name,
+          'the source no longer has it, so its copy may be the only one; repeat the import with --vanished keep or --vanished delete',
+        )
+      const why = use ?? 'of --vanished keep'
+      failures.note(`the deletion of ${name}, because ${why}; it stays, without retention or compaction`)
+    }
     await ledger.remove('streams', [Buffer.from(entry)])
     this.mirrors.delete(entry)
     onCopied(`stream ${name}`)

@@ -1,5 +1,6 @@
 /** `import kafka://HOST:PORT`: copies the topics of a running Kafka, and the offsets of its consumer groups. */
 import { setMaxListeners } from 'node:events'
+import type { VanishedRule } from '../../../backup/import/follow/vanished.ts'
 import { Brokers } from '../../../backup/import/kafka/brokers.ts'
 import type { KafkaSecurity } from '../../../backup/import/kafka/connection.ts'
 import type { Login } from '../../../backup/import/kafka/sasl.ts'
@@ -49,6 +50,7 @@ export async function importKafka(url: string, input: Input, shell: Shell): Prom
           majority: Math.floor(voters / 2) + 1,
           isSelected: selectionOf(input, filter),
           overwrites: input.options.overwrite === true,
+          vanished: (input.options.vanished ?? 'stop') as VanishedRule,
         })
       },
     )

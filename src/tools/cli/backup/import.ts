@@ -74,7 +74,7 @@ export const importSubcommand: Subcommand = {
       kind: 'text',
       choices: ['keep', 'delete'],
       describe:
-        'If a flushed, restarted or replaced source lacks copied data, keep or delete it here instead of stopping',
+        'Keep or delete the copies of what the source has lost: streams, records, and keys after a flush or restart',
     },
     ...selectionOptions,
     prefix: { kind: 'list', describe: 'Only keys or Kafka topics with this prefix' },

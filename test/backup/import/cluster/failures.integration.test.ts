@@ -21,7 +21,7 @@ it('an import reports what the destination forbids, and copies the rest whatever
     await source.streams.create(name, name === 'aging' ? { retentionBytes: 2 ** 30 } : {})
     await source.produce(name, 'first')
   }
-  const running = run('--follow')
+  const running = run('--follow', '--vanished', 'delete')
   await running.prints(
     /^warning: .*--forbid truncate-stream.*^warning: .*--forbid delete-stream.*^following/ms,
   )

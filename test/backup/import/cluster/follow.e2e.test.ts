@@ -52,7 +52,6 @@ const hasCopiedAll = /^(lagging|following)/m
 /** Changes keys of every type, in and across shards, and geo objects, streams and groups, until it is stopped. */
 function randomChanges(t: TestContext, clients: readonly Client[]) {
   const random = new Prng(7)
-  let deletesStreams = false
   const client = clients[0]!
   const pick = <Item>(...items: Item[]) => items[random.below(items.length)]!
   const command = () => {
@@ -92,7 +91,7 @@ function randomChanges(t: TestContext, clients: readonly Client[]) {
     const rare = [
       () => client.run('GEO.DROP', namespace),
       () => client.run('GROUP.DELETE', group),
-      async () => deletesStreams && client.streams.delete(stream),
+      () => client.streams.delete(stream),
       () => client.streams.change(stream, { partitions: pick(3, 4), force: true }),
       () =>
         client.streams.change(stream, {
@@ -117,10 +116,7 @@ function randomChanges(t: TestContext, clients: readonly Client[]) {
     const until = rounds + scale(15, 100)
     await eventually('more changes', deadlineMs, () => rounds >= until)
   }
-  const allowStreamDeletions = () => {
-    deletesStreams = true
-  }
-  return { stop, more, allowStreamDeletions }
+  return { stop, more }
 }
 
 /** Reads `count` records as a member of a Kafka group, which commits after each. */
@@ -175,8 +171,6 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   for (let first = 0; first < scale(1_000, 30_000); first += 1_000)
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => source.set(`old:${first + i}`, `${i}`)))
   await source.streams.create('prices', { compactAfterMs: 1_000, ifMissing: true })
-  await source.streams.create('gone')
-  await source.produce('gone', 'record')
   await source.streams.create('orders')
   for (let i = 0; i < 6; i++) await source.produce('orders', `order ${i}`)
   await source.run('GEO.FENCE.CREATE', 'fleet', 'depot', 'depot-events', 'BOX', 0, 0, 1, 1)
@@ -193,18 +187,26 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
     await importer.kill()
     await source.del(`old:2${round}`)
   }
-  await source.streams.delete('gone')
   const importer = spawn()
   await importer.prints(hasCopiedAll)
-  // A killed import may not have recorded its last appends. If their source is deleted before they are verified, they look like
-  // a client's, and the copy stays (own-writes.ts).
-  changes.allowStreamDeletions()
   assert.deepEqual(await consume(old, 4), ['order 0', 'order 1', 'order 2', 'order 3'])
   await from.nodes[0]!.stop()
   await from.nodes[0]!.start()
   await changes.more()
   await changes.stop()
-  await importer.drain('SIGTERM')
+  // The copies of the streams that the source has deleted stay, until the flag deletes them.
+  const drained = await start(t, { ROUNDHOUSE_NODE: next }, 'import', url, '--finish').ended
+  const failed = /^not imported: stream ([abc]): .*(no longer has it|has recreated it|before they were copied)/gm
+  const kept = Array.from(drained.err.matchAll(failed), ([, name]) => name!)
+  assert.equal(drained.exit, kept.length > 0 ? 1 : 0, drained.err)
+  // The flag spares those whose last appends a killed import has not recorded, because a client may have made them.
+  const target = await connect(next)
+  clients.push(target)
+  for (const [, name] of drained.err.matchAll(/\b([abc])\/\d+ has records that are not known to be copies/g))
+    await target.streams.delete(name!)
+  const flags = ['--overwrite', '--vanished', 'delete']
+  const resumed = await start(t, { ROUNDHOUSE_NODE: next }, 'import', url, ...flags).ended
+  assert.equal(resumed.exit, 0, resumed.err)
 
   const { exit, out, err } = await start(t, { ROUNDHOUSE_NODE: next }, 'import', url, '--compare').ended
   // The comparison reports it if it has to wait for a leader.

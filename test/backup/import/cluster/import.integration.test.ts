@@ -233,7 +233,7 @@ it('an import lets a Kafka group start the added partitions that it had not noti
   assert.equal(await new RawMember(kafka, 'stopped', ['grown']).offsets([1, 2]), 'grown/1=-1 grown/2=0')
 })
 
-it('an import after a completed one deletes only what the source loses after its start', async t => {
+it('an import after a completed one deletes no stream, and only what the source loses after its start', async t => {
   const clusters = await Promise.all([2, 1].map(shardCount => startCluster({ nodes: 1, shardCount })))
   const [from, to] = clusters.map(({ addresses }) => addresses[0]!) as [string, string]
   const source = await connect(from)
@@ -262,10 +262,11 @@ it('an import after a completed one deletes only what the source loses after its
   await running.prints(/^following/m)
   await remove('during')
   const { exit, err } = await running.stop()
-  assert.equal(exit, 0, err)
+  assert.match(`${exit} ${err}`, /^1 .*not imported: stream during: .*the source no longer has it/s)
   assert.deepEqual((await run('--compare').ended).out.split('\n').slice(0, -2), [
     'extra key "before"',
     'extra stream "before"',
+    'extra stream "during"',
     'extra group "before"',
     'extra geo object "before": in fleet',
     'extra fence "before"',

@@ -66,7 +66,9 @@ it('mirror and import keep no key whose tombstone the source has removed', async
   for (const [name, [added]] of Object.entries(changes)) await append(name, ...added.split(' '))
   for (const [name, [, left]] of Object.entries(changes))
     await eventually(`compaction of ${name}`, deadlineMs, async () => (await pairsOf(from, name)) === left)
-  await nodes.call('write', StreamsClient, each => each.change, { name: 'uncompacted', compactAfterMs: 0n })
+  const copies = new Nodes([to], deadlineMs, new AbortController().signal)
+  for (const side of [nodes, copies])
+    await side.call('write', StreamsClient, each => each.change, { name: 'uncompacted', compactAfterMs: 0n })
   await source.streams.truncate('skipped', { partition: 0, before: 3 })
 
   for (const name of ['deleted', 'uncompacted']) {
@@ -75,7 +77,6 @@ it('mirror and import keep no key whose tombstone the source has removed', async
   }
   // A mirror has passed the gap, and was killed before it had reached the end.
   const passed = [Record.fromPartial({ key: Buffer.from('z'), value: Buffer.from('1'), timestampMs: 1n })]
-  const copies = new Nodes([to], deadlineMs, new AbortController().signal)
   const request = { name: 'interrupted', partition: 0, offset: 2n, records: passed, offsets: [3n] }
   await copies.call('write', StreamsClient, each => each.copy, request).finally(() => copies.close())
   assert.match(await mirror(1, 'interrupted'), /has removed tombstones/)
@@ -89,7 +90,10 @@ it('mirror and import keep no key whose tombstone the source has removed', async
   await mirror(0, 'skipped')
   assert.equal(await pairsOf(to, 'skipped'), 'z=1')
 
-  const output = await exits(0, 'import', `roundhouse://${from}`, '--overwrite')
+  const resume = ['import', `roundhouse://${from}`, '--overwrite']
+  assert.match(await exits(1, ...resume), /stream deleted: .*has removed tombstones.*--vanished delete/)
+  assert.equal(await pairsOf(to, 'deleted'), 'a=1 b=1')
+  const output = await exits(0, ...resume, '--vanished', 'delete')
   assert.match(output, /\bdeleted, uncompacted must be copied again/)
   assert.deepEqual([await pairsOf(to, 'deleted'), await pairsOf(to, 'uncompacted')], ['b=1 z=1', 'b=1 z=1'])
 })

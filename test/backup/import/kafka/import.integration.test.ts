@@ -133,6 +133,36 @@ it('an import from Kafka copies its selection, fails at an open transaction, and
   assert.match(same.err, /the source is the destination/)
 })
 
+it('an import from Kafka deletes nothing that the source has lost, until --vanished delete says so', async t => {
+  const { source, target, run, exits } = await pairOf(t)
+  const topics = ['gone', 'recreated', 'truncated', 'overtaken']
+  for (const name of topics) {
+    await source.create(name)
+    await source.send(name, batchOf(['a', 'b']))
+  }
+  await source.create('aged', { 'retention.ms': '3600000' })
+  await source.send('aged', batchOf([{ value: 'a', timestampMs: 1_000 }, 'b']))
+  const valuesOf = async (name: string) => (await target.fetch(name)).records.map(({ value }) => value).join()
+  const failed = (output: string) =>
+    Array.from(output.matchAll(/^not imported: stream (\w+):/gm), ([, name]) => name).sort()
+  await run('--follow').prints(/^following/m)
+  for (const name of ['gone', 'recreated']) await source.client.streams.delete(name)
+  await source.create('recreated')
+  await source.send('recreated', batchOf(['new']))
+  for (const name of ['truncated', 'aged']) await source.client.streams.truncate(name, { partition: 0, before: 1 })
+  const output = await exits(1, '--finish')
+  assert.deepEqual(failed(output), ['gone', 'recreated'])
+  assert.match(output, /^not imported: the truncation of truncated/m)
+  assert.equal(await valuesOf('aged'), 'b')
+
+  await source.send('overtaken', batchOf(['c', 'd']))
+  await source.client.streams.truncate('overtaken', { partition: 0, before: 3 })
+  assert.deepEqual(failed(await exits(1, '--overwrite', '--vanished', 'keep')), ['overtaken', 'recreated'])
+  assert.deepEqual(await Promise.all(topics.map(valuesOf)), ['a,b', 'a,b', 'a,b', 'a,b'])
+  await exits(0, '--overwrite', '--vanished', 'delete')
+  assert.deepEqual(await Promise.all(topics.map(valuesOf)), ['a,b', 'new', 'b', 'd'])
+})
+
 it('an import from Kafka copies batches that are too large to pass on whole', async t => {
   const { source, exits } = await pairOf(t)
   await source.create('many', { 'max.message.bytes': '20000000' })
@@ -198,7 +228,7 @@ it('an import from Kafka does not keep a key whose tombstone the source has remo
   await source.sendOld('table', 2, { gone: null, last: 'c' })
   const keysAt = async (side: typeof source) => (await side.fetch('table')).records.map(({ key }) => key)
   await eventually('compaction', deadlineMs, async () => !(await keysAt(source)).includes('gone'))
-  const output = await exits(0, '--overwrite')
+  const output = await exits(0, '--overwrite', '--vanished', 'delete')
   assert.deepEqual(await keysAt(target), ['kept', 'last'])
   assert.match(output, /table must be copied again/)
   await exits(0, '--compare')

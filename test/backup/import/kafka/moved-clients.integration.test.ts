@@ -18,7 +18,7 @@ async function joined({ kafka }: Side, group: string, topic: string) {
   return member
 }
 
-it('an import deletes only the copies that no client has used, also after a restart', async t => {
+it('--vanished delete deletes only the copies that no client has used, also after a restart', async t => {
   const { source, target, run, exits, names } = await pairOf(t)
   const uses = ['produced', 'committed', 'joined', 'unused']
   const all = ['now', 'later'].flatMap(when => uses.map(use => `${use}-${when}`))
@@ -27,7 +27,7 @@ it('an import deletes only the copies that no client has used, also after a rest
     await source.send(name, batchOf(['old']))
     await source.commit(`of-${name}`, name, 0)
   }
-  const following = run('--follow')
+  const following = run('--follow', '--vanished', 'delete')
   await following.prints(/^following/m)
   for (const when of ['now', 'later']) {
     await target.send(`produced-${when}`, batchOf(['new']))

@@ -108,6 +108,29 @@ describe('the Kafka configs of a stream', () => {
   })
 })
 
+describe('a retention that the source lifts', () => {
+  it('is lifted by a running mirror, and fails one that finds it stricter at its start', async () => {
+    const limitsOf = async () => {
+      const { retentionMs, retentionBytes } = await target.streams.describe('lifted')
+      return [retentionMs, retentionBytes]
+    }
+    await source.streams.create('lifted', { retentionMs: '1h', retentionBytes: 2 ** 30 })
+    const { shell, ended } = start(to, `mirror --from ${from} --streams lifted`)
+    await eventually('the first copy', waitMs, () => shell.stderr.text().includes('following'))
+    await source.streams.change('lifted', { retentionMs: '2h', retentionBytes: null })
+    shell.controller.abort()
+    assert.deepEqual([(await ended).exit, await limitsOf()], [0, [7_200_000, null]])
+
+    await source.streams.change('lifted', { retentionMs: '3h' })
+    await assert.rejects(
+      run(to, `mirror --from ${from} --streams lifted --once`),
+      /its retention here deletes records that the source keeps/,
+    )
+    assert.deepEqual(await limitsOf(), [7_200_000, null])
+    for (const client of [source, target]) await client.streams.delete('lifted')
+  })
+})
+
 describe('a stream that is no longer compacted', () => {
   it('keeps every record in a copy that has gaps, and in a mirror that was compacted', async () => {
     const put = (offset: number, offsets: number[]) => {
@@ -133,7 +156,7 @@ describe('a stream that is no longer compacted', () => {
     await put(2, [3, 4, 6, 7])
     await target.streams.create('once', { compactAfterMs: 1_000 })
     const mirror = () => run(to, `mirror --from ${from} --streams once --once`)
-    await assert.rejects(mirror(), /it is compacted only here/)
+    await assert.rejects(mirror(), /its compaction here deletes records that the source keeps/)
     await target.streams.delete('once')
     await mirror()
 
