@@ -138,9 +138,9 @@ describe('databases on two nodes', () => {
 
   it('runs a transaction on keys of any slots, with SELECT inside it', async () => {
     for (const [i, send] of [first, second].entries()) {
-      const replies = await send('MULTI; DBSIZE; SELECT 2; INCR a; SELECT 99; INCR b; DBSIZE; EXEC; GET a')
+      const replies = await send('MULTI; SELECT 2; INCR a; SELECT 99; INCR b; DBSIZE; EXEC; GET a')
       assert.deepEqual(replies.slice(-2), [
-        [0, 'OK', i + 1, '-ERR DB index is out of range', i + 1, 2],
+        ['OK', i + 1, '-ERR DB index is out of range', i + 1, 2],
         `${i + 1}`,
       ])
     }

@@ -113,19 +113,6 @@ export async function runCall(
   return true
 }
 
-/** Throws if the arguments of a command exceed a limit, which must reject all steps of its transaction. */
-export async function checkLimits(client: RespClient, commands: readonly DataCommand[]): Promise<void> {
-  for (const [i, { kind, name, args, database }] of commands.entries()) {
-    if (endsIncrement(i)) await pause(client)
-    try {
-      if (kind === 'keyed')
-        parseSpanningCall(name, withoutLongKeys(name, args, table), table, false, database)
-    } catch (error) {
-      if (isLimitError(error)) throw error
-    }
-  }
-}
-
 /** `operations` start with the guards. Returns null if there are no others. */
 async function send(
   client: RespClient,

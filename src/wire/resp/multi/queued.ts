@@ -2,7 +2,6 @@
 
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { RedisValue } from '../../../core/commands/redis/value.ts'
-import { commands } from '../../../core/commands/table.ts'
 
 export type Unplaced =
   /** A command that names its keys, or a script. */
@@ -35,5 +34,4 @@ const onAllKeys: ReadonlySet<string> = new Set(['KEYS', 'SCAN', 'DBSIZE', 'RANDO
 
 export const isOnAllKeys = (name: string): boolean => onAllKeys.has(name)
 export const isFlush = ({ name }: DataCommand): boolean => name === 'FLUSHDB' || name === 'FLUSHALL'
-export const mayWrite = ({ name }: DataCommand): boolean => commands.get(name)!.access === 'write'
 export const isScript = ({ name }: DataCommand): boolean => name.startsWith('EVAL')
