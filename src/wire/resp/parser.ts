@@ -4,8 +4,8 @@ import { RoundhouseError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/lib/byte-reader.ts'
 import { toName } from '../../base/lib/bytes.ts'
 import { ChunkReader } from '../../base/lib/chunk-reader.ts'
-import { tooMany } from '../../core/commands/table.ts'
 import { commandLimits } from '../../core/keyspace/limits.ts'
+import { excessOf } from './argument-limit.ts'
 import { splitLine } from './inline.ts'
 import { RespError } from './values.ts'
 
@@ -92,8 +92,7 @@ export class RespParser extends ChunkReader {
     if (count === null || count > respLimits.skippedWordsMax)
       throw new ProtocolError('invalid multibulk length')
     this.missing = Math.max(0, count)
-    const { argumentsMax } = commandLimits
-    this.excess = count - 1 > argumentsMax ? tooMany('arguments', count - 1, argumentsMax) : null
+    this.excess = excessOf(count - 1)
     this.commandBytes = this.wordCount = 0
     this.args = new Array(Math.max(0, Math.min(count - 1, reservedArgumentsMax)))
     return end + 1

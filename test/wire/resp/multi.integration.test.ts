@@ -4,6 +4,7 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { commandLimits } from '../../../src/core/keyspace/limits.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { argumentsPerCommand, fittingArguments, heapLimits } from '../../../src/wire/resp/argument-limit.ts'
 import { keylessLimits } from '../../../src/wire/resp/multi/keyless.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 
@@ -152,7 +153,6 @@ describe('MULTI with more keys in database 0 than it may lock', () => {
       'FLUSHDB; SET a 2',
       'SET a 2; FLUSHALL',
       'EVAL return(redis.call("incr","a")) 0; DBSIZE',
-      'SELECT 1; SET a 2; SELECT 0; SET a 2; FLUSHDB',
     ]) {
       assert.match(String(await multi(lines)), /^-ERR .* while database 0 has more than 2 keys/, lines)
       assert.deepEqual(await send('MGET a b; SELECT 1; DBSIZE; SELECT 0'), [['1', '1'], 'OK', 0, 'OK'])
@@ -163,40 +163,50 @@ describe('MULTI with more keys in database 0 than it may lock', () => {
     assert.deepEqual(await multi('KEYS a*; DEL a; DBSIZE; KEYS a*'), [['a'], 1, 2, []])
   })
 
-  it('runs a flush that is its only command in that database', async () => {
+  it('runs a flush that is its only command', async () => {
     assert.deepEqual(await multi('FLUSHDB'), ['OK'])
     await send('MSET a 1 b 1 c 1; SELECT 1')
-    assert.deepEqual(await multi('FLUSHALL; SET a 1'), ['OK', 'OK'])
+    assert.deepEqual(await multi('FLUSHALL'), ['OK'])
     assert.deepEqual(await send('SELECT 0; DBSIZE'), ['OK', 0])
   })
 })
 
 describe('MULTI in several databases', () => {
-  it('gives each command the reply of its position', async () => {
-    await send('SELECT 5; SET other 1; SELECT 1')
-    assert.deepEqual(
-      await multi('INCR a; SELECT 2; INCR a; SELECT 1; INCR a; FLUSHALL; INCR a; SELECT 0; INCR a; DBSIZE'),
-      [1, 'OK', 1, 'OK', 2, 'OK', 1, 'OK', 1, 1],
-    )
-    assert.deepEqual(await send('GET a; SELECT 2; DBSIZE; SELECT 5; DBSIZE'), ['1', 'OK', 0, 'OK', 0])
-  })
-
-  it('applies nothing in any database if a watched key has changed', async () => {
-    for (const lines of ['SET b 1; SELECT 1; SET a 2', 'SET b 1']) {
-      await send('SELECT 1; WATCH a; SELECT 2')
-      await other('SELECT 1; INCR a')
-      assert.equal(await multi(lines), null)
-      assert.deepEqual(await send('DBSIZE'), [0])
+  it('applies nothing, because it could be seen half applied', async () => {
+    await send('SELECT 5; SET other 1')
+    for (const [before, lines] of [
+      ['SELECT 1', 'SET a 1; SELECT 2; SET a 1'],
+      ['SELECT 1', 'GET a; SELECT 2; GET a'],
+      ['SELECT 2; WATCH a; SELECT 1', 'SET a 1'],
+      ['SELECT 1', 'SET a 1; FLUSHALL'],
+    ] as const) {
+      await send(before)
+      assert.match(String(await multi(lines)), /^-ERR a transaction .*so nothing was applied/, lines)
+      assert.deepEqual(await send('DBSIZE; SELECT 2; DBSIZE; SELECT 5; DBSIZE'), [0, 'OK', 0, 'OK', 1])
     }
   })
 
-  it('is rejected if it could overwrite a change of a watched key', async () => {
-    await send('SELECT 1; WATCH a; SELECT 2; WATCH a')
-    assert.match(
-      String(await multi('SET a 1; SELECT 1; SET a 1')),
-      /^-ERR WATCH cannot protect writes in both databases/,
-    )
-    assert.deepEqual(await send('DBSIZE; SELECT 1; DBSIZE'), [0, 'OK', 0])
+  it('runs if its commands on data are in one', async () => {
+    const replies = await multi('SELECT 2; INCR a; FLUSHALL; INCR a; SELECT 1; PING')
+    assert.deepEqual(replies, ['OK', 1, 'OK', 1, 'OK', 'PONG'])
+    assert.deepEqual(await send('DBSIZE; SELECT 2; GET a'), [0, 'OK', '1'])
+  })
+})
+
+describe('more arguments than fit in the heap', () => {
+  it('are rejected in a command and in a transaction', async t => {
+    const { argumentsMax } = heapLimits
+    t.after(() => Object.assign(heapLimits, { argumentsMax }))
+    heapLimits.argumentsMax = 12
+    assert.match(String(await send(`MSET ${pairs(7)}`)), /^-ERR .* at most 12, which fit in this node's heap/)
+    assert.match(String(await multi('SET a 1; SET b 1; SET c 1')), /^-EXECABORT/)
+    assert.deepEqual([await send('DBSIZE'), await multi('SET a 1; SET b 1')], [[0], ['OK', 'OK']])
+  })
+
+  it('are those of the largest transaction in a container of 512 MiB, but not in one of 1 GiB', () => {
+    const largest = commandLimits.argumentsMax + argumentsPerCommand * commandLimits.operationsMax
+    const fits = (mebibytes: number) => fittingArguments((mebibytes / 2 + 192) * 2 ** 20) >= largest
+    assert.deepEqual([fits(512), fits(1_024)], [false, true])
   })
 })
 

@@ -1,0 +1,36 @@
+/**
+ * Each argument of a running command takes space in V8's heap, and a full heap aborts the process. Node.js fixes the heap's limit when it
+ * starts, in a container to half of the memory, so that limit and not `--memory` decides how many arguments fit. The other protocols
+ * accept too few for this to matter.
+ */
+import { getHeapStatistics } from 'node:v8'
+import { LimitError } from '../../base/errors.ts'
+import { tooMany } from '../../core/commands/table.ts'
+import { commandLimits } from '../../core/keyspace/limits.ts'
+
+const mebibyte = 2 ** 20
+/** V8's limit includes the young generation, which is three times the 64 MiB of main.ts, or less without that flag. */
+const youngBytesMax = 192 * mebibyte
+/** What an idle node takes. */
+const reservedBytes = 48 * mebibyte
+/** The peak of a MULTI across shards, which takes the most. Each of its commands also counts as `argumentsPerCommand`. */
+const bytesPerArgument = 320
+export const argumentsPerCommand = 4
+
+export function fittingArguments(heapLimitBytes: number): number {
+  const oldBytes = Math.max(heapLimitBytes - youngBytesMax, 0.4 * heapLimitBytes)
+  return Math.floor((oldBytes - reservedBytes) / bytesPerArgument)
+}
+
+export const heapLimits = { argumentsMax: fittingArguments(getHeapStatistics().heap_size_limit) }
+
+/** Returns the error for a command or transaction with this many arguments, or null. `commands` is the length of a transaction. */
+export function excessOf(count: number, commands = 0): Error | null {
+  if (count > commandLimits.argumentsMax) return tooMany('arguments', count, commandLimits.argumentsMax)
+  const max = heapLimits.argumentsMax - argumentsPerCommand * commands
+  if (count <= max) return null
+  return new LimitError('INVALID_ARGUMENT', {
+    what: `number of arguments ${count}`,
+    accepted: `at most ${max}, which fit in this node's heap; split the work, or give the node more memory`,
+  })
+}
