@@ -18,9 +18,9 @@ export class ClockSteps {
   isRemembered = false
 
   /** Offsets all clocks by `offMs` from now on. Zero corrects them, which a partitioned node learns only later. */
-  set(offMs: number, nowMs: number, holdMs = clockLimits.holdMs): void {
+  set(offMs: number, nowMs: number): void {
     this.followedMs = this.aheadMsMax(nowMs + clockLimits.freshMs)
-    this.step = offMs === 0 ? null : { offMs, followedAtMs: nowMs + holdMs }
+    this.step = offMs === 0 ? null : { offMs, followedAtMs: nowMs + clockLimits.holdMs }
   }
 
   /** The current offset of all wall clocks. */

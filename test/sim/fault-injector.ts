@@ -7,7 +7,6 @@
 import type { Bytes } from '../../src/base/lib/bytes.ts'
 import type { Prng } from '../../src/base/lib/prng.ts'
 import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
-import { isOneMachine } from '../../src/cluster/node/control/rebalancer.ts'
 import type { Node } from '../../src/cluster/node/node.ts'
 import type { Replica } from '../../src/cluster/shard/replica/replica.ts'
 import { type Release, thisRelease } from '../../src/core/commands/machine/release.ts'
@@ -510,16 +509,12 @@ export class FaultInjector {
       case 'clock-steps': {
         // Models a shared host or a shared NTP server. While a cluster is starting, it has only wall clocks.
         if (machines.some(each => each.wallOffsetMs !== 0 || !each.knowsTime)) return false
-        // Only a running node tells whether the cluster follows a step at once.
-        if (machines.every(({ node }) => node?.controller.metadata == null)) return false
-        const isAlone = machines.some(({ node }) => isOneMachine(node?.controller.metadata ?? null))
-        const holdMs = isAlone ? 0 : clockLimits.holdMs
-        const isFollowed = forMs > holdMs - clockLimits.freshMs
+        const isFollowed = forMs > clockLimits.holdMs - clockLimits.freshMs
         // Accepted steps stay within the five minutes that a session may be ahead, because clients here have correct
         // clocks.
         const sizes = isFollowed ? [20_000, 60_000, 240_000] : [20_000, hourMs * 2, dayMs, 365 * dayMs * 2]
         const offMs = sizes[pick % sizes.length]! * (amount < 0.7 ? 1 : -1)
-        this.stepAll(offMs, holdMs)
+        this.stepAll(offMs)
         cluster.coverage.see(isFollowed ? 'clocksStayedOff' : 'clocksStepped')
         this.later(forMs, () => this.stepAll(0))
         return true
@@ -790,8 +785,8 @@ export class FaultInjector {
     return true
   }
 
-  private stepAll(offMs: number, holdMs?: number): void {
-    this.cluster.clockSteps.set(offMs, this.cluster.world.nowMs, holdMs)
+  private stepAll(offMs: number): void {
+    this.cluster.clockSteps.set(offMs, this.cluster.world.nowMs)
     for (const machine of this.cluster.machines) machine.setWall(offMs)
   }
 

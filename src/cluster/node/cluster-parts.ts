@@ -23,7 +23,6 @@ import { MovePace } from './control/move-pace.ts'
 import { NodeTable } from './control/node-table.ts'
 import { ProcessGuard } from './control/process-guard.ts'
 import { Reachability } from './control/reachability.ts'
-import { isOneMachine } from './control/rebalancer.ts'
 import { SizeSurvey } from './control/size-survey.ts'
 import { ClusterView } from './control/status.ts'
 import { Verifier } from './control/verifier.ts'
@@ -136,7 +135,6 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     stampedMs: () => host.stampedMs,
     jumpMsMax: options.clockJumpMsMax,
     hasOthers: () => nodes.others.length > 0,
-    isOneMachine: () => isOneMachine(controller.metadata),
     memory: options.clockMemory,
   })
   const eventLog: EventLog = new EventLog({

@@ -33,7 +33,6 @@ describe('the sessions that a node uses for its clients', () => {
         log: silentLogger,
         stampedMs: () => 0,
         hasOthers: () => false,
-        isOneMachine: () => false,
       })
       cluster.nowMs(['node1'])
 

@@ -1,16 +1,50 @@
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 
+function roughly(seconds: number): string {
+  if (seconds < 2 * 3_600) return amount(Math.round(seconds / 60), 'minute')
+  const hours = Math.round(seconds / 3_600)
+  return hours < 48 ? amount(hours, 'hour') : amount(Math.floor(hours / 24), 'day')
+}
+
+/** A smaller lead is gone within two hours. */
+const leadSecondsMin = 60
+/** The cluster time runs 1% slower while it is ahead. */
+const catchUpFactor = 100
+
+/**
+ * The cluster time has followed clocks that were corrected later. It cannot go back in the same cluster, because the rule that no write is
+ * applied twice and the times of the archive depend on that. A new cluster starts with the time of the clocks.
+ */
+export function timeAhead(live: StatusResponse['nodes']) {
+  const leads = live.map(({ clockOffsetS = 0 }) => -clockOffsetS).filter(lead => lead >= leadSecondsMin)
+  if (2 * leads.length <= live.length) return null
+  const leadS = Math.min(...leads)
+  return {
+    code: 'time_ahead',
+    severity: 'warning',
+    message: `the cluster time is ${roughly(leadS)} ahead of the clocks, so keys with an absolute expiry time expire too early`,
+    actions: [
+      {
+        text: `If the clocks are wrong, correct them. Otherwise the difference lasts ${roughly(catchUpFactor * leadS)}.`,
+      },
+      { text: 'To set the time back, stop the clients, and run:', command: ['backup', 'DIRECTORY'] },
+      {
+        text: 'Then restart the nodes with empty data directories and --await-restore, and run:',
+        command: ['restore', 'DIRECTORY'],
+      },
+    ],
+  } as const
+}
+
 /** A node without a cluster time reports offsets only if it has rejected a jump. They are then relative to the last known time. */
 export function clockJump({ timeMs, nodes }: StatusResponse) {
   const aheadS = Math.max(0, ...nodes.map(({ clockOffsetS = 0 }) => clockOffsetS))
   if (timeMs !== 0n || aheadS === 0) return null
-  const hours = Math.floor(aheadS / 3_600)
-  const ahead = hours < 48 ? amount(hours, 'hour') : amount(Math.floor(hours / 24), 'day')
   return {
     code: 'clock_jump',
     severity: 'unavailable',
-    message: `the clocks are ${ahead} ahead of the last known time, which exceeds clock_jump_max`,
+    message: `the clocks are ${roughly(aheadS)} ahead of the last known time, which exceeds clock_jump_max`,
     actions: [
       { text: 'If the clocks are wrong, correct them. No data has expired.' },
       { text: 'If the cluster was down that long, start the nodes once with --clock-jump-max 0.' },

@@ -11,7 +11,7 @@ import { amount, listText } from '../../lib/plural.ts'
 import { missingVoters } from '../cluster-readiness.ts'
 import { archiveLagMsMax } from './archives.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, seesMajority, shardState } from './availability.ts'
-import { clockJump } from './clocks.ts'
+import { clockJump, timeAhead } from './clocks.ts'
 import { lagByNode } from './lag.ts'
 import { rewindFinding } from './rewinds.ts'
 
@@ -506,8 +506,8 @@ function rebalancing({ rebalance }: StatusResponse): Finding[] {
 }
 
 function clocks(status: StatusResponse): Finding[] {
-  const jump = clockJump(status)
-  if (jump !== null) return [jump]
+  const ofCluster = clockJump(status) ?? timeAhead(liveNodes(status))
+  if (ofCluster !== null) return [ofCluster]
   return liveNodes(status).flatMap(({ nodeId, clockOffsetS = 0 }): Finding[] => {
     if (Math.abs(clockOffsetS) <= clockOffsetSecondsMax) return []
     return [

@@ -11,8 +11,8 @@ import type { ClockMemory } from './ports.ts'
  *   forward    with one jump, which shortens only the durations that are running then
  *   backward   only by slewing, because timestamps cannot be taken back
  *
- * Data that a wrong step expires is lost permanently, so a step must first persist for `holdMs`. But the usual step on a single machine
- * is that of a virtual machine whose host has slept. There the time jumps at once, before any new duration starts.
+ * Data that a wrong step expires is lost permanently, so a step must first persist for `holdMs`. Only with a `jumpMsMax` of 0, as
+ * for a virtual machine whose host often sleeps, does the time jump at once, before any new duration starts.
  *
  * A starting node takes the time from the running nodes, whatever its own clock shows. Wall clocks decide only when no
  * node is running, and the result is never earlier than the latest timestamp in the node's logs.
@@ -46,7 +46,6 @@ export interface ClusterClockOptions extends Pick<NodeContext, 'nodeId' | 'clock
   readonly stampedMs: () => number
   /** Whether this node knows of other members, running or not. */
   readonly hasOthers: () => boolean
-  readonly isOneMachine: () => boolean
   readonly memory?: ClockMemory | undefined
   /** The largest step forward that is followed. Absent: any. 0: any, and at once. */
   readonly jumpMsMax?: number | undefined
@@ -217,8 +216,7 @@ export class ClusterClock implements Part {
         this.step = { sinceMs: nowMs, walls }
       this.step.walls = walls
       if (this.rejects(gap, 'the cluster time does not follow them')) return
-      const isTrusted = this.options.jumpMsMax === 0 || this.options.isOneMachine()
-      if (!isTrusted && nowMs - this.step.sinceMs < holdMs) return
+      if (this.options.jumpMsMax !== 0 && nowMs - this.step.sinceMs < holdMs) return
     }
     if (gap > stepMs) this.origin = walls
     else this.origin = origin + Math.sign(gap) * Math.min(Math.abs(gap), passedMs * slewRate)

@@ -97,9 +97,6 @@ export function machinesByNode({ nodes }: ClusterMetadata): ReadonlyMap<string, 
   return new Map(machinesOf(present).map((machine, i) => [present[i]!.nodeId, machine]))
 }
 
-export const isOneMachine = (metadata: ClusterMetadata | null) =>
-  metadata !== null && new Set(machinesByNode(metadata).values()).size === 1
-
 /** Returns what the zone rule counts a node under, in groups that would have this many voters. */
 function domainsFor(members: readonly PlacementMember[], voterCount: number): (node: string) => string {
   const eligible = members.filter(({ isEligible }) => isEligible)

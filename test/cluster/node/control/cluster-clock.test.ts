@@ -26,7 +26,6 @@ class Machines {
   stampedMs = 0
   /** For the nodes that start from now on. */
   jumpMsMax: number | undefined
-  isOneMachine = false
   readonly errors: string[] = []
   readonly all: Machine[]
 
@@ -58,7 +57,6 @@ class Machines {
       log,
       stampedMs: () => this.stampedMs,
       hasOthers,
-      isOneMachine: () => this.isOneMachine,
       jumpMsMax: this.jumpMsMax,
     }
     return new ClusterClock({ ...facts, ...(memory === undefined ? {} : { memory }) })
@@ -117,11 +115,20 @@ describe('the cluster time', () => {
         assert.equal(machines.aheadMs(), 0)
       })
 
+  function unlimited(nodes: number): Machines {
+    const machines = new Machines(Array.from({ length: nodes }, () => 0))
+    machines.jumpMsMax = 0
+    for (let i = 0; i < nodes; i++) machines.restart(i)
+    machines.greet()
+    machines.aheadMs()
+    machines.pass(minuteMs)
+    return machines
+  }
+
   for (const nodes of [1, 3])
     for (const stepMs of [4_000, -4_000, 6_000, -6_000, 14 * hourMs, -hourMs, yearMs, -yearMs])
-      it(`of ${nodes} on one machine measures every duration that starts after a step of ${stepMs} ms`, () => {
-        const machines = running(Array.from({ length: nodes }, () => 0))
-        machines.isOneMachine = true
+      it(`of ${nodes} without a limit on jumps measures every duration that starts after a step of ${stepMs} ms`, () => {
+        const machines = unlimited(nodes)
         machines.set(stepMs)
         machines.passedMs += 100
         machines.greet()
@@ -134,21 +141,24 @@ describe('the cluster time', () => {
         if (stepMs > -hourMs) near(lastMs, stepMs, 1)
       })
 
-  it('follows a step at once on several machines if the limit is lifted', () => {
-    const machines = new Machines([0, 0, 0])
-    machines.jumpMsMax = 0
-    for (let i = 0; i < 3; i++) machines.restart(i)
-    machines.greet()
-    machines.aheadMs()
+  it('of a single node ignores a clock that is wrong for three seconds', () => {
+    const machines = running([0])
+    machines.set(8 * hourMs)
+    machines.pass(3_000)
+    machines.set(0)
     machines.pass(minuteMs)
+    assert.equal(machines.aheadMs(), 0)
+  })
+
+  it('follows a step at once if the limit is lifted', () => {
+    const machines = unlimited(3)
     machines.set(14 * hourMs)
     machines.pass(1_000)
     assert.equal(machines.aheadMs(), 14 * hourMs)
   })
 
-  it('does not follow one clock of three, even on one machine', () => {
-    const machines = running()
-    machines.isOneMachine = true
+  it('does not follow one clock of three, even if the limit is lifted', () => {
+    const machines = unlimited(3)
     machines.all[0]!.offMs = hourMs
     machines.pass(hourMs)
     assert.equal(machines.aheadMs(), 0)
@@ -300,7 +310,6 @@ describe('the cluster time', () => {
     const machines = rebooted(0, minuteMs)
     machines.aheadMs()
     machines.pass(minuteMs)
-    machines.isOneMachine = true
     machines.set(yearMs)
     machines.pass(hourMs)
     near(machines.aheadMs(), 0, 1)
