@@ -8,9 +8,12 @@ export const archiveLagMsMax = 60_000
 /** `2s behind`, followed by whatever keeps the present from being restored. */
 export function archiveText({ state, throughMs, lagMs, error }: Archive): string {
   const lag = secondsText(Number(lagMs) / 1_000)
+  const isStarting = state === 'starting'
+  // Without a backup, a short lag would look like protection.
+  const showsLag = !isStarting || lagMs > archiveLagMsMax
   return [
-    throughMs === undefined ? `no report for ${lag}` : `${lag} behind`,
-    ...(state === 'starting' ? ['waiting for its first backup'] : []),
+    ...(showsLag ? [throughMs === undefined ? `no report for ${lag}` : `${lag} behind`] : []),
+    ...(isStarting ? ['nothing can be restored yet, waiting for its first backup'] : []),
     ...(state === 'gap' ? ['has a gap until the next backup'] : []),
     ...(error === '' ? [] : [`failing: ${error}`]),
   ].join(', ')

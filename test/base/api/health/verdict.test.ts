@@ -168,6 +168,17 @@ describe('the verdict', () => {
     assert.match(findings[0]!.message, /^the clocks are 35 days ahead/)
   })
 
+  it('names the commands that set the time back if it is ahead of most clocks', () => {
+    const behind = { clockOffsetS: -8 * 3_600 }
+    const [found] = verdict([behind, behind]).findings
+    assert.match(found!.message, /^the cluster time is 8 hours ahead/)
+    assert.deepEqual(
+      found!.actions.flatMap(({ command }) => command?.[0] ?? []),
+      ['backup', 'restore'],
+    )
+    assert.equal(verdict([behind]).findings[0]!.code, 'clock_offset')
+  })
+
   it('is degraded when a node is down, and says what to do', () => {
     for (const down of [{ state: 'dead' }, { state: 'suspect' }, { unreachable: true }]) {
       const { brief, summary, findings } = verdict([{}, down])
@@ -291,7 +302,9 @@ describe('the verdict', () => {
       ]
     }
     assert.deepEqual(shown({}), ['2s behind'])
-    assert.deepEqual(shown({ state: 'starting' }), ['2s behind, waiting for its first backup'])
+    assert.deepEqual(shown({ state: 'starting' }), [
+      'nothing can be restored yet, waiting for its first backup',
+    ])
     assert.deepEqual(shown({ throughMs: undefined, lagMs: 61_000n }), [
       'no report for 1m01s',
       'archive_behind',
