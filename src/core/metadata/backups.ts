@@ -1,6 +1,6 @@
 /** Records the progress of a restore, and the backups that nodes make on a schedule. */
 
-import { RoundhouseError } from '../../base/errors.ts'
+import { notReady, RoundhouseError } from '../../base/errors.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import { recordBackupTarget } from './backup-target.ts'
@@ -92,7 +92,9 @@ export const awaitsRestore = (metadata: Pick<ClusterMetadata, 'restore'> | null)
 
 /** The error for clients while they are held off, or null. */
 export function restoreHold(metadata: Pick<ClusterMetadata, 'restore'> | null): RoundhouseError | null {
-  if (metadata?.restore?.holdsClients !== true) return null
+  // A node that is joining cannot tell yet, and would say of a stream that awaits its restore that it does not exist.
+  if (metadata === null) return notReady('it does not have the cluster metadata yet')
+  if (metadata.restore?.holdsClients !== true) return null
   return new RoundhouseError('RESTORING', { isAwaited: awaitsRestore(metadata) })
 }
 
