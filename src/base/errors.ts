@@ -236,7 +236,7 @@ const definitions = {
   ),
   DEADLINE: define<{ afterMs: number; what: string }>(
     'outcome_unknown',
-    f => `deadline exceeded after ${f.afterMs} ms: ${f.what}`,
+    f => `outcome unknown: deadline exceeded after ${f.afterMs} ms: ${f.what}`,
   ),
   SESSION_STALE: define<{ sequence: number; ackedBelow: number }>(
     'precondition',
@@ -564,7 +564,10 @@ export function isErrorCode(text: string): text is ErrorCode {
  */
 export function isTransient(error: unknown): boolean {
   const code = error instanceof Error && 'code' in error ? String(error.code) : ''
-  if (!isErrorCode(code)) return false
+  return isErrorCode(code) && isTransientCode(code)
+}
+
+export function isTransientCode(code: ErrorCode): boolean {
   return code === 'OVERLOADED' || kindOf(code) === 'unavailable' || kindOf(code) === 'outcome_unknown'
 }
 

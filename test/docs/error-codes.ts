@@ -141,7 +141,7 @@ const advice: Readonly<Record<ErrorKind, string>> = {
   out_of_range: 'Use a position that exists.',
   unavailable: 'Retry, preferably on another node.',
   outcome_unknown:
-    '**The write may have been applied.** Retry with the same [session and sequence](../guides/grpc.md#sessions), or read the data to find out.',
+    '**The write may have been applied,** and the message begins with `outcome unknown`. Retry with the same [session and sequence](../guides/grpc.md#sessions), or read the data to find out.',
   exhausted: 'A limit was reached. Slow down, request less or free capacity.',
   unauthenticated: 'Check the [credentials](../operations/security.md).',
   denied: 'Check the [rules](../operations/security.md#rules).',

@@ -55,6 +55,13 @@ export function afterUnknown(earlier: Failure, later: Failure, hasSession: boole
   return isStored || later.status === 'unknown' ? later : earlier
 }
 
+/** The failure of a write, for its client. An error such as STORAGE_FAILED would invite it to repeat what may have been applied. */
+export function withDoubtShown(failure: Failure): Failure {
+  const { status, error } = failure
+  const hidesDoubt = status === 'unknown' && hasCode(error) && error.kind !== 'outcome_unknown'
+  return hidesDoubt ? { status, error: outcomeUnknown(error.message) } : failure
+}
+
 /** True if the call never started because no leader was reached. */
 export function isWithoutLeader({ error }: Failure): boolean {
   return hasCode(error, 'NOT_LEADER', 'HOP_LIMIT', 'UNREACHABLE')

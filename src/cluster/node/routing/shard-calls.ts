@@ -27,6 +27,7 @@ import {
   mayResend,
   notSent,
   retryReserveMs,
+  withDoubtShown,
 } from './call-outcome.ts'
 import { ForwardedCalls, type ForwardedCallsOptions, type Leader } from './forwarded-calls.ts'
 import type { LeaderWaits } from './leader-waits.ts'
@@ -624,9 +625,9 @@ export class ShardCalls {
 const revisionOf = ({ revision }: CallResult) => revision
 
 /** The chain must break before the call yields, because the replica that has rejected it takes the next write at once. */
-function endWith({ call }: LocatedCall, failure: Failure): Failure {
+function endWith({ call, command }: LocatedCall, failure: Failure): Failure {
   call.chain?.noteFailure(failure.error)
-  return failure
+  return call.hops === 0 && command.access === 'write' ? withDoubtShown(failure) : failure
 }
 
 function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type ErrorCode, RemoteError } from '../../../../src/base/errors.ts'
-import { afterUnknown, failureOf, mayResend } from '../../../../src/cluster/node/routing/call-outcome.ts'
+import { type ErrorCode, RemoteError, RoundhouseError } from '../../../../src/base/errors.ts'
+import {
+  afterUnknown,
+  failureOf,
+  mayResend,
+  withDoubtShown,
+} from '../../../../src/cluster/node/routing/call-outcome.ts'
 
 const remote = (code: ErrorCode) => failureOf(new RemoteError(code, code))
 
@@ -29,6 +34,16 @@ describe('the outcome of a call', () => {
         [resent === 'always', resent !== 'never'],
       )
     })
+
+  it('begins with "outcome unknown" for the client of a write that may have been applied', () => {
+    const shown = (error: Error, isDefinite?: boolean) =>
+      withDoubtShown(failureOf(error, isDefinite)).error.message
+    const failed = new RoundhouseError('STORAGE_FAILED', { what: 'journal', why: 'EIO' })
+    const late = new RoundhouseError('DEADLINE', { afterMs: 1, what: 'a call' })
+    assert.match(shown(late), /^outcome unknown: deadline exceeded/)
+    assert.match(shown(failed), /^outcome unknown: storage failed/)
+    assert.match(shown(failed, true), /^storage failed/)
+  })
 
   it('is definite or not as the local replica says, whatever the code', () => {
     assert.equal(failureOf(remote('STORAGE_FAILED').error, true).status, 'notSent')
