@@ -176,6 +176,7 @@ export class ClusterNodes {
   anyNode(call: { readonly address: string | null; readonly tries: number }): string {
     const all = this.map.addresses()
     const others = all.filter(address => address !== call.address)
+    if (call.tries > 0) for (const address of others) this.link(address).probe()
     const isHealthy = (address: string) => !this.link(address).isSuspect
     // If all other nodes are failing too, the last one is tried again.
     const isLastCandidate = others.length === 0 || (!others.some(isHealthy) && all.some(isHealthy))

@@ -3,7 +3,7 @@
  * call was interrupted at an unknown point.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
-import { isErrorCode, kindOf } from '../../base/errors.ts'
+import { isErrorCode, isTransientCode, kindOf } from '../../base/errors.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { errorInfoOf } from '../../base/net/grpc/error-info.ts'
 import type { CallErrorCode } from './call-error.ts'
@@ -106,35 +106,26 @@ function rejection(code: string, text: string, leader: string): Failure {
     case 'NOT_LEADER':
     case 'HOP_LIMIT':
       return { ...failure, outcome: 'refused', retry: leader === '' ? 'later' : 'now' }
-    case 'NO_LEADER':
-    case 'NO_META_LEADER':
-    case 'NOT_READY':
-    case 'RESTORING':
-    case 'STREAM_RESTORING':
-    case 'UNREACHABLE':
-    case 'SHUTTING_DOWN':
+    // These concern only the node that has responded.
     case 'QUARANTINED':
     case 'WRONG_CLUSTER':
-    case 'OVERLOADED':
       return { ...failure, outcome: 'refused', retry: 'later' }
-    // The node failed or timed out, but the write may still commit. A retry with the same session and sequence number
-    // determines the outcome.
-    case 'STORAGE_FAILED':
-    case 'OUTCOME_UNKNOWN':
-    case 'DEADLINE':
-      return { ...failure, outcome: 'unknown', retry: 'later' }
     // The shard no longer applies this sequence number, and has forgotten what an earlier attempt did.
     case 'SESSION_STALE':
-      return { ...failure, outcome: 'refused', retry: 'never' }
     // These depend on the node's release, or on the feature level that it has seen. Another node may have run an earlier attempt.
     case 'CROSS_SHARD':
     case 'LEVEL_TOO_LOW':
     case 'UNKNOWN_COMMAND':
+    // The backup itself waits for this, without a deadline.
+    case 'BARRIER_IN_USE':
       return { ...failure, outcome: 'refused', retry: 'never' }
-    default: {
-      const kind = kindOf(code)
-      const isFromStateMachine = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
-      return { ...failure, outcome: 'refused', retry: 'never', isFromStateMachine }
-    }
   }
+  const kind = kindOf(code)
+  // The node failed or timed out, but the write may still commit. A retry with the same session and sequence number
+  // determines the outcome.
+  if (kind === 'outcome_unknown' || code === 'STORAGE_FAILED')
+    return { ...failure, outcome: 'unknown', retry: 'later' }
+  if (isTransientCode(code)) return { ...failure, outcome: 'refused', retry: 'later' }
+  const isFromStateMachine = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
+  return { ...failure, outcome: 'refused', retry: 'never', isFromStateMachine }
 }

@@ -69,6 +69,8 @@ export class NodeLink {
   private checkedSocketId: number | null = null
   private checkedMs = Number.NEGATIVE_INFINITY
   private isClosed = false
+  /** The last attempt to connect has failed. */
+  private isDown = false
   private checking: Promise<void> | null = null
   /** The connections for long-lived streams. */
   private followed: NodeConnection[] = []
@@ -116,6 +118,11 @@ export class NodeLink {
       performance.now() < this.suspectUntil ||
       this.streams.size > retiredStreamsMax + readStreams + orderedStreams
     )
+  }
+
+  /** Connects in the background to a node that was down, so that it is used as soon as it is back. */
+  probe(): void {
+    if (this.isDown && !this.isClosed) void this.ready()
   }
 
   /** Records that the node did not respond or could not be reached. */
@@ -193,7 +200,10 @@ export class NodeLink {
       this.lastContactMs = performance.now()
       this.longestConnectMs = Math.max(this.longestConnectMs, this.lastContactMs - startedMs)
       this.silentSinceMs = Number.POSITIVE_INFINITY
+      // The node has returned. One that was suspected for its silence may accept connections and still not respond.
+      if (this.isDown) this.suspectUntil = Number.NEGATIVE_INFINITY
     }
+    this.isDown = !isReady
     return isReady
   }
 

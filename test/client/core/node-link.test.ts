@@ -38,6 +38,20 @@ describe('a link to a node that was down', { timeout: 6 * waitMsMax }, () => {
     await eventually('the link is ready', waitMsMax, () => link.ready())
   })
 
+  it('is no longer avoided once a probe has connected', async t => {
+    const { node, link } = await start(t)
+    assert.equal(await link.ready(), false)
+    await node.listen()
+    await eventually('the link is ready', waitMsMax, () => {
+      if (link.isReady) return true
+      link.suspect()
+      link.probe()
+      return false
+    })
+    await link.ready()
+    assert.equal(link.isSuspect, false)
+  })
+
   it('opens a stream, although the connection of the last one has failed', async t => {
     const { node, link } = await start(t)
     const reachesNode = async () => {
