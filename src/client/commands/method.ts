@@ -23,6 +23,10 @@ export interface AnyMethodSpec extends MethodSpec<readonly unknown[], ResultKind
 
 type Facts = typeof commandFacts
 
+export type WriteName = {
+  [Name in keyof Facts]: Facts[Name]['access'] extends 'write' ? Name : never
+}[keyof Facts]
+
 export function method<Name extends keyof Facts, Args extends readonly unknown[], Kind extends ResultKind>(
   name: Name,
   reply: Kind,

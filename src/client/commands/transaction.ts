@@ -29,7 +29,7 @@ import {
   protoRecord,
 } from '../streams/record.ts'
 import { type AtomicAppend, type AtomicCommand, sendAtomic } from './atomic.ts'
-import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './method.ts'
+import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec, type WriteName } from './method.ts'
 import { type Decode, type ReplyTypes, readReply, readValue, type Value } from './reply.ts'
 import { type commands, defineMethods } from './table.ts'
 
@@ -43,10 +43,15 @@ export interface TransactionOptions {
 type Table = typeof commands
 type Method<Spec, Data> =
   Spec extends MethodSpec<infer Args, infer Kind extends ResultKind>
-    ? (...args: Args) => Spec['access'] extends 'read' ? Promise<ReplyTypes<Data>[Kind]> : undefined
+    ? Spec['access'] extends 'read'
+      ? (...args: Args) => Promise<ReplyTypes<Data>[Kind]>
+      : (...args: Args) => void
     : never
 
-/** The client's command methods. A read returns its result, and a write is buffered until the commit. */
+/**
+ * The client's command methods. A read returns its result, and a write is buffered until the commit. Its result is `void`, which
+ * the compiler does not let a program test or use. With `undefined`, a pop would pass for that of an empty list.
+ */
 export type TransactionMethods<Data> = {
   [Name in keyof Table]: Table[Name] extends { counted: infer Counted }
     ? Method<Counted, Data> & Method<Table[Name], Data>
@@ -284,8 +289,12 @@ class Base<Data> {
     this.attempt = attempt
   }
 
-  /** Runs any read by name, or buffers any write. A write resolves with undefined. */
-  run(command: string, ...args: readonly Input[]): Promise<Value<Data> | undefined> {
+  /** Runs any read by name, or buffers any write. A write has no result. */
+  run<Name extends string>(
+    command: Name,
+    ...args: readonly Input[]
+  ): Uppercase<Name> extends WriteName ? Promise<void> : Promise<Value<Data> | undefined>
+  run(command: string, ...args: readonly Input[]): Promise<unknown> {
     const upper = command.toUpperCase()
     const response = this.attempt.call(upper, factsOf(upper), args)
     return response?.then(each => readValue(each, this.attempt.context.decode)) ?? Promise.resolve(undefined)

@@ -175,13 +175,25 @@ describe('client.transaction', () => {
     const misuses: [(tx: Transaction) => unknown, RegExp][] = [
       [tx => tx.dbsize(), /only commands on keys/],
       [tx => tx.run('GEO.GET', 'bikes', '7'), /only commands on keys/],
-      [tx => tx.set(a, 1) ?? tx.get(a), /already written this key/],
+      [tx => [tx.set(a, 1), tx.get(a)], /already written this key/],
     ]
     for (const [misuse, message] of misuses)
       await assert.rejects(client.transaction(misuse), { name: 'TypeError', message })
     const ended = await client.transaction(tx => tx)
     assert.throws(() => ended.set(a, 1), /has ended/)
     assert.equal(await client.get(a), null)
+  })
+
+  it('has no result for a write, which the compiler enforces', async () => {
+    const [list] = pair('popped')
+    await client.rpush(list, 'a', 'b', 'c')
+    await client.transaction(async tx => {
+      // @ts-expect-error: a pop must not pass for that of an empty list
+      assert.ok(!(await tx.lpop(list)))
+      // @ts-expect-error: the same by name
+      assert.ok(!(await tx.run('lpop', list)))
+    })
+    assert.deepEqual(await client.lrange(list, 0, -1), ['c'])
   })
 
   it('does not run again after a commit with an unknown outcome', async () => {
