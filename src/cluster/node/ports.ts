@@ -183,7 +183,7 @@ export function plainCall(
 
 export interface CallResult {
   readonly reply: Reply
-  /** The revision, in the key's shard, that a write created or a read observed. 0 if no shard was involved. */
+  /** The revision, in the key's shard, that a write created or a read observed. 0 if no shard was involved, or several. */
   readonly revision: number
   /** For a stale read, an upper bound on the age of the state. */
   readonly lagMs: number

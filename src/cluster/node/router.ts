@@ -422,7 +422,8 @@ export class Router implements CallTarget, NodePart {
 
 /** The result of a call that has run as several parts. */
 function joined({ destroys }: Command, reply: Reply, parts: readonly CallResult[]): CallResult {
-  const revision = Math.max(0, ...parts.map(each => each.revision))
+  // The revisions of different shards cannot be compared.
+  const revision = parts.length === 1 ? parts[0]!.revision : 0
   const lagMs = Math.max(0, ...parts.map(each => each.lagMs))
   if (!destroys) return { reply, revision, lagMs }
   return { reply, revision, lagMs, stampMs: Math.min(...parts.map(({ stampMs = 0 }) => stampMs)) }

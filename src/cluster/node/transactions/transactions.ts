@@ -133,7 +133,7 @@ export class Transactions {
     const tickets = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
     const moved = (result: CallResult) => {
       for (const [i, { next }] of tickets.entries()) if (next !== null) this.shards.busy.note(shards[i]!)
-      return result
+      return withoutRevision(result)
     }
     try {
       for (const { previous } of tickets) if (previous !== null) await previous
@@ -170,7 +170,7 @@ export class Transactions {
       call,
       this.deadlineOf(call),
       isGuarded ? null : [],
-    )
+    ).then(withoutRevision)
   }
 
   private deadlineOf({ timeoutMs, extraMs = 0, args }: Call, statements: readonly Statement[] = []): number {
@@ -389,6 +389,9 @@ function* locksOf(statements: readonly Statement[]): Pausable<Map<string, boolea
   yield* mapWithPauses(statements, statement => addLocksOfCall(statement, locks))
   return locks
 }
+
+/** A revision of one shard would let a compare-and-set overwrite a later change of a key in another. */
+const withoutRevision = (result: CallResult): CallResult => ({ ...result, revision: 0 })
 
 function* resultOf(
   command: Command,
