@@ -302,7 +302,9 @@ export class PartitionMirror {
     if (!(isEmpty && copy.end === 0) && !skipGaps)
       throw this.rejection(`${gap}; --skip-gaps continues after the gap`)
     if (!isEmpty && (await mayDelete?.(partition, copy.end)) === false)
-      throw this.rejection(`${gap}; --vanished delete deletes the earlier ones here, and continues after the gap`)
+      throw this.rejection(
+        `${gap}; --vanished delete deletes the earlier ones here, and continues after the gap`,
+      )
     // The source no longer has the copy's records, so only an import can tell them from those of a client. A mirror keeps them.
     const keeps = !isEmpty && mayDelete === undefined
     if (keeps && this.options.copy.compactAfterMs !== undefined)

@@ -27,7 +27,11 @@ export type StreamOptions = Pick<
 export const partitionsAtOnce = 16
 
 /** The settings by which a stream deletes records. A higher value keeps more, and an absent one keeps all. */
-const limitNames = { retentionMs: 'retention', retentionBytes: 'size limit', compactAfterMs: 'compaction' } as const
+const limitNames = {
+  retentionMs: 'retention',
+  retentionBytes: 'size limit',
+  compactAfterMs: 'compaction',
+} as const
 type Limit = keyof typeof limitNames
 
 /** Returns the limits by which the copy deletes records that the source keeps. */
@@ -50,12 +54,7 @@ export class StreamMirror {
   private readonly sides: StreamSides
   private readonly options: StreamOptions
 
-  private constructor(
-    source: Stream,
-    copy: Stream,
-    sides: StreamSides,
-    options: StreamOptions,
-  ) {
+  private constructor(source: Stream, copy: Stream, sides: StreamSides, options: StreamOptions) {
     this.name = source.name
     this.id = source.id
     this.copyId = copy.id
@@ -178,9 +177,11 @@ export class StreamMirror {
     // 0 removes a limit.
     const lifted = Object.fromEntries(stricter.map(limit => [limit, source[limit] ?? 0n]))
     if (stricter.length > 0)
-      await this.change({ ...lifted, force: true, ifId: copy.id, ifRevision: copy.revision ?? 0n }).catch(error => {
-        throw hasCode(error, 'STREAM_CHANGED') ? notReady(`${this.name} has just been changed here`) : error
-      })
+      await this.change({ ...lifted, force: true, ifId: copy.id, ifRevision: copy.revision ?? 0n }).catch(
+        error => {
+          throw hasCode(error, 'STREAM_CHANGED') ? notReady(`${this.name} has just been changed here`) : error
+        },
+      )
     this.followed = this.copy
   }
 }

@@ -18,7 +18,16 @@ import { GroupsCopy } from './groups-copy.ts'
 import { keyOf, OwnWrites, type Values } from './own-writes.ts'
 import { distrust, type PartitionMirror } from './partition-mirror.ts'
 import type { StreamReader } from './ports.ts'
-import { callsMax, catalogOf, describe, firstRecord, groupsOf, isWritten, rangeOf, readerOf } from './reads.ts'
+import {
+  callsMax,
+  catalogOf,
+  describe,
+  firstRecord,
+  groupsOf,
+  isWritten,
+  rangeOf,
+  readerOf,
+} from './reads.ts'
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 import { requireRead } from './unread-records.ts'
 
@@ -227,7 +236,9 @@ export class StreamsCopy {
       })
     this.retained.set(part, start)
     if (!hasRetention(stream))
-      this.context.failures.note(`the truncation of ${stream.name}; --vanished delete deletes those records here too`)
+      this.context.failures.note(
+        `the truncation of ${stream.name}; --vanished delete deletes those records here too`,
+      )
   }
 
   /** Whether the copy may lose its records before this offset, which the source no longer has. */
@@ -236,7 +247,11 @@ export class StreamsCopy {
   }
 
   /** Whether the copy has no record before this offset that is within the source's age limit. */
-  private async hasExpired({ name, retentionMs }: Stream, partition: number, before: number): Promise<boolean> {
+  private async hasExpired(
+    { name, retentionMs }: Stream,
+    partition: number,
+    before: number,
+  ): Promise<boolean> {
     const { target } = this.context
     const { start, end } = rangeOf((await describe(target, name)).partitions[partition]!)
     const last = Math.min(before, end) - 1
@@ -277,7 +292,10 @@ export class StreamsCopy {
         if (use !== null || (!this.overwrites && (await isWritten(target, name))))
           throw rejection(name, `a client has used a stream of this name in the destination; ${remedy}`)
         if (isCopy && vanished !== 'delete' && (await isWritten(target, name)))
-          throw rejection(name, `it has the records of a stream that the source no longer has; ${copyAgainText}`)
+          throw rejection(
+            name,
+            `it has the records of a stream that the source no longer has; ${copyAgainText}`,
+          )
         await this.deleteCopy(existing)
       }
       await ledger.add('streams', [Buffer.from(entry)])
@@ -311,7 +329,8 @@ export class StreamsCopy {
       // A deletion has no condition, so a client's first write can still fall between these two calls.
       await this.deleteCopy(copy)
     else if (copy !== undefined) {
-      if (reason !== null) throw rejection(name, `it must be copied again, because ${reason}; ${copyAgainText}`)
+      if (reason !== null)
+        throw rejection(name, `it must be copied again, because ${reason}; ${copyAgainText}`)
       if (use === null && vanished === 'stop')
         throw rejection(
           name,

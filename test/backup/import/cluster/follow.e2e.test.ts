@@ -196,7 +196,8 @@ it('a cluster in use moves from 8 to 64 shards through cut connections, kill -9 
   await changes.stop()
   // The copies of the streams that the source has deleted stay, until the flag deletes them.
   const drained = await start(t, { ROUNDHOUSE_NODE: next }, 'import', url, '--finish').ended
-  const failed = /^not imported: stream ([abc]): .*(no longer has it|has recreated it|before they were copied)/gm
+  const failed =
+    /^not imported: stream ([abc]): .*(no longer has it|has recreated it|before they were copied)/gm
   const kept = Array.from(drained.err.matchAll(failed), ([, name]) => name!)
   assert.equal(drained.exit, kept.length > 0 ? 1 : 0, drained.err)
   // The flag spares those whose last appends a killed import has not recorded, because a client may have made them.
