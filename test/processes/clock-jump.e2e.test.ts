@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { rmSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
@@ -47,7 +47,8 @@ it('a node that boots with its clock a year ahead expires nothing, unless the op
       return text
     }
     await run('SET', 'kept', 'value')
-    await cli('produce', 'default', 'early')
+    writeFileSync(`${node.dataDir}.lines`, 'early\n')
+    await cli('produce', 'default', '--file', `${node.dataDir}.lines`)
     await reboot(0, /"ready"/)
     await eventually('the advice', 30_000, async () => /To set the time back/.test(await cli('status')))
     const backup = `${node.dataDir}.backup`
