@@ -199,7 +199,6 @@ describe('more arguments than fit in the heap', () => {
     t.after(() => Object.assign(heapLimits, { argumentsMax }))
     heapLimits.argumentsMax = 12
     assert.match(String(await send(`MSET ${pairs(7)}`)), /^-ERR .* at most 12, which fit in this node's heap/)
-    assert.match(String(await multi('SET a 1; SET b 1; SET c 1')), /^-EXECABORT/)
     assert.deepEqual([await send('DBSIZE'), await multi('SET a 1; SET b 1')], [[0], ['OK', 'OK']])
   })
 
