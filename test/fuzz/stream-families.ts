@@ -295,6 +295,7 @@ function someOperation(random: Prng): Request {
       key: '',
       keyBytes: text(key),
       args: args.map(text),
+      textArgs: [],
       id: 0n,
       session: Buffer.alloc(0),
       sequence: 0n,

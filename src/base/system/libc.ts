@@ -27,6 +27,7 @@ export interface Libc {
   getrusage(who: number, result: Uint32Array): number
   getpagesize(): number
   ioctl(descriptor: number, request: number, result: Int32Array): number
+  getsockopt(descriptor: number, level: number, name: number, result: Uint8Array, length: Uint32Array): number
   statvfs(path: string, result: Uint8Array): number
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
@@ -87,6 +88,7 @@ function load(): Libc | null {
     getrusage: own.func('int getrusage(int who, void *result)'),
     getpagesize: own.func('int getpagesize()'),
     ioctl: own.func('int ioctl(int descriptor, unsigned long request, void *result)'),
+    getsockopt: own.func('int getsockopt(int descriptor, int level, int name, void *result, void *length)'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
     syncFileRange: own.func(

@@ -141,6 +141,7 @@ export function protoCommand(command: string, keyBytes: Buffer, args: Buffer[]):
     key: '',
     keyBytes,
     args,
+    textArgs: [],
     id: 0n,
     session: noBytes,
     sequence: 0n,

@@ -165,6 +165,7 @@ export function requestOf(call: Call, database?: number): CommandRequest {
     // The key is sent as bytes, so that it is never decoded as text.
     keyBytes: hasKey ? args[0]! : noBuffer,
     args: (hasKey ? args.slice(1) : args) as Buffer[],
+    textArgs: [],
     id: 0n,
     session: carried.session,
     sequence: carried.sequence,

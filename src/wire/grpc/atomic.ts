@@ -30,6 +30,7 @@ import { commandLimits } from '../../core/keyspace/limits.ts'
 import { longRequestBytes, readRequest, readSession, splitField } from '../peer/call-codec.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { producedRecordOf } from './log-codec.ts'
+import { unparsable } from './unreadable.ts'
 
 /** The operations of a long request are still encoded, because decoding them all would hold the thread. */
 export interface ArrivedAtomic extends Omit<AtomicRequest, 'operations'> {
@@ -48,7 +49,7 @@ function decoded(operation: ProtoOperation | Buffer): ProtoOperation {
   try {
     return Buffer.isBuffer(operation) ? decodeMessage(ProtoOperation, operation) : operation
   } catch {
-    throw invalid('request', 'the protobuf message AtomicRequest, with valid UTF-8 strings')
+    throw unparsable('an Operation')
   }
 }
 

@@ -3,9 +3,8 @@
  * responses. `cancelled` is emitted at the end of every call.
  */
 import { EventEmitter } from 'node:events'
-import { gunzip, inflate } from 'node:zlib'
-import { Metadata, status } from '@grpc/grpc-js'
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { status } from '@grpc/grpc-js'
+import { RoundhouseError } from '../../base/errors.ts'
 import { dispose, isDisposable } from '../../base/lib/disposable.ts'
 import { BulkReader } from '../../base/net/grpc/bulk-reader.ts'
 import { framePrefixBytes, writeMessage } from '../../base/net/grpc/frame.ts'
@@ -15,10 +14,19 @@ import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
 import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { Principal } from '../auth/principal.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
+import { decompress } from '../shared/decompress.ts'
 import { creditOf } from '../shared/http2.ts'
+import { budgetLimits } from '../shared/request-budget.ts'
+import { atDeadline } from './deadline.ts'
 import { grpcLimits } from './limits.ts'
-import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './response-headers.ts'
-import { notOneMessage, unreadable } from './unreadable.ts'
+import {
+  type Encoding,
+  okTrailers,
+  responseHeaders,
+  statusAlone,
+  statusTrailers,
+} from './response-headers.ts'
+import { notDecompressed, notOneMessage, truncatedMessage, unparsable, unreadable } from './unreadable.ts'
 
 /** A call with its caller and the account of the memory that it holds. */
 export interface Call<Request> extends ServerCall<Request> {
@@ -41,17 +49,6 @@ export type Handlers<Methods> = {
     ? Handler<Request>
     : never
 }
-
-/** The accepted encodings of requests. Responses are never compressed. */
-export const encodings = ['identity', 'deflate', 'gzip'] as const
-export type Encoding = (typeof encodings)[number]
-
-export function isEncoding(name: string): name is Encoding {
-  return encodings.some(each => each === name)
-}
-
-/** A Node.js timer with a longer delay fires at once. */
-const timerMsMax = 2 ** 31 - 1
 
 export class GrpcCall extends EventEmitter implements Call<unknown>, StreamReceiver {
   request: unknown
@@ -125,17 +122,10 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
    * complete.
    */
   startOperation(): void {
-    const { deadlineMs } = this
-    if (deadlineMs !== Number.POSITIVE_INFINITY) {
-      const late = () =>
-        this.fail({
-          code: status.DEADLINE_EXCEEDED,
-          details: 'the deadline has passed',
-          metadata: new Metadata(),
-        })
-      this.timer = setTimeout(late, Math.min(timerMsMax, Math.max(0, deadlineMs - Date.now())))
-    }
-    if (this.method.requestStream) this.handler(this, this.reply)
+    this.timer = atDeadline(this.deadlineMs, late => this.fail(late))
+    if (!this.method.requestStream) return
+    this.memory.markLongLived()
+    this.handler(this, this.reply)
   }
 
   // --- Called by the handler ---
@@ -181,11 +171,12 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     const { reader } = this
     // The sender of a bulk transfer is trusted, and limits its own requests in flight.
     if (this.hasResponded || reader instanceof BulkReader) return 'all'
-    if (this.hasRequest || this.isInflating) return 'narrow'
+    if (this.hasRequest) return 'narrow'
     return creditOf(this.stream, this.memory, isNarrow, reader.heldBytes, reader.expectedBytes)
   }
 
   taken(): void {
+    this.stream.stopInput()
     this.closed()
   }
 
@@ -248,30 +239,56 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   private next(): Buffer | null {
     const { inflated } = this
     this.inflated = null
-    if (inflated !== null) return inflated
+    if (inflated !== null) {
+      this.memory.add(-inflated.length)
+      return inflated
+    }
     const message = this.reader.next()
     if (message === null) return null
-    this.memory.endRequest()
-    this.memory.add(-framePrefixBytes - message.length)
-    if (!this.reader.isCompressed) return message
-    this.inflate(message)
-    return null
+    // Some clients compress an empty message to no bytes.
+    if (this.reader.isCompressed && message.length > 0) {
+      void this.inflate(message)
+      return null
+    }
+    this.endUpload(message)
+    return message
   }
 
-  private inflate(message: Buffer): void {
+  private endUpload(message: Buffer): void {
+    this.memory.endRequest()
+    this.memory.add(-framePrefixBytes - message.length)
+  }
+
+  /** The message remains an upload of the request budget until it is decompressed, and that upload grows by the result. */
+  private async inflate(message: Buffer): Promise<void> {
+    const { memory, stream } = this
     this.isInflating = true
-    const run = this.encoding === 'gzip' ? gunzip : inflate
-    const { messageBytesMax: max } = grpcLimits
-    run(message, { maxOutputLength: max }, (error, inflated) => {
-      this.isInflating = false
-      if (error === null) {
-        this.inflated = inflated
-        this.deliver()
-        return
-      }
-      const accepted = `${this.encoding} data of at most ${max} bytes`
-      this.fail(statusOf(invalid('compressed request', accepted)))
-    })
+    stream.hold()
+    let wantedBytes = 0
+    const reserve = async (bytes: number) => {
+      wantedBytes += bytes
+      if (wantedBytes <= budgetLimits.smallBytes) return
+      // The account of a canceled call is closed, so nothing would release the bytes.
+      if (this.isCanceled || !(await memory.source.reserve(message.length, wantedBytes)))
+        throw truncatedMessage()
+    }
+    try {
+      this.inflated = await decompress({
+        data: message,
+        coding: this.encoding,
+        bytesMax: this.method.messageBytesMax ?? grpcLimits.messageBytesMax,
+        what: 'request',
+        header: 'grpc-encoding',
+        reserve,
+      })
+      memory.add(this.inflated.length)
+    } catch (error) {
+      if (!(error instanceof RoundhouseError)) throw error
+      this.fail(statusOf(notDecompressed(error)))
+    }
+    this.endUpload(message)
+    this.isInflating = false
+    this.deliver()
   }
 
   private take(message: Buffer): void {
@@ -290,18 +307,21 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     try {
       return this.method.requestDeserialize(message)
     } catch {
-      const accepted = `the protobuf message of ${this.method.path}`
-      throw invalid('request', accepted)
+      throw unparsable(this.method.path)
     }
   }
 
   private reportEnd(): void {
     if (this.isEndReported) return
     this.isEndReported = true
-    const hasRest = !this.reader.isEmpty && !this.isTruncated
-    if (hasRest || (!this.method.requestStream && !this.hasRequest)) throw notOneMessage()
-    if (this.method.requestStream) this.emit('end')
-    else this.handler(this, this.reply)
+    if (!this.reader.isEmpty && !this.isTruncated) throw truncatedMessage()
+    if (this.method.requestStream) {
+      this.emit('end')
+      return
+    }
+    if (!this.hasRequest) throw notOneMessage()
+    this.handler(this, this.reply)
+    if (this.lifetime === 'input' && !this.hasResponded) this.memory.markLongLived()
   }
 
   private readonly reply: Respond = (error, message) => {

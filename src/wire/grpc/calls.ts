@@ -12,7 +12,7 @@
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
 
-import { Metadata, status } from '@grpc/grpc-js'
+import { status } from '@grpc/grpc-js'
 import { clusterHeader } from '../../base/api/cluster-header.ts'
 import { sessionHeader } from '../../base/api/sessions.ts'
 import { assert } from '../../base/lib/assert.ts'
@@ -20,7 +20,7 @@ import type { Bytes } from '../../base/lib/bytes.ts'
 import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import type { Respond, ServerMethod } from '../../base/net/grpc/server-call.ts'
-import { type GrpcStatus, statusOf } from '../../base/net/grpc/status.ts'
+import { type GrpcStatus, plainTrailers, statusOf } from '../../base/net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
 import type { Credit, Lifetime, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { Identity } from '../../cluster/node/ports.ts'
@@ -32,15 +32,16 @@ import { oldCallerError } from '../peer/old-releases.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
-import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './call.ts'
+import { GrpcCall, type Handler, type Handlers } from './call.ts'
 import type { ClusterCheck } from './cluster-check.ts'
+import { atDeadline, deadlineOf } from './deadline.ts'
 import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
 import type { Arrived } from './method.ts'
 import { needOf, passesRestoreHold } from './needs.ts'
-import { okTrailers, responseHeaders, statusAlone } from './response-headers.ts'
+import { encodings, isEncoding, okTrailers, responseHeaders, statusAlone } from './response-headers.ts'
 import { isGokvPath, knownPath } from './service-names.ts'
-import { notOneMessage, unreadable } from './unreadable.ts'
+import { notOneMessage, truncatedMessage, unreadable } from './unreadable.ts'
 
 /** What the RunCommand handler needs of a call, on the fast path or not. */
 export interface UnaryArrival<Message> {
@@ -73,26 +74,21 @@ export function isGrpc(headers: HeaderList): boolean {
   return type === 'application/grpc' || grpcType.test(type)
 }
 
-/** One to eight digits and a unit, as the gRPC protocol defines it. */
-const timeoutPattern = /^(\d{1,8})([HMSmun])$/
-const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
+/** How much of a header an error quotes. Clients accept only 8 KiB of trailers. */
+const quotedCharsMax = 200
 
-/** Returns wall-clock time in ms, or null if the header is malformed. */
-function deadlineOf(header: string | undefined): number | null {
-  if (header === undefined) return Number.POSITIVE_INFINITY
-  const found = timeoutPattern.exec(header)
-  return found === null ? null : Date.now() + Number(found[1]) * unitMs[found[2]!]!
-}
-
-function statusWith(code: status, details: string, fields: Record<string, string> = {}): GrpcStatus {
-  const metadata = new Metadata()
-  for (const [name, value] of Object.entries(fields)) metadata.set(name, value)
-  return { code, details, metadata }
+/** The status for a call that is rejected by its headers. */
+function statusWith(code: status, details: string): GrpcStatus {
+  return { code, details, metadata: plainTrailers('INVALID_ARGUMENT') }
 }
 
 function reject(stream: Stream, memory: CallMemory, status: GrpcStatus): StreamReceiver {
   stream.respond(statusAlone(status), true)
-  return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
+  const taken = () => {
+    stream.stopInput()
+    memory.close()
+  }
+  return { data: () => {}, complete: () => {}, taken, closed: () => memory.close() }
 }
 
 /** A rejection this long before the deadline tells the caller that nothing has happened, which a timeout would not. */
@@ -190,15 +186,15 @@ export class GrpcCalls implements RequestService {
     const memory = connection.startCall()
     const served = this.find(path)
     if (served === undefined)
-      return reject(stream, memory, statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
-    const encoding = headerOf(headers, 'grpc-encoding') ?? 'identity'
-    if (!isEncoding(encoding)) {
-      const accepted = { 'grpc-accept-encoding': encodings.join() }
       return reject(
         stream,
         memory,
-        statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted),
+        statusWith(status.UNIMPLEMENTED, `unknown method ${path.slice(0, quotedCharsMax)}`),
       )
+    const encoding = headerOf(headers, 'grpc-encoding') ?? 'identity'
+    if (!isEncoding(encoding)) {
+      const details = `unsupported grpc-encoding ${encoding.slice(0, quotedCharsMax)}: expected one of ${encodings.join(', ')}`
+      return reject(stream, memory, statusWith(status.UNIMPLEMENTED, details))
     }
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
     if (deadlineMs === null)
@@ -313,6 +309,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   private readonly reader = new GrpcReader(grpcLimits.requestBytesMax, unreadable)
   private message: Buffer | null = null
   private whenCanceled: (() => void) | null = null
+  private timer: NodeJS.Timeout | null = null
 
   constructor(
     method: CommandMethod<unknown>,
@@ -366,19 +363,28 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.memory.endRequest()
     if (this.stream.hasResponded) return
     if (this.message === null) {
-      this.respond(statusOf(notOneMessage()))
+      this.respond(statusOf(this.reader.isEmpty ? notOneMessage() : truncatedMessage()))
       return
     }
     this.request = this.method.deserialize(this.message)
     this.message = null
     this.method.serve(this, (rejection, message) => this.respond(rejection, message))
+    if (this.lifetime !== 'input' || this.stream.hasResponded) return
+    // Only a blocking command needs a timer. The timeout of any other ends it by the deadline.
+    this.memory.markLongLived()
+    this.timer = atDeadline(this.deadlineMs, late => {
+      this.respond(late)
+      this.whenCanceled?.()
+    })
   }
 
   taken(): void {
+    this.stream.stopInput()
     this.closed()
   }
 
   closed(): void {
+    if (this.timer !== null) clearTimeout(this.timer)
     this.memory.close()
     this.whenCanceled?.()
     this.whenCanceled = null
@@ -398,6 +404,8 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   }
 }
 
-function wrongNodeStatus(reached: string) {
-  return statusWith(status.UNAVAILABLE, 'the call is addressed to another node', { [reachedHeader]: reached })
+function wrongNodeStatus(reached: string): GrpcStatus {
+  const wrong = statusWith(status.UNAVAILABLE, 'the call is addressed to another node')
+  wrong.metadata.set(reachedHeader, reached)
+  return wrong
 }

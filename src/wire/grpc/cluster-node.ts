@@ -36,6 +36,7 @@ import { commands } from '../../core/commands/table.ts'
 import { type Caller, requireIdentity, requireNode } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
 import {
+  argsOf,
   decodeRequest,
   encodeResponse,
   type RequestedCall,
@@ -53,11 +54,12 @@ import { ShardFinder } from '../shared/look-ahead.ts'
 import { type ArrivedAtomic, decodeAtomic, executeBatch, readAtomic } from './atomic.ts'
 import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
+import { timeLeftMs } from './deadline.ts'
 import { grpcLimits } from './limits.ts'
 import { encodeAtomicResponse, encodeLongResponse } from './long-responses.ts'
 import { type Arrived, rawMethod } from './method.ts'
 import { OrderedWindow } from './ordered-window.ts'
-import { type Serving, timeLeftMs } from './serving.ts'
+import type { Serving } from './serving.ts'
 import { traceOf } from './trace.ts'
 
 export const clusterNodeMethods = {
@@ -151,7 +153,7 @@ export class ClusterNodeHandlers {
     }
     arrival.lifetime = commands.get(name)?.access === 'read' ? 'client' : 'work'
     memory.admit(
-      serving.timeoutMs(arrival),
+      timeLeftMs(arrival.deadlineMs, serving.options.messageTimeoutMs),
       () => memory.takeShare(name, run),
       rejection => serving.fail(reply, memory, rejection),
     )
@@ -234,7 +236,8 @@ export class ClusterNodeHandlers {
       return null
     const key = message.keyBytes.length > 0 ? message.keyBytes : Buffer.from(message.key)
     const command = commands.get(message.command.toUpperCase())
-    return key.length === 0 ? null : this.shards.ofCall(command, key, 1 + message.args.length)
+    const count = 1 + message.args.length + message.textArgs.length
+    return key.length === 0 ? null : this.shards.ofCall(command, key, count)
   }
 
   /** Never rejects. It calls `execute` in the order of the shard's requests, which the router keeps. */
@@ -388,8 +391,9 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
   }
 }
 
-function argumentsOf({ key, args }: CommandRequest): readonly Buffer[] {
-  return key === '' ? args : [Buffer.from(key), ...args]
+function argumentsOf(request: CommandRequest): readonly Buffer[] {
+  const args = argsOf(request)
+  return request.key === '' ? args : [Buffer.from(request.key), ...args]
 }
 
 /** Only a node may send a hop count or name the shard of a call. */

@@ -7,17 +7,13 @@ import type { HealthImplementation } from 'grpc-health-check'
 import type { GrpcCalls } from './calls.ts'
 import { libraryServer } from './library-service.ts'
 import { grpcLimits } from './limits.ts'
+import { publicServices } from './service-names.ts'
 import type { Serving } from './serving.ts'
 
 type Library = typeof import('grpc-health-check')
 
 /** The empty name stands for the whole server. */
-const names = [
-  '',
-  'clusterpb.ClusterNode',
-  'log.v1.Log',
-  ...['Admin', 'ClusterNode', 'Log', 'Streams'].map(name => `roundhouse.v1.${name}`),
-]
+const names = ['', ...publicServices]
 
 export class Health {
   private readonly serving: Serving

@@ -3,13 +3,14 @@
  * so that a streaming handler can report that error in band.
  */
 
-import { invalid, RoundhouseError } from '../../base/errors.ts'
+import { invalid, type RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { type Decoder, decodeMessage, hasMoreFields } from '../../base/net/grpc/proto-io.ts'
 import type { ServerMethod } from '../../base/net/grpc/server-call.ts'
 import { callLimits } from '../peer/call-codec.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
+import { unparsable, unreadable } from './unreadable.ts'
 
 /** A decoded request, or the error that made it unreadable. */
 export type Arrived<Message> = Sized &
@@ -51,10 +52,8 @@ function arrive<Message>(
   sizeOf: (message: Message) => number,
 ): Arrived<Message> {
   const max = grpcLimits.requestBytesMax
-  if (bytes.length > max) {
-    const error = new RoundhouseError('TOO_LARGE', { what: 'request', bytes: bytes.length, max })
-    return { message: null, error, bytes: bytes.length }
-  }
+  if (bytes.length > max)
+    return { message: null, error: unreadable({ bytes: bytes.length, max }), bytes: bytes.length }
   if (hasMoreFields(bytes, fieldsMax)) {
     const accepted = `at most ${fieldsMax} fields`
     const error = invalid('request', accepted)
@@ -64,8 +63,7 @@ function arrive<Message>(
     const message = decode(bytes)
     return { message, error: null, bytes: bytes.length + sizeOf(message) }
   } catch {
-    const error = invalid('request', `the protobuf message of ${path}, with valid UTF-8 strings`)
-    return { message: null, error, bytes: bytes.length }
+    return { message: null, error: unparsable(path), bytes: bytes.length }
   }
 }
 

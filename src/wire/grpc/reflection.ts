@@ -5,23 +5,9 @@ import type { ReflectionService } from '@grpc/reflection'
 import { image } from '../../base/gen/image.ts'
 import type { GrpcCalls } from './calls.ts'
 import { libraryServer } from './library-service.ts'
+import { publicServices } from './service-names.ts'
 
 type Library = typeof import('@grpc/reflection')
-
-/** Services that reflection lists. `roundhouse.v1.Peer` is internal. */
-const services = [
-  'clusterpb.ClusterNode',
-  'log.v1.Log',
-  'roundhouse.v1.ClusterNode',
-  'roundhouse.v1.Groups',
-  'roundhouse.v1.Log',
-  'roundhouse.v1.PubSub',
-  'roundhouse.v1.Shards',
-  'roundhouse.v1.Streams',
-  'roundhouse.v1.Watch',
-  'roundhouse.v1.Admin',
-  'grpc.health.v1.Health',
-]
 
 /** The library and the descriptors are loaded on the first request. */
 export function addReflection(calls: GrpcCalls): void {
@@ -42,7 +28,7 @@ function createReflection(): ReflectionService {
     },
   }
   return new ReflectionService(definition as unknown as ConstructorParameters<typeof ReflectionService>[0], {
-    services,
+    services: [...publicServices],
   })
 }
 

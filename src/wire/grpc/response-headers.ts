@@ -3,7 +3,19 @@
 import type { GrpcStatus } from '../../base/net/grpc/status.ts'
 import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
 
-const responseFields = [':status', '200', 'content-type', 'application/grpc+proto']
+/** The accepted encodings of requests. Responses are never compressed. */
+export const encodings = ['identity', 'deflate', 'gzip'] as const
+export type Encoding = (typeof encodings)[number]
+
+export function isEncoding(name: string): name is Encoding {
+  return encodings.some(each => each === name)
+}
+
+const responseFields = [
+  [':status', '200'],
+  ['grpc-accept-encoding', encodings.join()],
+  ['content-type', 'application/grpc+proto'],
+].flat()
 
 export const responseHeaders = encodeHeaders(responseFields)
 export const okTrailers = encodeHeaders(['grpc-status', '0', 'grpc-message', 'OK'])
@@ -19,8 +31,10 @@ export function statusAlone(status: GrpcStatus): Buffer {
 }
 
 function statusFields({ code, details, metadata }: GrpcStatus): HeaderList {
-  const more = Object.entries(metadata.toHttp2Headers()).flatMap(([name, value]) =>
-    [value].flat().flatMap(each => [name, String(each)]),
-  )
+  // gRPC asks for binary values in base64 without padding.
+  const more = Object.entries(metadata.getMap()).flatMap(([name, value]) => [
+    name,
+    typeof value === 'string' ? value : value.toString('base64').replace(/=+$/, ''),
+  ])
   return ['grpc-status', String(code), 'grpc-message', encodeURI(details), ...more]
 }

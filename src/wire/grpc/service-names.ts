@@ -1,3 +1,18 @@
+/** The services that reflection lists and the health service knows. `roundhouse.v1.Peer` is internal. */
+export const publicServices: readonly string[] = [
+  'clusterpb.ClusterNode',
+  'log.v1.Log',
+  'roundhouse.v1.ClusterNode',
+  'roundhouse.v1.Groups',
+  'roundhouse.v1.Log',
+  'roundhouse.v1.PubSub',
+  'roundhouse.v1.Shards',
+  'roundhouse.v1.Streams',
+  'roundhouse.v1.Watch',
+  'roundhouse.v1.Admin',
+  'grpc.health.v1.Health',
+]
+
 /**
  * ClusterNode and Log are also served in the package roundhouse.v1, whose files compile in every language. This maps
  * each alias to the original name, under which its methods are registered.

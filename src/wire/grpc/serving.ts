@@ -10,6 +10,7 @@ import type { Service } from '../../cluster/node/service.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handler, Handlers } from './call.ts'
+import { requireTimeLeft, timeLeftMs } from './deadline.ts'
 import type { Arrived, GeneratedMethod, RawMethods } from './method.ts'
 
 /** `service` is the node as the caller may use it. */
@@ -41,8 +42,9 @@ export class Serving {
     return statusOf(error)
   }
 
-  /** The time left until the caller's deadline, at most the node's timeout. */
+  /** The time for a request that starts now: until the caller's deadline, at most the node's timeout. Throws DEADLINE. */
   timeoutMs({ deadlineMs }: { readonly deadlineMs: number }): number {
+    requireTimeLeft(deadlineMs)
     return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
   }
 
@@ -82,6 +84,7 @@ export class Serving {
       this.respond(reply, call.memory, () => {
         const { request, principal, sessionText } = call
         if (request.message === null) throw request.error
+        requireTimeLeft(call.deadlineMs)
         // It has started, and a change is completed even if its call is canceled.
         call.lifetime = 'client'
         return handle(request.message, principal.service, sessionOf(sessionText), call)
@@ -112,9 +115,13 @@ export class Serving {
       const { message, error } = call.request
       if (message === null) return this.fail(reply, memory, error)
       call.lifetime = 'work'
-      const run = () => this.respond(reply, memory, () => handle(message, call))
+      const run = () =>
+        this.respond(reply, memory, () => {
+          requireTimeLeft(call.deadlineMs)
+          return handle(message, call)
+        })
       memory.admit(
-        this.timeoutMs(call),
+        timeLeftMs(call.deadlineMs, this.options.messageTimeoutMs),
         () => memory.takeShare(kind, run),
         rejection => this.fail(reply, memory, rejection),
       )
@@ -163,10 +170,4 @@ function sessionOf(text: string | undefined): Session | null {
   const session = text === undefined ? null : parseSession(text)
   if (text === undefined || session !== null) return session
   throw invalid(`metadata ${sessionHeader}`, 'ID:SEQUENCE:ACKED_BELOW, with an ID of 32 hexadecimal digits')
-}
-
-/** The time left until the caller's deadline, at most `timeoutMsMax`. */
-export function timeLeftMs(deadlineMs: number, timeoutMsMax: number): number {
-  if (deadlineMs === Number.POSITIVE_INFINITY) return timeoutMsMax
-  return Math.max(1, Math.min(timeoutMsMax, deadlineMs - Date.now()))
 }

@@ -3,7 +3,6 @@
  * with gRPC and receive every request that gRPC does not claim.
  */
 import { RoundhouseError } from '../../base/errors.ts'
-import { errorCodes } from '../../base/net/http2/frame.ts'
 import { encodeHeaders, type HeaderList, headerOf } from '../../base/net/http2/hpack.ts'
 import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
 import type { Connection } from '../shared/connections.ts'
@@ -77,6 +76,7 @@ class Http2Exchange extends ServedRequest implements IncomingRequest, StreamRece
   overlapRead(): undefined {}
 
   noteWaiting(): void {
+    this.memory.markLongLived()
     this.limitLifetime('input')
   }
 
@@ -108,7 +108,7 @@ class Http2Exchange extends ServedRequest implements IncomingRequest, StreamRece
       memory.responded(0)
       stream.respond(encodeHeaders(list))
       this.followed.add(this)
-      this.limitLifetime('input')
+      this.noteWaiting()
       const out = sinkOf(this.signal, memory, (bytes, onTaken) => stream.write(bytes, onTaken))
       void follow(out).then(() => stream.finish(null))
       return
@@ -144,9 +144,8 @@ class Http2Exchange extends ServedRequest implements IncomingRequest, StreamRece
     this.changed()
   }
 
-  /** A client that has its response need not send the rest of the request (RFC 9113, section 8.1). */
   taken(): void {
-    if (!this.isComplete) this.stream.reset(errorCodes.none)
+    this.stream.stopInput()
   }
 
   inputEnded(): void {

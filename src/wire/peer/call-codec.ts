@@ -79,6 +79,11 @@ export function splitField(bytes: Bytes, wanted: number): { values: Buffer[]; ot
   return { values, others: Buffer.concat(others) }
 }
 
+/** The arguments after the key, whichever field holds them. */
+export function argsOf({ args, textArgs }: CommandRequest): readonly Buffer[] {
+  return textArgs.length === 0 ? args : textArgs.map(text => Buffer.from(text))
+}
+
 /** The part of a call that the request message specifies. The protocol layer adds the timeout and abort signal. */
 export type RequestedCall = Omit<Call, 'timeoutMs' | 'signal'>
 
@@ -90,9 +95,11 @@ export function readRequest(request: CommandRequest, isKeyed: (command: string) 
   if (request.command === '') throw invalid('command', 'a name')
   const key = request.keyBytes.length > 0 ? request.keyBytes : fromUtf8(request.key)
   const takesKey = key.length > 0 || isKeyed(request.command)
-  if (request.args.length > callLimits.argumentsMax) {
-    throw invalid(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
-  }
+  if (request.args.length > 0 && request.textArgs.length > 0)
+    throw invalid('request with both args and text_args', 'all arguments in one of the two fields')
+  const args = argsOf(request)
+  if (args.length > callLimits.argumentsMax)
+    throw invalid(`number of arguments ${args.length}`, `at most ${callLimits.argumentsMax}`)
   if (request.read !== 0 && request.read !== 1)
     throw invalid(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
   if (request.hops > callLimits.hopsMax)
@@ -101,7 +108,7 @@ export function readRequest(request: CommandRequest, isKeyed: (command: string) 
     throw invalid('shard', 'a shard only in calls forwarded by another node')
   return {
     command: request.command,
-    args: takesKey ? [key, ...request.args] : request.args,
+    args: takesKey ? [key, ...args] : args,
     session: readSession(request),
     read: request.read === 1 ? 'stale' : 'linearizable',
     forward: !request.noForward,

@@ -39,6 +39,7 @@ function readFields(bytes: Bytes): CommandRequest | null {
     command: '',
     key: '',
     args: [],
+    textArgs: [],
     id: 0n,
     session: noBuffer,
     sequence: 0n,

@@ -75,6 +75,9 @@ export class Connection {
   clientName = ''
   /** Open calls. A connection of an ordered protocol counts as one. */
   calls = 0
+  /** The open calls that may never end, such as watches and blocking pops. */
+  longCalls = 0
+  onLongCall: (() => void) | null = null
   /** Whether a request was rejected because the caller was not authenticated. */
   wasUnauthenticated = false
   /** Total bytes charged to this connection. */
@@ -138,7 +141,7 @@ export class Connection {
     }
     if (need === 'node') this.accepted.isNode = true
     if (need !== 'client') return
-    const error = (passesHold ? null : this.restoreHold) ?? this.capacityError()
+    const error = (passesHold ? null : this.restoreHold) ?? this.capacityError() ?? this.longCallsError()
     if (error !== null) throw error
   }
 
@@ -193,6 +196,13 @@ export class Connection {
     const { table, limits } = this.connections
     if (table.admitClient(this.accepted)) return null
     return new RoundhouseError('OVERLOADED', { what: 'client connections', max: limits.connectionsMax })
+  }
+
+  /** Long-lived calls may take half of the connection's memory while they are idle. */
+  private longCallsError(): RoundhouseError | null {
+    const max = Math.floor(this.connections.limits.connectionBytesMax / 2 / callBytes)
+    if (this.longCalls < max) return null
+    return new RoundhouseError('OVERLOADED', { what: 'long-lived calls on this connection', max })
   }
 
   reportDenied(method: string, reason: string): void {
@@ -254,6 +264,7 @@ export class CallMemory {
   /** Set for a streaming call whose requests wait while clients are held. */
   obeysHold = false
   private isForwarded = false
+  private isLongLived = false
   /** The part of `bytes` that counts in the node's budget of replies. */
   private responseBytes = 0
   private ownSource: RequestSource | null = null
@@ -267,6 +278,15 @@ export class CallMemory {
     this.connection = connection
     if (connection !== null) connection.calls++
     this.add(callBytes)
+  }
+
+  /** Declares that the call may never end, so that no other call waits for its end. */
+  markLongLived(): void {
+    const { connection } = this
+    if (connection === null || this.isClosed || this.isLongLived) return
+    this.isLongLived = true
+    connection.longCalls++
+    connection.onLongCall?.()
   }
 
   /** Logs and counts a subscription that was ended. Its connection stays open, because it may carry other calls. */
@@ -507,6 +527,7 @@ export class CallMemory {
     this.leaveShare(false)
     this.isClosed = true
     connection.calls--
+    if (this.isLongLived) connection.longCalls--
     connection.lingering += this.running
     connection.unreadBytes -= this.unreadBytes
     connection.expectedBytes -= this.expectedBytes

@@ -7,9 +7,11 @@ import { errorCodes } from '../../base/net/http2/frame.ts'
 import { encodeHeaders, type HeaderList } from '../../base/net/http2/hpack.ts'
 import { ServerConnection } from '../../base/net/http2/server-connection.ts'
 import type { Credit, Stream, StreamReceiver } from '../../base/net/http2/stream.ts'
+import { isUnacknowledged } from '../../base/system/send-queue.ts'
 import { grpcLimits } from '../grpc/limits.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Protocol, Session } from './listener.ts'
+import { StreamLimit } from './stream-limit.ts'
 
 export interface RequestService {
   /** Returns the receiver of the request, or null without touching `stream` if it is for another service. */
@@ -95,6 +97,9 @@ export class Http2Protocol implements Protocol {
       onClosed: () => {},
     })
     held.flowControl = connection
+    const streamLimit = new StreamLimit(held, connection)
+    // Nodes read all the time, so a node that does not acknowledge a ping is frozen.
+    const mayBeSlow = () => !held.accepted.isNode && !isUnacknowledged(held.accepted.socket)
     held.socket.on('data', () => {
       if (held.isCrowded) connection.setNarrow(true)
     })
@@ -103,7 +108,8 @@ export class Http2Protocol implements Protocol {
       tick: () => {
         // Only now, because clients limit how often the settings may change.
         if (!held.isCrowded) connection.setNarrow(false)
-        connection.tick()
+        streamLimit.lower()
+        connection.tick(mayBeSlow)
       },
       forceClose: reason =>
         connection.destroy(reason === 'overload' ? errorCodes.enhanceYourCalm : errorCodes.cancel),

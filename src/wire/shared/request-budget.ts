@@ -109,6 +109,19 @@ export class RequestSource {
     return this.budget?.reserve(this, heldBytes, nextBytes) ?? true
   }
 
+  /** Like `mayRead`, but waits. Resolves to false if the source is closed first. */
+  async reserve(heldBytes: number, nextBytes: number): Promise<boolean> {
+    // A source that was already waiting is first granted the amount that it had asked for.
+    while (!this.mayRead(heldBytes, nextBytes)) {
+      const isReady = await new Promise<boolean>(resolve => {
+        this.onReady = () => resolve(true)
+        this.onClosed = () => resolve(false)
+      })
+      if (!isReady || this.state === 'idle') return false
+    }
+    return true
+  }
+
   /**
    * Resolves once its running request may take `bytes` more, as it does when it is decoded, or once the source is closed. The request
    * counts as an upload meanwhile, because it would otherwise wait for its own end.
@@ -118,13 +131,7 @@ export class RequestSource {
     if (budget === null) return
     this.addRunning(-runningBytes)
     budget.reopen(this, runningBytes)
-    const isOpen =
-      this.mayRead(runningBytes, bytes) ||
-      (await new Promise<boolean>(resolve => {
-        this.onReady = () => resolve(true)
-        this.onClosed = () => resolve(false)
-      }))
-    if (!isOpen || this.state === 'idle') return
+    if (!(await this.reserve(runningBytes, bytes)) || this.state === 'idle') return
     this.endRequest()
     this.addRunning(runningBytes + bytes)
   }

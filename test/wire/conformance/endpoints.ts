@@ -207,7 +207,6 @@ const outcomeOfGrpc: Readonly<Record<number, Outcome>> = {
   [status.OK]: 'ok',
   [status.UNAUTHENTICATED]: 'unauthenticated',
   [status.PERMISSION_DENIED]: 'denied',
-  [status.INVALID_ARGUMENT]: 'too-large',
   [status.RESOURCE_EXHAUSTED]: 'overloaded',
   [status.UNAVAILABLE]: 'unavailable',
 }
@@ -234,7 +233,8 @@ function http2Client(
       let outcome: Outcome = 'closed'
       const read = (fields: Readonly<Record<string, unknown>>) => {
         onText?.(decodeURIComponent(String(fields['grpc-message'] ?? '')))
-        if (fields['grpc-status'] !== undefined) outcome = outcomeOfGrpc[Number(fields['grpc-status'])]!
+        if (fields['roundhouse-error'] === 'TOO_LARGE') outcome = 'too-large'
+        else if (fields['grpc-status'] !== undefined) outcome = outcomeOfGrpc[Number(fields['grpc-status'])]!
         else if (headers.te === undefined) outcome = outcomeOfHttp[Number(fields[':status'])]!
       }
       stream.on('response', read).on('trailers', read)

@@ -4,7 +4,8 @@ import { after, before, describe, it } from 'node:test'
 import { deflateSync, gzipSync } from 'node:zlib'
 import { status } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../../src/base/errors.ts'
-import { CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { AtomicRequest, CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { encodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
@@ -14,6 +15,7 @@ interface CallResponse {
   readonly status: number
   readonly message: string
   readonly body: Buffer
+  readonly fields: Readonly<Record<string, unknown>>
 }
 
 const request = Buffer.from(
@@ -61,6 +63,7 @@ describe('a unary call over bare HTTP/2', () => {
           status: Number(seen['grpc-status']),
           message: decodeURIComponent(String(seen['grpc-message'])),
           body: Buffer.concat(chunks),
+          fields: seen,
         }),
       )
       const send = (i: number) => {
@@ -99,17 +102,19 @@ describe('a unary call over bare HTTP/2', () => {
   it('is rejected with no message, half a message, two messages or trailing bytes', async () => {
     const calls = h.service.calls.length
     const one = framed(request)
-    for (const parts of [
-      [],
-      [one.subarray(0, 4)],
-      [one.subarray(0, -1)],
-      [one, one],
-      [one, Buffer.from([0])],
-    ]) {
-      const output = await call(parts)
-      assert.equal(output.status, status.INVALID_ARGUMENT)
-      assert.match(output.message, /one gRPC message/)
-    }
+    // With an encoding, the call does not take the fast path.
+    for (const more of [{}, { 'grpc-encoding': 'gzip' }])
+      for (const [parts, code] of [
+        [[], status.UNIMPLEMENTED],
+        [[one, one], status.UNIMPLEMENTED],
+        [[one.subarray(0, 4)], status.INTERNAL],
+        [[one.subarray(0, -1)], status.INTERNAL],
+      ] as const) {
+        const output = await call(parts, more)
+        assert.equal(output.status, code)
+        assert.match(output.message, /gRPC message/)
+      }
+    assert.equal((await call([one, Buffer.from([0])])).status, status.UNIMPLEMENTED)
     assert.equal(h.service.calls.length, calls)
   })
 
@@ -129,9 +134,9 @@ describe('a unary call over bare HTTP/2', () => {
     const calls = h.service.calls.length
     const bomb = gzipSync(Buffer.alloc(grpcLimits.messageBytesMax + 1))
     for (const [encoding, message, code] of [
-      ['gzip', Buffer.from('nonsense'), status.INVALID_ARGUMENT],
-      ['gzip', bomb, status.INVALID_ARGUMENT],
-      ['identity', gzipSync(request), status.INVALID_ARGUMENT],
+      ['gzip', Buffer.from('nonsense'), status.INTERNAL],
+      ['gzip', bomb, status.RESOURCE_EXHAUSTED],
+      ['identity', gzipSync(request), status.INTERNAL],
       ['zstd', request, status.UNIMPLEMENTED],
     ] as const)
       assert.equal((await call([framed(message, 1)], { 'grpc-encoding': encoding })).status, code, encoding)
@@ -144,6 +149,65 @@ describe('a unary call over bare HTTP/2', () => {
     const { timeoutMs } = h.service.calls.at(-1)!
     assert.ok(timeoutMs > 300 && timeoutMs <= 700, `${timeoutMs}`)
     assert.equal((await call([framed(request)], { 'grpc-timeout': 'soon' })).status, status.INTERNAL)
+  })
+
+  it('does not start once its deadline has passed', async () => {
+    const calls = h.service.calls.length
+    const operation = { operation: { $case: 'command', value: { command: 'INCR', key: 'k' } } } as const
+    const atomic = encodeMessage(AtomicRequest, AtomicRequest.fromPartial({ operations: [operation] }))
+    for (const timeout of ['0m', '1n', '999u'])
+      for (const [method, message, encoding] of [
+        ['RunCommand', request, 'identity'],
+        ['RunCommand', request, 'gzip'],
+        ['StreamCommand', request, 'identity'],
+        ['Atomic', atomic, 'identity'],
+      ] as const) {
+        const { fields, body } = await call([framed(message)], {
+          ':path': `/roundhouse.v1.ClusterNode/${method}`,
+          'grpc-timeout': timeout,
+          'grpc-encoding': encoding,
+        })
+        // A stream has the error in band, unless its timer is faster.
+        const code =
+          body.length > 0 ? CommandResponse.decode(body.subarray(5)).code : fields['roundhouse-error']
+        assert.equal(code, 'DEADLINE', `${method} within ${timeout}`)
+      }
+    assert.equal(h.service.calls.length, calls)
+  })
+
+  it('ends a blocking command at its deadline, even if the client does not cancel it', async () => {
+    h.service.onExecute = ({ signal }) => new Promise(() => void signal)
+    const pop = CommandRequest.create({ command: 'BLPOP', key: 'k', textArgs: ['0'] })
+    const calls = h.service.calls.length
+    const output = await call([framed(encodeMessage(CommandRequest, pop))], { 'grpc-timeout': '200m' })
+    assert.deepEqual(
+      [output.status, output.fields['roundhouse-outcome']],
+      [status.DEADLINE_EXCEEDED, 'unknown'],
+    )
+    assert.ok(h.service.calls.slice(calls).every(({ signal }) => signal!.aborted))
+  })
+
+  it('names the accepted encodings in every response, and pads no binary trailer', async () => {
+    h.service.onExecute = async () => nothing
+    const outputs = [
+      await call([framed(request)]),
+      await call([]),
+      await call([], { 'grpc-encoding': 'zstd' }),
+    ]
+    for (const { fields } of outputs) {
+      assert.equal(fields['grpc-accept-encoding'], 'identity,deflate,gzip')
+      assert.doesNotMatch(String(fields['grpc-status-details-bin']), /=/)
+    }
+  })
+
+  it('is reset without an error if it ends before its request does', async () => {
+    for (const method of ['RunCommand', 'StreamCommand', 'Unknown']) {
+      const path = `/roundhouse.v1.ClusterNode/${method}`
+      const stream = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' })
+      stream.resume().write(framed(request, 7))
+      await until('the stream is closed', () => stream.closed)
+      assert.equal(stream.rstCode, 0)
+    }
   })
 
   it('must be a gRPC request', async () => {

@@ -1,17 +1,22 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp2 } from 'node:http2'
-import { connect, type Socket } from 'node:net'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { describe, it } from 'node:test'
+import { gzipSync } from 'node:zlib'
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { CommandRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
+import { type Clock, systemClock } from '../../../src/base/lib/clock.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
+import { Prng } from '../../../src/base/lib/prng.ts'
 import { encodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
 import type { CallResult } from '../../../src/cluster/node/ports.ts'
 import { draft } from '../../../src/core/raft/types.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
 import { encodeFrames, encodeHandshake } from '../../../src/wire/peer/frames.ts'
 import { callBytes, firstResponseBytes } from '../../../src/wire/shared/connections.ts'
+import { listenerLimits } from '../../../src/wire/shared/listener.ts'
 import {
   type ConnectionLimits,
   connectionLimits,
@@ -55,18 +60,19 @@ function open({ port }: Harness): Socket & { isClosed: boolean } {
 }
 
 function session({ address }: Harness): ClientHttp2Session {
-  const opened = connectHttp2(`http://${address}`)
+  const opened = connectHttp2(`http://${address}`, { maxSessionMemory: 100 })
   opened.on('error', () => {})
   return opened
 }
 
 /** Starts a call whose response is not read until the caller resumes the stream. */
-function call(from: ClientHttp2Session, method = 'RunCommand'): ClientHttp2Stream {
+function call(from: ClientHttp2Session, method = 'RunCommand', encoding = 'identity'): ClientHttp2Stream {
   const stream = from.request({
     ':method': 'POST',
     ':path': `/clusterpb.ClusterNode/${method}`,
     'content-type': 'application/grpc',
     te: 'trailers',
+    'grpc-encoding': encoding,
   })
   stream.on('error', () => {})
   return stream
@@ -406,6 +412,123 @@ describe('streaming calls that send faster than their requests finish', () => {
       assert.deepEqual([h.service.calls.length, h.rejections], [80, []])
       fast.destroy()
     })
+  })
+})
+
+describe('compressed requests', () => {
+  function gzipped(fill: Buffer): Buffer {
+    const data = gzipSync(framed({ command: 'SET', key: 'k', args: [fill] }).subarray(5))
+    const head = Buffer.of(1, 0, 0, 0, 0)
+    head.writeUInt32BE(data.length, 1)
+    return Buffer.concat([head, data])
+  }
+  const fills = { well: Buffer.alloc(700_000), hardly: Buffer.from(new Prng(1).bytes(700_000)) }
+
+  for (const method of ['RunCommand', 'StreamCommand'])
+    for (const [how, fill] of Object.entries(fills))
+      it(`of ${method} wait for memory like others if they compress ${how}`, async () => {
+        await withServer(
+          { requestBytesMax: 4 * 1024 * 1024, connectionBytesMax: 16 * 1024 * 1024 },
+          async h => {
+            // Requests end only while the test lets them, so the node would hold all that it decompresses.
+            const running: (() => void)[] = []
+            h.service.onExecute = () => new Promise(resolve => running.push(() => resolve(value('v'))))
+            const ender = setInterval(() => running.shift()?.(), 15)
+            const client = session(h)
+            const set = gzipped(fill)
+            const streams = Array.from({ length: 40 }, () => call(client, method, 'gzip').end(set))
+            const codes = await Promise.all(streams.map(ended))
+            clearInterval(ender)
+            assert.deepEqual([new Set(codes), h.rejections], [new Set([status.OK]), []])
+            assert.ok(h.service.calls.every(({ args }) => fill.equals(args[1]!)))
+            await until('nothing is held', async () => (await h.counters()).calls_bytes! < 2 * callBytes)
+            client.destroy()
+          },
+        )
+      })
+})
+
+describe('long-lived calls', () => {
+  const pop = framed({ command: 'BLPOP', key: 'k', textArgs: ['0'] })
+
+  it('do not hold up the other calls of their connection, and beyond their limit calls are rejected', async () => {
+    const max = 1_200
+    await withServer({ connectionBytesMax: 2 * max * callBytes }, async h => {
+      h.service.onExecute = async ({ command }) => (command === 'GET' ? value('v') : new Promise(() => {}))
+      const client = session(h)
+      await once(client, 'remoteSettings')
+      const streams = Array.from({ length: max - 1 }, (_, i) =>
+        i % 2 === 0 ? call(client, 'StreamCommand') : call(client).end(pop),
+      )
+      await until('all have started', () => h.service.calls.length === max / 2 - 1)
+      assert.equal(await ended(call(client).end(get)), status.OK)
+      call(client, 'StreamCommand')
+      const [headers] = await once(call(client).end(get), 'response')
+      assert.match(
+        decodeURI(headers['grpc-message']),
+        /OVERLOADED long-lived calls on this connection: the limit is 1200/,
+      )
+      await ended(streams[0]!.end())
+      assert.equal(await ended(call(client).end(get)), status.OK)
+      client.destroy()
+    })
+  })
+})
+
+describe('a client whose long-lived calls stop at exactly an earlier limit', () => {
+  it('is sent to a new connection, and those calls continue', async () => {
+    await withServer({}, async h => {
+      h.service.onExecute = async () => value('v')
+      const client = session(h)
+      await once(client, 'remoteSettings')
+      const streams = Array.from({ length: grpcLimits.concurrentStreamsMax }, () =>
+        call(client, 'StreamCommand'),
+      )
+      assert.equal((await once(client, 'goaway'))[0], 0)
+      assert.equal(await ended(streams[0]!.end(get)), status.OK)
+      assert.equal(h.service.calls.length, 1)
+      client.destroy()
+    })
+  })
+})
+
+describe('a client that reads its socket no further', () => {
+  it('stays connected although it does not reach the ping', async () => {
+    let tick = () => {}
+    const clock: Clock = {
+      ...systemClock,
+      after(ms, run) {
+        if (ms !== listenerLimits.aliveMs) return systemClock.after(ms, run)
+        tick = run
+        return () => {}
+      },
+    }
+    const h = await startServer(5_000, { handshakeMsMax: 30_000 }, { clock })
+    h.service.onExecute = async () => value('x'.repeat(4 * 1024 * 1024))
+    // Like nginx, it opens its windows wide and relies on TCP.
+    const proxy = createServer(front => {
+      const back = connect(h.port, '127.0.0.1').on('error', () => {})
+      front.on('error', () => {}).pipe(back)
+      front.on('close', () => back.destroy())
+      read = () => back.pipe(front)
+    })
+    let read: () => unknown = () => {}
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    const { port } = proxy.address() as AddressInfo
+    const client = connectHttp2(`http://127.0.0.1:${port}`, { settings: { initialWindowSize: 2 ** 30 } })
+    try {
+      await once(client, 'connect')
+      client.setLocalWindowSize(2 ** 30)
+      const response = ended(call(client).end(get))
+      await until('it has run', () => h.service.calls.length === 1)
+      for (let i = 0; i < 10; i++) tick()
+      read()
+      assert.equal(await response, status.OK)
+    } finally {
+      client.destroy()
+      proxy.close()
+      await h.close()
+    }
   })
 })
 

@@ -55,6 +55,11 @@ describe('RunCommand', () => {
     assert.deepEqual([call.read, call.forward, call.hops, call.session], ['linearizable', true, 0, null])
   })
 
+  it('takes the arguments as text', async () => {
+    await run({ command: 'SET', key: 'k', textArgs: ['żółw', '', 'EX', '10'] })
+    assert.deepEqual(texts(h.service.calls.at(-1)!.args), ['k', 'żółw', '', 'EX', '10'])
+  })
+
   it('emits no listener warning when a call fans out to many shards that each listen for its abort', async () => {
     const warnings: Error[] = []
     const onWarning = (warning: Error) => warnings.push(warning)
@@ -110,6 +115,7 @@ describe('RunCommand', () => {
     ['a sequence beyond 2^53', { session: Buffer.alloc(16), sequence: 2n ** 60n }],
     ['a read that is not known', { read: 9 as 0 }],
     ['more than one hop', { hops: 2 }],
+    ['arguments both as bytes and as text', { args: Array.of(bytes('v')), textArgs: Array.of('NX') }],
     ['no command', { command: '' }],
     ['a transfer', { transfer: { shard: 1n, snapshot: 's', part: 'p', position: 0n, length: 1 } }],
   ] as const) {
@@ -201,6 +207,21 @@ describe('RunCommand', () => {
       assert.deepEqual(infoOf(rejected), { reason: error.code, leader: '' })
     })
   }
+
+  it('has the error code and the outcome in plain trailers', async () => {
+    for (const [error, code, outcome] of [
+      [new RoundhouseError('SYNTAX', { detail: 'x' }), 'SYNTAX', 'rejected'],
+      [new RoundhouseError('NO_LEADER', { shard: 1 }), 'NO_LEADER', 'rejected'],
+      [new RemoteError('OUTCOME_UNKNOWN', 'x'), 'OUTCOME_UNKNOWN', 'unknown'],
+      [new RoundhouseError('DEADLINE', { afterMs: 1, what: 'x' }), 'DEADLINE', 'unknown'],
+      [new RoundhouseError('STORAGE_FAILED', { what: 'x', why: 'y' }), 'STORAGE_FAILED', 'unknown'],
+      [new TypeError('a bug'), 'INTERNAL', 'unknown'],
+    ] as const) {
+      const trailers = (await rejecting(error)).metadata.getMap()
+      assert.deepEqual([trailers['roundhouse-error'], trailers['roundhouse-outcome']], [code, outcome])
+    }
+    assert.equal(h.unexpected.splice(0).length, 1)
+  })
 
   it('names the leader in NOT_LEADER, whether the hint is local or comes from another node', async () => {
     const own = new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: '10.0.0.2:8080' })

@@ -89,7 +89,7 @@ describe('the gRPC server', () => {
     assert.deepEqual(h.unexpected, [])
   })
 
-  it('rejects a malformed protobuf body and a string that is not UTF-8 with INVALID_ARGUMENT', async () => {
+  it('rejects a malformed protobuf body and a string that is not UTF-8 with INTERNAL', async () => {
     const client = new Client(h.address, credentials.createInsecure())
     const raw = (bytes: Buffer) => bytes
     const notUtf8 = Buffer.from([0x0a, 0x03, 0x47, 0x45, 0x54, 0x12, 0x02, 0xff, 0xfe])
@@ -98,7 +98,7 @@ describe('the gRPC server', () => {
       for (const path of ['/clusterpb.ClusterNode/RunCommand', '/clusterpb.ClusterNode/Heartbeat']) {
         if (body === notUtf8 && path.endsWith('Heartbeat')) continue
         const error = await rejection(promised(done => client.makeUnaryRequest(path, raw, raw, body, done)))
-        assert.equal(error.code, status.INVALID_ARGUMENT, path)
+        assert.equal(error.code, status.INTERNAL, path)
       }
     }
     assert.equal(h.service.calls.length, before)
@@ -109,12 +109,12 @@ describe('the gRPC server', () => {
     const error = await rejection(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.requestBytesMax)] }),
     )
-    assert.equal(error.code, status.INVALID_ARGUMENT)
+    assert.equal(error.code, status.RESOURCE_EXHAUSTED)
     assert.match(error.details, /request too large: \d+ bytes, the limit is 16777216/)
     const huge = await rejection(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.messageBytesMax + 1)] }),
     )
-    assert.equal(huge.code, status.INVALID_ARGUMENT)
+    assert.equal(huge.code, status.RESOURCE_EXHAUSTED)
     assert.match(huge.details, /request too large/)
     h.service.onExecute = async () => nothing
     assert.equal((await run(h, { command: 'GET', key: 'k', id: 9n })).id, 9n)
@@ -198,6 +198,8 @@ describe('the gRPC server', () => {
       assert.equal((await check('clusterpb.ClusterNode')).status, 'NOT_SERVING')
       h.service.serving = true
       assert.equal((await check('')).status, 'SERVING')
+      for (const name of ['Watch', 'Groups', 'PubSub', 'Shards'].map(each => `roundhouse.v1.${each}`))
+        assert.equal((await check(name)).status, 'SERVING', name)
       assert.equal((await rejection(check('no.such.Service'))).code, status.NOT_FOUND)
       client.close()
     })

@@ -27,6 +27,7 @@ export function writeRequest(call: Call): CommandRequest {
     key: '',
     keyBytes: hasKey ? first : noBuffer,
     args: hasKey ? rest : (call.args as Buffer[]),
+    textArgs: [],
     id: 0n,
     session: session === null ? noBuffer : bufferOf(session.id),
     sequence: session === null ? 0n : BigInt(session.sequence),

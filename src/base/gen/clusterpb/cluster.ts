@@ -35,6 +35,8 @@ export interface CommandRequest {
   command: string;
   key: string;
   args: Buffer[];
+  /** The arguments as text, instead of `args`. A request with both is rejected. */
+  textArgs: string[];
   /** Echoed in the response. */
   id: bigint;
   /**
@@ -290,6 +292,7 @@ function createBaseCommandRequest(): CommandRequest {
     command: "",
     key: "",
     args: [],
+    textArgs: [],
     id: 0n,
     session: Buffer.alloc(0),
     sequence: 0n,
@@ -317,6 +320,9 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     }
     for (const v of message.args) {
       writer.uint32(26).bytes(v!);
+    }
+    for (const v of message.textArgs) {
+      writer.uint32(242).string(v!);
     }
     if (message.id !== 0n) {
       if (BigInt.asUintN(64, message.id) !== message.id) {
@@ -407,6 +413,14 @@ export const CommandRequest: MessageFns<CommandRequest> = {
             }
 
             message.args.push(Buffer.from(reader.bytes()));
+            continue;
+          }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.textArgs.push(reader.string());
             continue;
           }
           case 16: {
@@ -541,6 +555,7 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     message.command = object.command ?? "";
     message.key = object.key ?? "";
     message.args = object.args?.map((e) => e) || [];
+    message.textArgs = object.textArgs?.map((e) => e) || [];
     message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
     message.session = object.session ?? Buffer.alloc(0);
     message.sequence = (object.sequence !== undefined && object.sequence !== null) ? BigInt(object.sequence) : 0n;
@@ -2208,7 +2223,7 @@ export const ClusterNodeService = {
     responseSerialize: (value: HeartbeatResponse): Buffer => Buffer.from(HeartbeatResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): HeartbeatResponse => HeartbeatResponse.decode(value),
   },
-  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. An error is a gRPC status with the trailers roundhouse-error and roundhouse-outcome. */
   runCommand: {
     path: "/clusterpb.ClusterNode/RunCommand" as const,
     requestStream: false as const,
@@ -2262,7 +2277,7 @@ export const ClusterNodeService = {
 export interface ClusterNodeServer extends UntypedServiceImplementation {
   /** Gossip: exchanges membership views. An unregistered caller gets a response but is never added to the cluster. */
   heartbeat: handleUnaryCall<HeartbeatRequest, HeartbeatResponse>;
-  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. An error is a gRPC status with the trailers roundhouse-error and roundhouse-outcome. */
   runCommand: handleUnaryCall<CommandRequest, CommandResponse>;
   /**
    * Pipelines commands. Responses arrive in request order and carry errors in band. Peers also use it for bulk data
@@ -2298,7 +2313,7 @@ export interface ClusterNodeClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: HeartbeatResponse) => void,
   ): ClientUnaryCall;
-  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. An error is a gRPC status with the trailers roundhouse-error and roundhouse-outcome. */
   runCommand(
     request: CommandRequest,
     callback: (error: ServiceError | null, response: CommandResponse) => void,

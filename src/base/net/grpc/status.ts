@@ -1,10 +1,18 @@
 /**
  * Converts errors to gRPC statuses. The error's kind selects the status code, and its text is passed through.
  * A google.rpc.ErrorInfo carries the error code (`reason`) and the leader's address (`metadata.leader`), so clients
- * never have to match on text.
+ * never have to match on text. Two plain trailers have the code and the outcome, for clients without Google's protos.
  */
 import { Metadata, status } from '@grpc/grpc-js'
-import { type ErrorKind, hasCode, isError, RemoteError, type RoundhouseError } from '../../errors.ts'
+import {
+  type ErrorCode,
+  type ErrorKind,
+  hasCode,
+  isError,
+  kindOf,
+  RemoteError,
+  type RoundhouseError,
+} from '../../errors.ts'
 import { statusDetailsKey } from './error-info.ts'
 import { encodeRichStatus } from './rich-status.ts'
 
@@ -19,6 +27,18 @@ export const codeOfKind = {
   denied: status.PERMISSION_DENIED,
   data_loss: status.DATA_LOSS,
 } as const satisfies Record<ErrorKind, status>
+
+export const errorTrailer = 'roundhouse-error'
+/** `unknown` if the request may have been applied, and otherwise `rejected`. */
+export const outcomeTrailer = 'roundhouse-outcome'
+
+const ownStatuses = new WeakMap<Error, status>()
+
+/** Overrides the status of an error's kind, where gRPC prescribes one (https://github.com/grpc/grpc/blob/master/doc/statuscodes.md). */
+export function withStatus(code: status, error: RoundhouseError): RoundhouseError {
+  ownStatuses.set(error, code)
+  return error
+}
 
 /** An error text may quote client input. */
 const textCharsMax = 1024
@@ -49,7 +69,7 @@ export function factsOf(error: unknown): ErrorFacts {
     code: error.code,
     text: wellFormed(error.message),
     leader: leaderOf(error),
-    status: codeOfKind[error.kind],
+    status: ownStatuses.get(error) ?? codeOfKind[error.kind],
   }
 }
 
@@ -66,7 +86,7 @@ export interface GrpcStatus {
 export function statusOf(error: unknown): GrpcStatus {
   const facts = factsOf(error)
   const text = forTrailers(facts.text)
-  const metadata = new Metadata()
+  const metadata = hasCode(error) ? plainTrailers(error.code) : plainTrailers('INTERNAL')
   if (facts.code !== '') {
     const details = {
       reason: facts.code,
@@ -80,6 +100,18 @@ export function statusOf(error: unknown): GrpcStatus {
     metadata.set(statusDetailsKey, encodeRichStatus(facts.status, text, details))
   }
   return { code: facts.status, details: text, metadata }
+}
+
+export function plainTrailers(code: ErrorCode | 'INTERNAL'): Metadata {
+  const isUnknown =
+    code === 'INTERNAL' ||
+    code === 'STORAGE_FAILED' ||
+    code === 'NOT_EVERYWHERE' ||
+    kindOf(code) === 'outcome_unknown'
+  const metadata = new Metadata()
+  metadata.set(errorTrailer, code)
+  metadata.set(outcomeTrailer, isUnknown ? 'unknown' : 'rejected')
+  return metadata
 }
 
 function forTrailers(text: string): string {

@@ -115,6 +115,10 @@ export abstract class Connection {
   private changedAtMs = performance.now()
   private hasReceived = true
   private silentTicks = 0
+  /** The DATA frames sent so far. A ping carries this number, so its ack shows how many of them the peer has read. */
+  private sentFrames = 0
+  private readFrames = 0
+  private isPingBehindData = false
   private isInputTransient = false
   /** The bytes that flow control has held back and then released. */
   resumedBytes = 0
@@ -173,8 +177,11 @@ export abstract class Connection {
   /**
    * Keepalive check, to be called at a fixed interval. Pings the peer after one silent interval and closes the
    * connection after a second one.
+   *
+   * A ping cannot overtake data. A peer that reads its socket only as fast as its consumer, as nginx does, reaches the ping
+   * after any length of time. If data may be ahead of the ping, the connection therefore stays open while `mayBeSlow` holds.
    */
-  tick(): void {
+  tick(mayBeSlow: () => boolean = () => false): void {
     if (this.hasReceived) {
       this.hasReceived = false
       this.silentTicks = 0
@@ -182,8 +189,12 @@ export abstract class Connection {
     }
     this.silentTicks++
     this.output.rest()
-    if (this.silentTicks === 1) this.output.frame(frameTypes.ping, 0, 0, Buffer.alloc(8))
-    else if (this.silentTicks === 2) this.socket.destroy()
+    if (this.silentTicks === 1) {
+      const payload = Buffer.alloc(8)
+      payload.writeDoubleBE(this.sentFrames)
+      this.output.frame(frameTypes.ping, 0, 0, payload)
+      this.isPingBehindData = this.readFrames < this.sentFrames
+    } else if (!this.isPingBehindData || !mayBeSlow()) this.socket.destroy()
   }
 
   /** Whether flow control is holding back the output of a stream. */
@@ -208,6 +219,7 @@ export abstract class Connection {
 
   /** `bytes` must fit in one frame and in the send window. */
   data(stream: number, bytes: Uint8Array, isLast: boolean, head: Uint8Array | null = null): void {
+    this.sentFrames++
     this.window -= bytes.length + (head?.length ?? 0)
     // A view retains its whole buffer, which may be a large response to a client that canceled the call and stopped
     // reading. Only a server faces untrusted clients, so entries for other nodes are sent without a copy. So are the
@@ -398,6 +410,8 @@ export abstract class Connection {
 
   private takePing(flag: number, payload: Buffer): void {
     if ((flag & flags.ack) !== 0) {
+      const frames = payload.readDoubleBE()
+      if (frames > this.readFrames && frames <= this.sentFrames) this.readFrames = frames
       this.takePong(payload)
       return
     }

@@ -20,7 +20,7 @@ const settleMs = 30
 const probeMs = 50
 
 export interface ServerConnectionOptions extends ConnectionOptions {
-  /** Limit on concurrent streams. */
+  /** The initial limit on concurrent streams. */
   readonly streamsMax: number
   /** Returns the number of calls that were canceled or timed out but are still executing. */
   readonly lingering?: () => number
@@ -34,6 +34,10 @@ export interface ServerConnectionOptions extends ConnectionOptions {
 
 export class ServerConnection extends Connection {
   readonly isServer = true
+  /** The limit on concurrent streams that the client was told last. */
+  streamsAllowed: number
+  /** The highest limit so far. It is the one enforced, because the client may not have read a lower one yet. */
+  private streamsMax: number
   private readonly server: ServerConnectionOptions
   private readonly departure: Departure
   /** Number of preface bytes received so far. */
@@ -49,6 +53,7 @@ export class ServerConnection extends Connection {
   constructor(socket: Duplex, options: ServerConnectionOptions) {
     super(socket, options)
     this.server = options
+    this.streamsAllowed = this.streamsMax = options.streamsMax
     this.departure = departureOf(socket)
     this.output.frames(
       encodeSettings([
@@ -99,11 +104,19 @@ export class ServerConnection extends Connection {
     }
   }
 
+  /** Changes the limit on concurrent streams. */
+  allowStreams(count: number): void {
+    if (count === this.streamsAllowed || this.isClosed) return
+    this.streamsAllowed = count
+    this.streamsMax = Math.max(this.streamsMax, count)
+    this.output.frames(encodeSettings([[settings.concurrentStreamsMax, count]]))
+  }
+
   override resetStream(id: number, code: number): void {
     super.resetStream(id, code)
     this.broken.add(id)
     const [oldest] = this.broken
-    if (this.broken.size > this.server.streamsMax) this.broken.delete(oldest!)
+    if (this.broken.size > this.streamsMax) this.broken.delete(oldest!)
   }
 
   protected override takeEnd(): void {
@@ -159,8 +172,8 @@ export class ServerConnection extends Connection {
     if (!this.isNext(id)) return
     if (!this.isDraining) this.lastServed = id
     const length = contentLengthOf(headers)
-    const { streamsMax, lingering, lingeringMax, receiveWindowBytes, open } = this.server
-    if (this.isDraining || this.streams.size >= streamsMax || (lingering?.() ?? 0) >= lingeringMax)
+    const { lingering, lingeringMax, receiveWindowBytes, open } = this.server
+    if (this.isDraining || this.streams.size >= this.streamsMax || (lingering?.() ?? 0) >= lingeringMax)
       this.reject(id, errorCodes.refusedStream)
     else if (!this.isWellFormed(headers) || Number.isNaN(length) || (isLast && (length ?? 0) > 0))
       this.reject(id, errorCodes.protocol)

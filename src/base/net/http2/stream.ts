@@ -197,6 +197,11 @@ export class Stream {
     this.returnCredit()
   }
 
+  /** For a server whose response has been sent: the client need not send the rest of the request (RFC 9113, section 8.1). */
+  stopInput(): void {
+    if (!this.isRemoteOver) this.reset(errorCodes.none)
+  }
+
   reset(code: number): void {
     if (this.isClosed) return
     this.connection.resetStream(this.id, code)

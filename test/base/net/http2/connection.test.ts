@@ -982,6 +982,27 @@ describe('a silent connection', () => {
     assert.deepEqual([caller.closings, caller.served[0]!.closings], [[null], [true]])
   })
 
+  it('stays open while its ping may be behind unread data, unless its machine is gone', async () => {
+    const caller = await Caller.greeted({ onCall: responding(50) })
+    await caller.send(callFrame(1, endStream))
+    for (let i = 0; i < 20; i++) caller.connection.tick(() => true)
+    assert.ok(!caller.socket.destroyed)
+    caller.connection.tick(() => false)
+    assert.ok(caller.socket.destroyed)
+  })
+
+  it('is closed if it has read all data and then stops responding', async () => {
+    const caller = await Caller.greeted({ onCall: responding(50) })
+    await caller.send(callFrame(1, endStream))
+    for (let i = 0; i < 2; i++) caller.connection.tick(() => true)
+    const ping = (await caller.received()).find(({ type }) => type === types.ping)!
+    await caller.send(frame(types.ping, ack, 0, ping.payload))
+    for (let i = 0; i < 2; i++) caller.connection.tick(() => true)
+    assert.ok(!caller.socket.destroyed)
+    caller.connection.tick(() => true)
+    assert.ok(caller.socket.destroyed)
+  })
+
   it('stays open if it responds', async () => {
     const caller = await Caller.greeted()
     let requested = 0
