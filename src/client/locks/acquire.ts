@@ -27,8 +27,9 @@ export interface LockRequest {
   readonly payload: Buffer
 }
 
-const ttlMsDefault = 10_000
-const lockOptions = { ttl: duration(1, 500, 86_400_000), signal: any<AbortSignal>() }
+export const leaseLimits = { ttlMsDefault: 10_000, ttlMsMin: 500, ttlMsMax: 86_400_000 } as const
+const { ttlMsDefault, ttlMsMin, ttlMsMax } = leaseLimits
+const lockOptions = { ttl: duration(1, ttlMsMin, ttlMsMax), signal: any<AbortSignal>() }
 /** A lease that is older than this share of its length when the reply arrives is too short to renew, and is given back. */
 const lateShare = 2 / 3
 

@@ -19,10 +19,9 @@ export type FoundLine =
 /** Joins values such as `--circle -33.4,151.2,6km` to their option, because yargs would read them as short options. */
 function withNumberLists(args: readonly string[]): string[] {
   const joined: string[] = []
-  for (const arg of args) {
-    const last = joined.at(-1)
-    if (isNumberList(arg) && last?.startsWith('--') === true && last !== '--')
-      joined.push(`${joined.pop()}=${arg}`)
+  for (const [index, arg] of args.entries()) {
+    if (arg === '--') return [...joined, ...args.slice(index)]
+    if (isNumberList(arg) && joined.at(-1)?.startsWith('--') === true) joined.push(`${joined.pop()}=${arg}`)
     else joined.push(arg)
   }
   return joined

@@ -52,6 +52,7 @@ const finite: readonly Row[] = [
   ['geo import fleet', { input: 'id,lat,lon\n' }],
   ['run --atomic -', { input: 'SET a 1\n' }],
   ['set a -', { input: 'value' }],
+  ['lock job -- sleep 60', 0],
   ['prompt', { input: '# comment\n' }],
   ['bench set -d 60s --warm-up 0 --keys 10 -c 1', 2],
   ['bench --verify -d 60s --clients 1', 2],
@@ -77,7 +78,7 @@ const endless: readonly Row[] = [
 const stopping = ['serve', 'dev start']
 /** These make a few calls, or run without a cluster. No status of theirs is 0 after a signal either. */
 const short =
-  /^(get|getservers|publish|geo (save|get|within|nearest|fence)|stream .*|database .*|nodes|shards|unpin|slowlog|top|recover|config .*|user .*|dev add-node|completion|help|version)$/
+  /^(get|del|getservers|publish|geo (save|get|within|nearest|fence)|stream .*|database .*|nodes|shards|unpin|slowlog|top|recover|config .*|user .*|dev add-node|completion|help|version)$/
 
 describe('a signal', () => {
   let clusters: Cluster[] = []
