@@ -194,4 +194,7 @@ export const featureLevels = {
   keysStay: 15,
   /** META.SHARD_COUNT, META.DOUBLING.* and the entries that close and split a shard. */
   doubling: 15,
+
+  /** KEY.LIST, which every shard's leader must know. */
+  keyLists: 16,
 } as const

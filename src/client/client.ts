@@ -13,6 +13,14 @@ import { readSlowLog, type SlowLog, type SlowLogOptions } from './cluster/slow-l
 import { readTop, type Top, type TopOptions } from './cluster/top.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
+import {
+  type KeyPage,
+  type ListedKey,
+  type ListOptions,
+  listAll,
+  listCall,
+  readKeyPage,
+} from './commands/list.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
 import { Pipeline } from './commands/pipeline.ts'
 import { PipelineOrder } from './commands/pipeline-order.ts'
@@ -64,7 +72,15 @@ import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
 import { type NewRecord, type ProduceOptions, produceOptions, protoRecord } from './streams/record.ts'
 import { Streams } from './streams/streams.ts'
-import { positionOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
+import { WatchMap, type WatchMapOptions } from './watch/map.ts'
+import {
+  type InitialEvent,
+  positionOf,
+  Watcher,
+  type WatchOptions,
+  type WatchTarget,
+  watchOptions,
+} from './watch/watch.ts'
 
 export interface CallOptions {
   /** How long a call may take after it leaves the queue: 1 to 300,000 ms, or a string such as `5s`. */
@@ -317,6 +333,22 @@ class Base<Data> extends PubSubMethods<Data> {
     })
   }
 
+  /**
+   * Iterates over keys in byte order, with their values: `for await (const { key, value } of client.list({ prefix: 'user:' }))`. A key
+   * that exists during the whole iteration is returned exactly once.
+   */
+  list(options?: ListOptions): AsyncGenerator<ListedKey<Data>, void, void> {
+    return listAll(page => this.listPage(page), options)
+  }
+
+  /** Returns one page of `list`, of up to 1,000 keys. It can be shorter than `limit` although its cursor continues the list. */
+  async listPage(options?: ListOptions): Promise<KeyPage<Data>> {
+    const { args, signal } = listCall(options)
+    const view = signal === undefined ? this : this.with({ signal })
+    const { response } = await view.send('KEY.LIST', factsOf('KEY.LIST'), args, null)
+    return readKeyPage(response, this.settings.decode)
+  }
+
   /** Iterates over the keys of all shards. A key that exists during the whole scan is returned exactly once. */
   async *scan(
     options: ScanOptions & AnyCase<{ readonly type?: string | undefined }> = {},
@@ -355,10 +387,19 @@ class Base<Data> extends PubSubMethods<Data> {
   /**
    * Yields the committed changes of a key, or of all keys with a prefix, in order for each shard: `for await (const
    * change of client.watch({ prefix: 'user:' }))`. The watch survives node failures. It throws CompactedError if it
-   * falls too far behind.
+   * falls too far behind, unless it has started with the existing keys (`initial`).
    */
-  watch(target: WatchTarget & WatchOptions): Watcher<Data> {
-    const { key, prefix, from, values = true, signal } = optionsOf(target, watchOptions, 'watch')
+  watch(target: WatchTarget & WatchOptions & { readonly initial?: false | undefined }): Watcher<Data>
+  watch(target: WatchTarget & WatchOptions): Watcher<Data, InitialEvent<Data>>
+  watch(target: WatchTarget & WatchOptions): Watcher<Data, InitialEvent<Data>> {
+    const {
+      key,
+      prefix,
+      from,
+      initial = false,
+      values = true,
+      signal,
+    } = optionsOf(target, watchOptions, 'watch')
     if ((key === undefined) === (prefix === undefined))
       throw new TypeError('watch: specify either a key or a prefix')
     const given = argumentBytes((key ?? prefix)!, 'WATCH', 0)
@@ -369,10 +410,26 @@ class Base<Data> extends PubSubMethods<Data> {
       prefix: key === undefined ? given : null,
       from: positionOf(from, key !== undefined),
       hasValues: values,
+      isInitial: initial,
       timeoutMs,
       signal: signal ?? this.settings.signal,
       decode,
     })
+  }
+
+  /**
+   * Loads the strings with a prefix into a map that stays current, also through failovers:
+   * `const flags = await client.watchMap({ prefix: 'flag:' })`.
+   */
+  async watchMap(options: WatchMapOptions<Data>): Promise<WatchMap<Data>> {
+    const known = {
+      prefix: any<Input>(),
+      onChange: any<WatchMapOptions<Data>['onChange']>(),
+      signal: any<AbortSignal>(),
+    }
+    const { prefix, onChange, signal } = optionsOf(options, known, 'watchMap')
+    if (prefix === undefined) throw new TypeError("watchMap: specify a prefix; '' matches every key")
+    return await WatchMap.open(this.watch({ prefix, initial: true, signal }), onChange)
   }
 
   /** Saves geo objects and finds them by area and distance. */

@@ -27,6 +27,7 @@ export type { Limit } from './commands/arguments.ts'
 export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
 export type { CompareAndSetOptions } from './commands/compare-and-set.ts'
 export type * from './commands/generated/options.ts'
+export type { KeyPage, ListedKey, ListOptions } from './commands/list.ts'
 export type { Pipeline } from './commands/pipeline.ts'
 export type {
   CommonSubsequence,
@@ -128,8 +129,10 @@ export type {
   Streams,
   TruncateOptions,
 } from './streams/streams.ts'
+export type { WatchMap, WatchMapOptions } from './watch/map.ts'
 export {
   CompactedError,
+  type InitialEvent,
   type WatchEvent,
   type Watcher,
   type WatchOptions,

@@ -21,8 +21,10 @@ export interface ReceivedChange {
   /** Unix milliseconds on the shard's log clock. */
   readonly timestampMs: number
   readonly value: Buffer | null
-  /** The shard's cursor after this change, or null if the entry has more changes. */
+  /** The shard's cursor after this change, or null if the entry has more changes or the watch has no cursor. */
   readonly position: number | null
+  /** It is an existing key. */
+  readonly isInitial?: true
 }
 
 /** The message for a COMPACTED error whose status did not arrive. */
@@ -39,6 +41,8 @@ export class WatchState {
   private readonly positions = new Map<number, number>()
   /** The changes of an entry that has not arrived completely. */
   private partial: WatchChange[] = []
+  /** From the start of a load until the node sends a cursor. */
+  private isLoading = false
   isCreated = false
   /** True if the node reported a gap in the history. `cursor` is then where to continue. */
   isCompacted = false
@@ -75,6 +79,9 @@ export class WatchState {
           this.partial = changes.filter(each => each.index === last)
           changes = changes.filter(each => each.index !== last)
         }
+        if (update.value.isInitial === true)
+          return changes.map(each => ({ ...received(shard, each, null), isInitial: true }))
+        if (this.isLoading) return changes.map(each => received(shard, each, null))
         this.positions.set(shard, Number(position))
         return changes.map((each, i) => {
           const next = changes[i + 1]
@@ -86,9 +93,16 @@ export class WatchState {
           )
         })
       }
+      case 'loading':
+        this.positions.clear()
+        this.isLoading = true
+        return []
+      case 'loaded':
+        return []
       default:
         for (const [shard, position] of Object.entries(update.value.places))
           this.positions.set(Number(shard), Number(position))
+        this.isLoading &&= this.positions.size === 0
         if (update.$case === 'created') this.isCreated = true
         if (update.$case === 'compacted') this.isCompacted = true
         return []

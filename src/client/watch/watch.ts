@@ -9,6 +9,7 @@
  */
 
 import type { ServiceError } from '@grpc/grpc-js'
+import { isValueOmitted } from '../../base/api/json/change.ts'
 import { parseCursor, type WatchCursor } from '../../base/api/watch-cursor.ts'
 import { WatchClient, WatchRequest, type WatchResponse } from '../../base/gen/roundhouse/v1/watch.ts'
 import { Pause } from '../../base/lib/clock.ts'
@@ -30,6 +31,11 @@ export interface WatchOptions {
    * default the watch starts after all writes that were acknowledged before it is ready.
    */
   readonly from?: WatchCursor | string | number | undefined
+  /**
+   * Starts with the existing keys, unless `from` is given. Instead of throwing CompactedError, the watch then loads them again. See
+   * `InitialEvent`.
+   */
+  readonly initial?: boolean | undefined
   /** `false` omits the values from the changes, which saves bandwidth. */
   readonly values?: boolean | undefined
   readonly signal?: AbortSignal | undefined
@@ -39,6 +45,7 @@ export const watchOptions = {
   key: any<Input>(),
   prefix: any<Input>(),
   from: any<WatchCursor | string | number>(),
+  initial: flag,
   values: flag,
   signal: any<AbortSignal>(),
 }
@@ -54,8 +61,13 @@ export interface WatchEvent<Data> {
   readonly key: Data
   /** The current or last type of the key: string, hash, list, set, zset or stream. */
   readonly type: string
-  /** The new value of a string. It is null if there is none, if it exceeds 64 KiB, or if the node no longer has it. */
+  /** The new value of a string. It is null if there is none, and if it is omitted. */
   readonly value: Data | null
+  /**
+   * The key is a string, but its value was not requested, exceeds 64 KiB, or is no longer in the history. With `initial`, the node
+   * omits only a value that has been replaced already, so that another change of the key follows.
+   */
+  readonly isValueOmitted?: true
   /** The key's revision after this change. All changes of one entry (MSET, an atomic batch) have the same revision. */
   readonly revision: number
   /** The position within the entry, starting at 0. */
@@ -64,6 +76,22 @@ export interface WatchEvent<Data> {
   /** Unix milliseconds on the shard's clock. */
   readonly timestampMs: number
 }
+
+/**
+ * An event of a watch with `initial`. On `loading`, discard all keys. The `existing` ones follow in byte order, mixed with the changes of
+ * those that were already delivered, and then `loaded`.
+ */
+export type InitialEvent<Data> =
+  | { readonly kind: 'loading' }
+  | { readonly kind: 'loaded' }
+  | ({ readonly kind: 'existing' } & Pick<
+      WatchEvent<Data>,
+      'key' | 'type' | 'value' | 'isValueOmitted' | 'revision'
+    >)
+  | WatchEvent<Data>
+
+/** A change, a mark, or null for progress without a change. */
+type Received = ReceivedChange | 'loading' | 'loaded' | null
 
 /** The changes after the watch's cursor are no longer retained. Read the keys again, and watch from `cursor`. */
 export class CompactedError extends CallError {
@@ -88,6 +116,7 @@ export interface WatcherOptions<Data> {
   readonly geo?: { readonly namespace: Buffer; readonly area: readonly Buffer[] }
   readonly from: WatchCursor | number | null
   readonly hasValues: boolean
+  readonly isInitial?: boolean
   /** The time limit for the watch to become ready for the first time. */
   readonly timeoutMs: number
   /** How often an idle watch advances its cursor. It must not exceed the default. */
@@ -96,7 +125,9 @@ export interface WatcherOptions<Data> {
   readonly decode: Decode<Data>
 }
 
-export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
+export class Watcher<Data, Event extends InitialEvent<Data> = WatchEvent<Data>>
+  implements AsyncIterable<Event>
+{
   private readonly options: WatcherOptions<Data>
   private state: WatchState
   /** A COMPACTED failure whose cursor message was lost. A new watch is started to obtain a cursor. */
@@ -104,7 +135,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   /** True once a node has started the watch. */
   private isReady = false
   private positions: WatchCursor
-  private readonly changes: AsyncGenerator<ReceivedChange | null, void, void>
+  private readonly changes: AsyncGenerator<Received, void, void>
   private first: Promise<unknown> | null = null
   private isIterated = false
   private isClosed = false
@@ -131,13 +162,13 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
 
   /**
    * The position after the events delivered so far. It stays before an entry with several changes until all of them
-   * have been delivered.
+   * have been delivered. It is empty from `loading` until shortly after `loaded`.
    */
   get cursor(): WatchCursor {
     return this.positions
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<Data>, void, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<Event, void, void> {
     if (this.isIterated)
       throw new TypeError('a watch can be iterated only once; create another one from its cursor')
     this.isIterated = true
@@ -147,24 +178,25 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         const { value: change, done } = await this.changes.next()
         if (done === true) return
         if (change === null) continue
-        const { shard, position, index, key, value, kind, type, number, timestampMs } =
-          change as ReceivedChange
-        if (position !== null) this.positions = { ...this.positions, [shard]: position }
-        const { decode } = this.options
-        yield {
-          kind,
-          type,
-          number,
-          shard,
-          timestampMs,
-          revision: index,
-          key: decode(key),
-          value: value === null ? null : decode(value),
-        }
+        yield (typeof change === 'string' ? { kind: change } : this.deliver(change)) as Event
       }
     } finally {
       this.close()
     }
+  }
+
+  private deliver(change: ReceivedChange): InitialEvent<Data> {
+    const { shard, position, index, key, value, kind, type, number, timestampMs } = change
+    if (position !== null) this.positions = { ...this.positions, [shard]: position }
+    const { decode } = this.options
+    const facts = {
+      type,
+      revision: index,
+      key: decode(key),
+      value: value === null ? null : decode(value),
+      ...(isValueOmitted(change) ? { isValueOmitted: true as const } : {}),
+    }
+    return change.isInitial ? { kind: 'existing', ...facts } : { kind, number, shard, timestampMs, ...facts }
   }
 
   /** Ends the iteration after the events that were already delivered. */
@@ -180,8 +212,8 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     this.close()
   }
 
-  /** Yields the changes from one node after another. null signals progress without a change. */
-  private async *receive(): AsyncGenerator<ReceivedChange | null, void, void> {
+  /** Yields the changes from one node after another. */
+  private async *receive(): AsyncGenerator<Received, void, void> {
     const { engine, key, timeoutMs, signal } = this.options
     const deadlineMs = performance.now() + timeoutMs
     const isOpen = engine.watching(this)
@@ -224,8 +256,12 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   }
 
   /** Makes one call to one node and returns why it ended. */
-  private async *attempt(link: NodeLink): AsyncGenerator<ReceivedChange | null, Failure, void> {
-    const call = link.open(WatchClient, each => each.watch, this.request())
+  private async *attempt(link: NodeLink): AsyncGenerator<Received, Failure, void> {
+    const request = this.request()
+    // A node of an earlier release ignores `initial`, and would make the keys look absent.
+    const mustLoad =
+      request.initial && request.revision === undefined && Object.keys(request.cursor).length === 0
+    const call = link.open(WatchClient, each => each.watch, request)
     let error: ServiceError | null = null
     call.on('error', (thrown: ServiceError) => {
       error = thrown
@@ -241,7 +277,14 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         const message = call.read() as WatchResponse | null
         if (message !== null) {
           lastContactMs = performance.now()
+          const news = message.news?.$case
           const changes = this.state.take(message)
+          if (news === 'created' && mustLoad && Object.keys(this.state.cursor).length > 0)
+            throw rejectionOf(
+              'WATCH',
+              'LEVEL_TOO_LOW',
+              `${link.address} is too old to start a watch with the existing keys`,
+            )
           if (this.overtaken !== null) {
             if (this.state.isCreated) return this.overtaken
             continue
@@ -249,7 +292,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           if (changes.length === 0 && !this.state.isCompacted) {
             // All earlier changes have been delivered.
             this.positions = this.state.cursor
-            yield null
+            yield news === 'loading' || news === 'loaded' ? news : null
           }
           yield* changes
           // Time spent in the consumer does not count as silence of the node.
@@ -284,6 +327,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       area: [...(geo?.area ?? [])],
       ...(isResumed ? { cursor: this.state.requested } : { revision: BigInt(from as number) }),
       values: hasValues,
+      initial: this.options.isInitial || undefined,
       database: this.options.engine.database,
       progressMs: this.options.progressMs ?? progressMs,
     })

@@ -299,6 +299,15 @@ export type Reply =
 export interface ListItem {
   readonly key?: Bytes
   readonly value?: Bytes
+  /** Only in a page of KEY.LIST, which no session stores and no node forwards. */
+  readonly facts?: KeyFacts
+}
+
+export interface KeyFacts {
+  readonly type: string
+  /** The revision of the key's last change. */
+  readonly revision: number
+  readonly expiresAtMs: number | null
 }
 
 export type RedisGroup =

@@ -204,6 +204,19 @@ export class Memtable {
     return cursor.peek() < 0 ? noRows : cursor
   }
 
+  /** See `RowStore.lastIn`. */
+  lastIn(from: string, to: string): string | null {
+    if (this.size === 0) return null
+    const { memory } = this
+    const order = this.orderOfRange(from, to)
+    const end = transientKey(to)
+    order.seek(row => memory.compare(row, end, 0, end.length))
+    const { blocks, block, index } = order
+    const row = index > 0 ? blocks[block]![index - 1] : blocks[block - 1]?.at(-1)
+    const key = row === undefined ? null : latin1Of(memory.bytes, memory.keyAt(row), memory.keyEnd(row))
+    return key !== null && key >= from ? key : null
+  }
+
   /** Adds the lots of the rows in [from, to) to those of the layer below. */
   lotsOver(lower: Lots | null, from: string, to: string): Lots | null {
     if (this.size === 0) return lower

@@ -417,6 +417,18 @@ class LayeredState implements ReplicaState {
     return merged(this.memtable.range(from, to), merged(this.frozen?.range(from, to) ?? noRows, base))
   }
 
+  lastIn(from: string, to: string): string | null {
+    const stored = this.record === null ? '' : this.base.lastBefore(this.replica, to)
+    if (stored === to)
+      throw new RoundhouseError('CORRUPT', {
+        where: `replica ${this.replica}'s state`,
+        what: `the row before ${JSON.stringify(to.slice(0, 64))}`,
+      })
+    let last = stored !== '' && stored >= from ? stored : null
+    last = this.frozen?.lastIn(last ?? from, to) ?? last
+    return this.memtable.lastIn(last ?? from, to) ?? last
+  }
+
   isCold(access: 'read' | 'write'): boolean {
     return this.base.cache?.isCold(access) === true
   }
@@ -446,6 +458,11 @@ class LayeredState implements ReplicaState {
     return this.mergedRange(from, to, (start, end, rowsMax) => {
       if (!cache.hasRange(this.replica, start, end, rowsMax)) throw probeEnded
     })
+  }
+
+  lastInIfCached(cache: BaseCache, from: string, to: string): string | null {
+    if (this.record !== null && !cache.hasRow(this.replica, to)) throw probeEnded
+    return this.lastIn(from, to)
   }
 
   checkRange(cache: BaseCache, from: string, to: string, rowsMax: number): void {

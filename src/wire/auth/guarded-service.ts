@@ -165,13 +165,20 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
   return guarded
 }
 
-/** Filtering the reply of a SCAN is not enough, because its cursor is a name too. */
+/** Filtering the reply of SCAN or KEY.LIST is not enough, because its cursor is a name too. */
 function withKeyFilter(call: Call, guard: Guard): Call {
   const { command, database = 0 } = call
   const rights = guard.rights()
-  if (command.toUpperCase() !== 'SCAN' || rights.may('read', keyObject(database, '*'))) return call
+  const hasCursor = ['SCAN', 'KEY.LIST'].includes(command.toUpperCase())
+  if (!hasCursor || rights.may('read', keyObject(database, '*'))) return call
   const isVisible = (key: Bytes) => rights.mayOnKey('read', key, database)
-  return changedCall(call, { keyFilter: { id: `${database} ${guard.caller}`, isVisible } })
+  const head = keyObject(database, '')
+  const prefixes = rights.rules?.flatMap(({ action, object }) => {
+    const [literal] = object.split('*') as [string]
+    const isOnKeys = literal.startsWith(head) || (literal !== object && head.startsWith(literal))
+    return action === 'read' && isOnKeys ? [literal.slice(head.length)] : []
+  })
+  return changedCall(call, { keyFilter: { id: `${database} ${guard.caller}`, isVisible, prefixes } })
 }
 
 /** Whether the command writes to all keys at once. */

@@ -20,10 +20,11 @@ export function guardedWatches(watches: WatchService, { authorize, guard }: Chec
       return checkedWatch(await watches.open(options), check, update => {
         const rights = guard.rights()
         // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
-        return {
-          ...update,
-          changes: update.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
-        }
+        const changes = update.changes.filter(each =>
+          rights.may('read', keyObject(each.database ?? 0, each.key)),
+        )
+        // An empty message would tell that hidden keys have the prefix.
+        return changes.length === 0 ? { kind: 'idle' } : { ...update, changes }
       })
     },
   }
@@ -40,7 +41,11 @@ export function guardedGeoWatches(geoWatches: GeoWatchService, { authorize }: Ch
 }
 
 /** `check` throws if the right has been revoked. */
-function checkedWatch(watch: OpenWatch, check: () => void, visible: (update: Changes) => Changes): OpenWatch {
+function checkedWatch(
+  watch: OpenWatch,
+  check: () => void,
+  visible: (update: Changes) => WatchResult,
+): OpenWatch {
   return {
     get cursor() {
       return watch.cursor

@@ -92,7 +92,11 @@ class Watching {
         const update = await watch.next(this.messageBytes, Math.max(0, dueMs - performance.now()))
         if (signal.aborted) return
         if (update.kind === 'changes') await this.send(update)
-        // After a doubling, one message replaces the whole cursor before any change names a child.
+        else if (update.mark !== undefined) {
+          if (update.mark === 'loading') this.sentCursor.clear()
+          await this.write({ $case: update.mark, value: true })
+        }
+        // After a doubling or a load, one message has the whole cursor before any change names one of its shards.
         if (update.kind === 'idle' && watch.cursor.size > this.sentCursor.size) dueMs = 0
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
@@ -114,7 +118,9 @@ class Watching {
     return Math.min(watchStreamLimits.messageBytes, this.writer.bytesMax)
   }
 
-  private async send({ shard, changes, position }: Changes): Promise<void> {
+  private async send({ shard, changes, position, isInitial }: Changes): Promise<void> {
+    const hasCursor = this.sentCursor.size > 0
+    const placeOf = (index: number) => BigInt(hasCursor ? index : 0)
     let part: WatchChange[] = []
     let bytes = 0
     for (const [i, { index, number, kind, key, type, timeMs, value }] of changes.entries()) {
@@ -127,25 +133,32 @@ class Watching {
         type,
         timestampMs: BigInt(timeMs),
         value: isSent ? (value as Buffer) : undefined,
+        valueOmitted: (!isSent && kind === 'set' && type === 'string') || undefined,
       })
       bytes += changeBytes + key.length + (isSent ? value.length : 0)
       const next = changes[i + 1]
       const isFull = bytes >= this.messageBytes || part.length >= watchStreamLimits.messageChanges
       if (next === undefined || !isFull) continue
-      const isPartial = next.index === index
+      const isPartial = next.index === index && isInitial !== true
       await this.write({
         $case: 'changes',
-        value: { shard, changes: part, place: BigInt(isPartial ? index - 1 : index), isCut: isPartial },
+        value: {
+          shard,
+          changes: part,
+          place: placeOf(isPartial ? index - 1 : index),
+          isCut: isPartial,
+          isInitial,
+        },
       })
       await this.budget.pause('sending changes to a watch')
       if (this.signal.aborted) return
       part = []
       bytes = 0
     }
-    this.sentCursor.set(shard, position)
+    if (hasCursor) this.sentCursor.set(shard, position)
     await this.write({
       $case: 'changes',
-      value: { shard, changes: part, place: BigInt(position), isCut: false },
+      value: { shard, changes: part, place: placeOf(position), isCut: false, isInitial },
     })
   }
 
@@ -184,8 +197,17 @@ function open(
   const { target, area } = message
   const requested = optionsOf(message)
   const isPrompt = progressOf(message) < watchStreamLimits.promptBelowMs
+  const initial = message.initial === true ? { hasValues: message.values } : undefined
   if (target?.$case !== 'things')
-    return service.watches.open({ ...requested, database: message.database, isPrompt, isBlocked, signal })
+    return service.watches.open({
+      ...requested,
+      ...(initial && { initial }),
+      database: message.database,
+      isPrompt,
+      isBlocked,
+      signal,
+    })
+  if (initial !== undefined) throw invalid('initial in a geo watch', 'it only for a key or a prefix')
   if (typeof requested.from === 'number') throw invalid('geo watch', 'a cursor')
   return service.geoWatches.open({
     namespace: target.value,

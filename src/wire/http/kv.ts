@@ -1,7 +1,7 @@
-/** `/kv/KEY`: raw values, with the key's revision as the ETag. */
+/** `/kv/KEY`: raw values, with the key's revision as the ETag. `/keys` lists them. */
 
-import { invalid } from '../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import { expiryArgument } from '../../base/lib/units.ts'
 import type { CallResult } from '../../cluster/node/ports.ts'
 import type { Operation } from '../../core/commands/machine/envelope.ts'
@@ -10,12 +10,44 @@ import { largeLimits } from '../../core/keyspace/limits.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
-import { bytesOfPart, databaseQuery } from './query.ts'
+import { bytesOfPart, databaseQuery, isOn } from './query.ts'
+import { commandJson, respondWith } from './reply-json.ts'
 import { idempotency, type Run } from './run.ts'
 import type { Route } from './service.ts'
 
 /** Values are always served as bytes, so that stored HTML cannot run in this node's origin. */
 const bytesType = { 'content-type': 'application/octet-stream' }
+
+export function listRoute(run: Run, clock: Clock): Route {
+  return {
+    method: 'GET',
+    path: '/keys',
+    summary: 'Returns a page of keys in byte order, with their values, types, revisions and expiries',
+    query: {
+      prefix: 'Only keys with this prefix',
+      from: 'Only this key and greater ones',
+      to: 'Only keys that are less than this one',
+      reverse: 'Start with the greatest key',
+      values: 'With false, the values are omitted',
+      limit: 'The most keys in the page: 100 by default, and at most 1,000',
+      cursor: 'The cursor of the previous page. That of the last page is 0',
+      ...databaseQuery,
+    },
+    binary: ['prefix', 'from', 'to'],
+    produces: ['application/json'],
+    need: 'client',
+    async serve(request) {
+      const { query } = request
+      const args: Bytes[] = ['prefix', 'from', 'to', 'limit', 'cursor'].flatMap(name =>
+        query.bytesOf(name).flatMap(value => [fromLatin1(name), value]),
+      )
+      if (isOn(query, 'reverse')) args.push(fromLatin1('REV'))
+      if (query.has('values') && !isOn(query, 'values')) args.push(fromLatin1('NOVALUES'))
+      const result = await run(request, 'KEY.LIST', args)
+      return respondWith(clock, request, result.reply, commandJson(result, {}))
+    },
+  }
+}
 
 const writeHeaders = {
   'If-Match': '412 unless the key has one of these ETags; *: unless it exists',
@@ -165,14 +197,6 @@ async function runIf(run: Run, request: HttpRequest, write: ConditionalWrite): P
   const check = { command: 'KEY.MATCH', args: [args[0]!, allowed, listOf(guard.noneMatch ?? [])] }
   const result = await run(request, 'ATOMIC', atomicArgs(args[0]!, [check, write]))
   return { ...result, reply: repliesOf(result.reply)[1]! }
-}
-
-/** `?nx`, `?nx=1`, `?nx=true`. Throws INVALID_ARGUMENT. */
-function isOn(query: URLSearchParams, name: string): boolean {
-  const value = query.get(name)
-  if (value === null || /^(0|false|no|off)$/i.test(value)) return false
-  if (/^(|1|true|yes|on)$/i.test(value)) return true
-  throw invalid(name, 'true, false or no value')
 }
 
 const noSuchKey = (): HttpResponse => errorResponse(404, 'NO_SUCH_KEY', 'there is no such key')

@@ -60,3 +60,11 @@ export const databaseQuery = { database: 'The database of the keys, from 0 (the 
 export function databaseOf(query: URLSearchParams): number {
   return integerOf(query, 'database', 0, 0, databaseCount - 1)
 }
+
+/** `?nx`, `?nx=1`, `?nx=true`. Throws INVALID_ARGUMENT. */
+export function isOn(query: URLSearchParams, name: string): boolean {
+  const value = query.get(name)
+  if (value === null || /^(0|false|no|off)$/i.test(value)) return false
+  if (/^(|1|true|yes|on)$/i.test(value)) return true
+  throw invalid(name, 'true, false or no value')
+}

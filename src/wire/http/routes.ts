@@ -9,7 +9,7 @@ import { atomicRoute } from './atomic.ts'
 import { checkRoutes } from './checks.ts'
 import { commandRoute } from './command.ts'
 import { consumeRoute } from './consume.ts'
-import { kvRoutes } from './kv.ts'
+import { kvRoutes, listRoute } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
 import { produceRoute } from './produce.ts'
@@ -36,6 +36,7 @@ export function httpRoutes(
   const run = runner(options)
   const routes = [
     ...kvRoutes(run),
+    listRoute(run, options.clock),
     commandRoute(run, options.clock),
     atomicRoute(run, options.clock),
     ...streamRoutes(),

@@ -1,6 +1,6 @@
 /** `GET /watch`: changes of a key or key prefix, as server-sent events. */
 
-import { changeJson } from '../../base/api/json/change.ts'
+import { changeJson, existingJson } from '../../base/api/json/change.ts'
 import { cursorText, parseCursor } from '../../base/api/watch-cursor.ts'
 import { invalid, isError } from '../../base/errors.ts'
 import { fromLatin1 } from '../../base/lib/bytes.ts'
@@ -11,11 +11,13 @@ import type { Change } from '../../core/keyspace/watch/changes.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type Event, type EventWriter, eventStream, resumedFrom } from './events.ts'
 import type { HttpRequest } from './exchange.ts'
-import { databaseOf, databaseQuery } from './query.ts'
+import { databaseOf, databaseQuery, isOn } from './query.ts'
 import type { Route } from './service.ts'
 
 const messageBytes = 256 * 1024
 const waitMsMax = 60_000
+/** The event ID during a load. An empty one would make a client that reconnects fall back to `?from=`. */
+const noCursor = 'load'
 
 export function watchRoute({ clock }: ProtocolOptions): Route {
   return {
@@ -26,6 +28,8 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       key: 'Watch this key',
       prefix: 'Watch all keys with this prefix; an empty prefix matches every key',
       from: 'Resume after the event with this ID',
+      initial:
+        'Start with the existing keys, between the events `loading` and `loaded`, and repeat that instead of `compacted`',
       ...databaseQuery,
     },
     binary: ['key', 'prefix'],
@@ -44,22 +48,32 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       let partial: ReadonlyMap<number, number> | null = null
       const run = async (events: EventWriter) => {
         writer = events
+        let hadCursor = watch.cursor.size > 0
         try {
           while (!events.signal.aborted) {
             const update = await watch.next(
               Math.min(messageBytes, request.connection.aheadBytesMax),
               waitMsMax,
             )
-            if (update.kind !== 'changes' || events.signal.aborted) continue
-            const { shard, changes } = update
+            if (events.signal.aborted) return
+            if (update.kind === 'idle') {
+              if (update.mark !== undefined) await events.send([{ name: update.mark, data: {} }])
+              else if (!hadCursor && watch.cursor.size > 0) await events.send([])
+              hadCursor = watch.cursor.size > 0
+              continue
+            }
+            const { shard, changes, isInitial } = update
             await sendInIncrements(
               turnBudgetOf(clock),
               'sending changes to a watch',
               changes,
               (part, from) => {
                 const next = changes[from + part.length]
-                partial = next === undefined ? null : new Map(watch.cursor).set(shard, next.index - 1)
-                return events.send(part.map(change => eventOf(shard, change)))
+                partial =
+                  next === undefined || !hadCursor ? null : new Map(watch.cursor).set(shard, next.index - 1)
+                return events.send(
+                  part.map(change => (isInitial ? existingOf(change) : eventOf(shard, change))),
+                )
               },
             )
           }
@@ -71,9 +85,13 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
           watch.close()
         }
       }
-      return eventStream(clock, () => cursorText(partial ?? watch.cursor), run)
+      return eventStream(clock, () => cursorText(partial ?? watch.cursor) || noCursor, run)
     },
   }
+}
+
+function existingOf({ key, type, value, index }: Change): Event {
+  return { data: existingJson({ key: fromLatin1(key), type, value, revision: index }) }
 }
 
 function eventOf(shard: number, { kind, key, type, value, index, number, timeMs }: Change): Event {
@@ -98,12 +116,14 @@ function optionsOf(request: HttpRequest): WatchOptions {
   if ((key === null) === (prefix === null))
     throw invalid('query', '?key=KEY or ?prefix=PREFIX; an empty prefix matches every key')
   const text = resumedFrom(request)
-  const cursor = text === null ? undefined : parseCursor(text)
+  const isInitial = isOn(query, 'initial')
+  const cursor = text === null || (isInitial && text === noCursor) ? undefined : parseCursor(text)
   if (cursor === null) throw invalid('cursor', 'the id of an event')
   return {
     key,
     prefix,
     database: databaseOf(query),
+    ...(isInitial ? { initial: { hasValues: true } } : {}),
     from:
       cursor === undefined
         ? null

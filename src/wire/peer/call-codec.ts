@@ -243,12 +243,15 @@ export function writeNested(value: RedisValue): Nested {
   return message
 }
 
-export function writeItem({ key, value }: ListItem): KeyValue {
+export function writeItem({ key, value, facts }: ListItem): KeyValue {
   const isText = key !== undefined && isUtf8(key)
   return {
     key: isText ? toUtf8(key) : undefined,
     keyBytes: key === undefined || isText ? noBuffer : bufferOf(key),
     value: value === undefined ? undefined : bufferOf(value),
+    type: facts?.type,
+    revision: facts && BigInt(facts.revision),
+    expiresAtMs: facts?.expiresAtMs == null ? undefined : BigInt(facts.expiresAtMs),
   }
 }
 

@@ -128,6 +128,8 @@ export class Transaction {
       }
     }
     const command = dispatcher.find(name, args)
+    // It could not see the shards as they are at its position among the commands.
+    if (command.name === 'KEY.LIST') throw new RespError('ERR Command not allowed inside a transaction')
     // The other commands must not be applied without a forbidden flush.
     client.principal.restrictions.checkCommand(command.name)
     const keys = keysOf(command, args)

@@ -93,6 +93,10 @@ export function stateContract(name: string, create: () => StateHarness): void {
         }
         const check = (rows: RowStore) => {
           const keys = rows.range(prefix, endOf(prefix)).map(row => row.key)
+          const backward: string[] = []
+          for (let key = rows.lastIn!(prefix, endOf(prefix)); key !== null; key = rows.lastIn!(prefix, key))
+            if (rows.get(key) !== undefined) backward.push(key)
+          assert.deepEqual(backward.reverse(), keys)
           const lots = rows.lots!(prefix, endOf(prefix))!
           const drawn = Array.from({ length: lots.count }, (_, lot) => lots.keyAt(lot))
           assert.deepEqual(drawn.filter(key => key !== null && rows.get(key) !== undefined).sort(), keys)

@@ -119,6 +119,21 @@ describe('a real node with users and rules', () => {
       assert.doesNotMatch(await transaction.scan(0, 'COUNT', 1_000).exec().then(String, String), /secret/)
   })
 
+  it('lists and loads only the keys that rita may read, and names no other in a cursor', async () => {
+    for (const key of ['a-list1', 'a-list2', 'a-list3', '0-list', 'b-list']) await as('bob').set(key, '1')
+    const page = await as('rita').listPage({ to: 'a-m', limit: 2 })
+    assert.deepEqual(
+      page.keys.map(({ key }) => key),
+      ['a-list1', 'a-list2'],
+    )
+    assert.equal(Buffer.from(page.cursor!.slice(1), 'base64url').toString(), 'a-list2')
+    assert.deepEqual(await as('rita').listPage({ from: 'b' }), { keys: [], cursor: null })
+    assert.deepEqual(await as('alice').listPage(), { keys: [], cursor: null })
+    const map = await as('rita').watchMap({ prefix: '' })
+    map.close()
+    assert.ok(map.has('a-list3') && [...map.keys()].every(key => key.startsWith('a')))
+  })
+
   it('keeps a filtered scan in its position in a pipeline', async t => {
     const [host, port] = cluster.addresses[0]!.split(':')
     const bob = new Redis({

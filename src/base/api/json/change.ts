@@ -5,13 +5,31 @@ export interface KeyChange {
   readonly kind: string
   readonly key: Uint8Array
   readonly type: string
-  /** Null if the value is not a string or is too long to be retained. */
+  /** Null unless the change sets a string, and also if the node has not retained the value. */
   readonly value: Uint8Array | null
   readonly revision: number
   /** The position of the change within its log entry. */
   readonly number: number
   readonly shard: number
   readonly timestampMs: number
+}
+
+/** Whether the key is a string after the change, although the change has no value. */
+export const isValueOmitted = ({ kind, type, value }: { kind: string; type: string; value: unknown }) =>
+  kind === 'set' && type === 'string' && value === null
+
+/** A key with which a watch starts. */
+export function existingJson(
+  existing: Pick<KeyChange, 'key' | 'type' | 'value' | 'revision'>,
+): Record<string, unknown> {
+  const { key, type, value, revision } = existing
+  return {
+    kind: 'existing',
+    key: jsonOf(key),
+    type,
+    ...(value === null ? {} : { value: jsonOf(value) }),
+    revision,
+  }
 }
 
 export function changeJson(change: KeyChange): Record<string, unknown> {
@@ -21,6 +39,7 @@ export function changeJson(change: KeyChange): Record<string, unknown> {
     key: jsonOf(key),
     type,
     ...(value === null ? {} : { value: jsonOf(value) }),
+    ...(isValueOmitted(change) ? { value_omitted: true } : {}),
     revision,
     number,
     shard,

@@ -61,9 +61,35 @@ const nestedJson: NestedForm<unknown> = {
   pairs: pairs => pairs.map(([key, value]) => ({ key, value })),
 }
 
+/** A key of KEY.LIST. Only a string has a value, and only a key that expires has `expires_at_ms`. */
+export function listedKeyJson(listed: {
+  readonly key: Uint8Array
+  readonly value: Uint8Array | null
+  readonly type: string
+  readonly revision: number
+  readonly expiresAtMs: number | null
+}): Record<string, unknown> {
+  const { key, value, type, revision, expiresAtMs } = listed
+  return {
+    key: jsonOf(key),
+    ...(value === null ? {} : { value: jsonOf(value) }),
+    type,
+    revision,
+    ...(expiresAtMs === null ? {} : { expires_at_ms: expiresAtMs }),
+  }
+}
+
 function itemJson(item: KeyValue): unknown {
   const key = keyOf(item)
   if (key === undefined) return item.value === undefined ? null : jsonOf(item.value)
+  if (item.type !== undefined)
+    return listedKeyJson({
+      key,
+      value: item.value ?? null,
+      type: item.type,
+      revision: Number(item.revision),
+      expiresAtMs: item.expiresAtMs === undefined ? null : Number(item.expiresAtMs),
+    })
   return item.value === undefined ? { key: jsonOf(key) } : { key: jsonOf(key), value: jsonOf(item.value) }
 }
 

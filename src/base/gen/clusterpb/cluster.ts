@@ -239,6 +239,16 @@ export interface KeyValue {
     | undefined;
   /** Set instead of `key` if the key is not valid UTF-8. */
   keyBytes: Buffer;
+  /** The last three are only in a page of KEY.LIST. The type is string, hash, list, set, zset or stream. */
+  type?:
+    | string
+    | undefined;
+  /** The revision of the key's last change. */
+  revision?:
+    | bigint
+    | undefined;
+  /** In milliseconds since 1970. Absent if the key does not expire. */
+  expiresAtMs?: bigint | undefined;
 }
 
 export interface KeyValueList {
@@ -1535,7 +1545,14 @@ export const Nested: MessageFns<Nested> = {
 };
 
 function createBaseKeyValue(): KeyValue {
-  return { key: undefined, value: undefined, keyBytes: Buffer.alloc(0) };
+  return {
+    key: undefined,
+    value: undefined,
+    keyBytes: Buffer.alloc(0),
+    type: undefined,
+    revision: undefined,
+    expiresAtMs: undefined,
+  };
 }
 
 export const KeyValue: MessageFns<KeyValue> = {
@@ -1548,6 +1565,21 @@ export const KeyValue: MessageFns<KeyValue> = {
     }
     if (message.keyBytes.length !== 0) {
       writer.uint32(130).bytes(message.keyBytes);
+    }
+    if (message.type !== undefined) {
+      writer.uint32(138).string(message.type);
+    }
+    if (message.revision !== undefined) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(144).uint64(message.revision);
+    }
+    if (message.expiresAtMs !== undefined) {
+      if (BigInt.asUintN(64, message.expiresAtMs) !== message.expiresAtMs) {
+        throw new globalThis.Error("value provided for field message.expiresAtMs of type uint64 too large");
+      }
+      writer.uint32(152).uint64(message.expiresAtMs);
     }
     return writer;
   },
@@ -1589,6 +1621,30 @@ export const KeyValue: MessageFns<KeyValue> = {
             message.keyBytes = Buffer.from(reader.bytes());
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.type = reader.string();
+            continue;
+          }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.expiresAtMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1609,6 +1665,13 @@ export const KeyValue: MessageFns<KeyValue> = {
     message.key = object.key ?? undefined;
     message.value = object.value ?? undefined;
     message.keyBytes = object.keyBytes ?? Buffer.alloc(0);
+    message.type = object.type ?? undefined;
+    message.revision = (object.revision !== undefined && object.revision !== null)
+      ? BigInt(object.revision)
+      : undefined;
+    message.expiresAtMs = (object.expiresAtMs !== undefined && object.expiresAtMs !== null)
+      ? BigInt(object.expiresAtMs)
+      : undefined;
     return message;
   },
 };

@@ -88,7 +88,8 @@ export class GeoWatches implements GeoWatchService {
       if (delivery.given.at(-1)?.revision !== next.view)
         delivery.given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
       delivery.cursor = next.shard === shard ? next : null
-      if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
+      if (reply.items.length > 0)
+        await onObjects(reply.items as readonly Required<Pick<ListItem, 'key' | 'value'>>[])
     }
     let all: Delivery[] = [{ given: [], cursor: { after: null, view: 0 } }]
     return await underOneCount(this.options, async () => {

@@ -5,18 +5,22 @@ import { shardOfSlot, slotsOfShard } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Command, Plan } from '../../../core/commands/command.ts'
+import { keyList } from '../../../core/commands/keys/list.ts'
+import { planList } from '../../../core/commands/keys/list-plan.ts'
 import { filteredScan } from '../../../core/commands/server/filtered-scan.ts'
 import { planAcross } from '../../../core/commands/shared/across.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { argsOfPart } from '../../../core/commands/shared/scatter.ts'
 import { checkSlots } from '../../../core/commands/table.ts'
 import { keysByShard, Split } from '../../../core/commands/transactions/split.ts'
+import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Call } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from './context.ts'
 import { partCommandOf } from './inherited-parts.ts'
 import type { Part } from './located-call.ts'
 import { needsPacking, needsPauses } from './packed-writes.ts'
+import type { ReplicaCallsOptions } from './replica-calls.ts'
 
 /** `positions` are those of the part's keys among the keys of the call. */
 export type ScatteredPart = Part & { readonly positions: readonly number[] }
@@ -39,7 +43,8 @@ export const mayPause = ({ args, order, isAlone }: Call) =>
   needsPauses(args) && (order === undefined || isAlone === true)
 
 export class Routes {
-  private readonly cluster: Pick<NodeContext, 'shardCount' | 'doublings' | 'random'>
+  private readonly cluster: Pick<NodeContext, 'shardCount' | 'doublings' | 'random'> &
+    Pick<ReplicaCallsOptions, 'metadata' | 'commands'>
   /** Counts the accesses to each slot. */
   private readonly slotCalls: Uint32Array
 
@@ -80,8 +85,8 @@ export class Routes {
     const shard = shardOfDatabase(database, shardCount, this.cluster.doublings())
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
-    // A filtered scan returns to the shard, where it must not see the calls behind it.
-    const kind = call.keyFilter === undefined ? 'plan' : 'orderedPlan'
+    // A list or a filtered scan returns to the shard, where it must not see the calls behind it.
+    const kind = call.keyFilter === undefined && command.name !== keyList.name ? 'plan' : 'orderedPlan'
     return { kind, plan: inShard(this.planOf(parsed, call, 1, 0), shard) }
   }
 
@@ -91,7 +96,11 @@ export class Routes {
     shardCount: number,
     doublings: number,
   ): Plan {
-    const { random } = this.cluster
+    const { random, metadata, commands } = this.cluster
+    if (command.name === keyList.name) {
+      rejectAbove(metadata(), [{ command: command.name }], commands)
+      return planList(args, shardCount, random, keyFilter)
+    }
     return keyFilter === undefined
       ? command.plan!(args, shardCount, random, undefined, doublings)
       : filteredScan(args, shardCount, random, keyFilter, doublings)

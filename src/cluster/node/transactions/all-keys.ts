@@ -2,10 +2,13 @@
 
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
+import { keyList } from '../../../core/commands/keys/list.ts'
+import { readListQuery } from '../../../core/commands/keys/list-query.ts'
 import { keys } from '../../../core/commands/keys/match-keys.ts'
 import { scan } from '../../../core/commands/server/scan.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
 import { parseScanOptions } from '../../../core/commands/shared/paging.ts'
+import { endOfPrefix, type KeyRange, noEnd } from '../../../core/keyspace/list.ts'
 import type { Locks } from '../../../core/keyspace/transactions/locks.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
 
@@ -25,15 +28,22 @@ export function awaitedBy(located: LocatedCall, { holders }: Locks): string[] {
   if (holders.size === 0 || ((call.database ?? 0) !== 0 && command.name !== 'FLUSHALL')) return []
   // A flush cannot delete a key under a shared lock either, and would be repeated at once until it can.
   if (command.access === 'write') return holders.keys()
-  const prefix = prefixOf(located)
-  const isRead = ([key, isExclusive]: readonly [string, boolean]) => isExclusive && key.startsWith(prefix)
+  const { from, to } = rangeOf(located)
+  const isAll = from === '' && to === noEnd
+  const isRead = ([key, isExclusive]: readonly [string, boolean]) => isExclusive && key >= from && key < to
   return holders
     .entries()
-    .filter(([, { writeBytes, locks }]) => writeBytes > 0 && (prefix === '' || [...locks].some(isRead)))
+    .filter(([, { writeBytes, locks }]) => writeBytes > 0 && (isAll || [...locks].some(isRead)))
     .map(([id]) => id)
 }
 
-/** The prefix of all keys that the call can return. */
+/** The range of all keys that the call can return. */
+function rangeOf(located: LocatedCall): KeyRange {
+  if (located.command.name === keyList.name) return readListQuery(located.args).range
+  const prefix = prefixOf(located)
+  return { from: prefix, to: endOfPrefix(prefix) }
+}
+
 function prefixOf({ command, args }: LocatedCall): string {
   if (command.name === keys.name) return new Glob(toLatin1(args[0]!)).prefix
   if (command.name !== scan.name) return ''

@@ -13,6 +13,8 @@ export interface WatchOptions {
    * that was acknowledged before the call.
    */
   readonly from: ReadonlyMap<number, number> | number | null
+  /** Start with the existing keys if `from` is null, and load them again instead of ending with COMPACTED (initial-watch.ts). */
+  readonly initial?: { readonly hasValues: boolean } | undefined
   /** Watch all shards even if the prefix contains a hash tag. */
   readonly isSpread?: true
   /**
@@ -49,7 +51,7 @@ export interface AreaWatchOptions extends Pick<WatchOptions, 'isPrompt' | 'isBlo
    * Receives the existing objects first, with positions as GEO.GET returns them. The changes continue from exactly that
    * state.
    */
-  readonly onObjects?: (objects: readonly Required<ListItem>[]) => Promise<void>
+  readonly onObjects?: (objects: readonly Required<Pick<ListItem, 'key' | 'value'>>[]) => Promise<void>
   readonly signal?: AbortSignal
 }
 
@@ -59,7 +61,10 @@ export interface GeoWatchService {
 }
 
 export interface OpenWatch {
-  /** The last entry read, by shard. It includes everything that `next` has returned. */
+  /**
+   * The last entry read, by shard. It includes everything that `next` has returned. With `initial`, it is empty from the mark
+   * `loading` until an `idle` result that follows `loaded`.
+   */
   readonly cursor: ReadonlyMap<number, number>
   /**
    * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after at most `waitMs`, which may be infinite.
@@ -80,5 +85,11 @@ export type WatchResult =
       readonly position: number
       /** Only in a watch of all databases, which continues past a gap in one of them. `changes` may then be empty. */
       readonly hasGap?: true
+      /** Only with `initial`: these are existing keys of any shards, in byte order. They have no time and no position. */
+      readonly isInitial?: true
     }
-  | { readonly kind: 'idle' }
+  | {
+      readonly kind: 'idle'
+      /** Only with `initial`: the existing keys follow and replace all that the client has, or they are complete. */
+      readonly mark?: 'loading' | 'loaded'
+    }

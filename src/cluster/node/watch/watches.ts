@@ -25,6 +25,7 @@ import {
   writeResponse,
 } from './changes-request.ts'
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
+import { InitialWatch } from './initial-watch.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
 import { Retention, retentionLimits } from './retention.ts'
 import { type StartPositionsOptions, startPositions } from './start-positions.ts'
@@ -140,6 +141,7 @@ export class Watches implements WatchService, WatchOwner, Part {
   // --- Opening ------------------------------------------------------------------------------------------------------
 
   async open(options: WatchOptions): Promise<OpenWatch> {
+    if (options.initial !== undefined) return await InitialWatch.open(this.options, this, options)
     const { key, prefix, database = 0 } = options
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     const shardCount = requireJoined(this.options.shardCount())

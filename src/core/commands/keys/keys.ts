@@ -12,6 +12,7 @@ import { count, done } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { checkSort, parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
 import { imageCommands } from './image-commands.ts'
+import { keyList } from './list.ts'
 import { load } from './load.ts'
 import { mark, marked } from './marks.ts'
 import { keys } from './match-keys.ts'
@@ -325,6 +326,7 @@ export const keyCommands = [
   object,
   memory,
   keys,
+  keyList,
   sort,
   sortRo,
 ]

@@ -8,7 +8,7 @@ import { isError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
-import { getReplaced, type RecordWriter, type RowStore } from '../../keyspace/rows/row-store.ts'
+import { getReplaced, lastIn, type RecordWriter, type RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Command, CommandTable } from '../command.ts'
 import { ChangeReader, isGeoObjectRow, isKeyHeader } from '../effects/changes.ts'
 import { readHead, readWrites } from '../effects/entry.ts'
@@ -56,6 +56,7 @@ export class Rehearsal {
       getReplaced: key => getReplaced(view(), key),
       // The supervisor does not see tombstones, and each rehearsal of a sweep would pass over those of all earlier sweeps.
       range: (from, to) => view().range(this.stage!.gaps.endOfGap(from), to),
+      lastIn: (from, to) => lastIn(view(), from, to),
       lots: endAtDraw,
       counts: endAtDraw,
       put: () => {},

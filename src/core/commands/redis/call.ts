@@ -7,7 +7,7 @@ import { hasSurplusOption } from './error.ts'
 import { checkSubcommand } from './subcommands.ts'
 
 /**
- * Finds a Redis command or one of our geo commands by name, ignoring case, and makes Redis's checks. `parseCall`
+ * Finds a Redis command, KEY.LIST or one of our geo commands by name, ignoring case, and makes Redis's checks. `parseCall`
  * validates the rest when the node executes the call.
  * Throws UNKNOWN_COMMAND, WRONG_ARITY, and whatever the command's Redis check throws.
  */
@@ -49,6 +49,6 @@ function checkForm(command: Command, args: readonly Bytes[]): void {
 }
 
 /** Whether the Redis protocol offers the command. */
-export function isServed({ redis, dataKind, isInternal }: Command): boolean {
-  return isInternal !== true && (redis !== undefined || dataKind === 'geo')
+export function isServed({ name, redis, dataKind, isInternal }: Command): boolean {
+  return isInternal !== true && (redis !== undefined || dataKind === 'geo' || name === 'KEY.LIST')
 }

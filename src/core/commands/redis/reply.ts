@@ -72,7 +72,10 @@ function listed(reply: ListReply, shape: ReplyShape): Aggregate {
     case 'score':
       return { kind: 'array', items: items.flatMap(scored) }
     case 'page':
-      return array([text(cursor ?? fromLatin1('0')), array(texts(items))])
+      return array([
+        text(cursor ?? fromLatin1('0')),
+        array(items[0]?.facts === undefined ? texts(items) : items.map(described)),
+      ])
     case 'popped':
       return array([text(textsOf(items[0]!)[0]), array(texts(items.slice(1)))])
     case 'popped-pairs':
@@ -97,6 +100,18 @@ function texts(items: readonly ListItem[]): RedisValue[] {
     if (value !== undefined || key === undefined) found.push(text(value))
   }
   return found
+}
+
+/** A key of KEY.LIST. As with PEXPIRETIME, -1 means that it does not expire. */
+function described({ key, value, facts }: ListItem): RedisValue {
+  const { type, revision, expiresAtMs } = facts!
+  return array([
+    text(key),
+    text(value),
+    { kind: 'status', text: type },
+    { kind: 'integer', value: revision },
+    { kind: 'integer', value: expiresAtMs ?? -1 },
+  ])
 }
 
 function scored({ key, value }: ListItem): RedisValue[] {

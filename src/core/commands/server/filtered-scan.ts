@@ -21,6 +21,8 @@ export interface KeyFilter {
   /** Names the caller and the database, so that no scan continues at the bookmark of another. */
   readonly id: string
   isVisible(key: Bytes): boolean
+  /** If present, every visible key starts with one of these. */
+  readonly prefixes?: readonly string[] | undefined
 }
 
 /** Each step visits at most `rowsVisitedMax` rows. */

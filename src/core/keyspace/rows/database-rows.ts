@@ -12,7 +12,7 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Cursor, Row } from './cursor.ts'
 import type { LongRow, RowValue } from './long-row.ts'
 import type { Lots } from './lots.ts'
-import { getPaged, getReplaced, putRow, type RecordStore, type RowStore } from './row-store.ts'
+import { getPaged, getReplaced, lastIn, putRow, type RecordStore, type RowStore } from './row-store.ts'
 import { generationBytes, prefixes, readCount, systemRows, writeCount } from './rows.ts'
 
 const databaseCode = prefixes.database.charCodeAt(0)
@@ -118,6 +118,10 @@ export class DatabaseRows implements RowStore {
 
   delete(key: string): void {
     this.base.delete(this.rowOf(key))
+  }
+
+  lastIn(from: string, to: string): string | null {
+    return lastIn(this.base, this.prefix + from, this.prefix + to)?.slice(databasePrefixLength) ?? null
   }
 
   range(from: string, to: string, isDraining = false): Cursor {

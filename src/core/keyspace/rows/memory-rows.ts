@@ -59,6 +59,11 @@ export class MemoryRows implements RowStore {
     })
   }
 
+  lastIn(from: string, to: string): string | null {
+    const key = this.tree.nextLowerKey(to)
+    return key !== undefined && key >= from ? key : null
+  }
+
   lots(from: string, to: string): Lots {
     return listedLots([...keysOf(this.tree, from, to)])
   }

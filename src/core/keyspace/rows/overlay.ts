@@ -12,6 +12,7 @@ import { BlockCounts } from './ranks.ts'
 import {
   getPaged,
   getReplaced,
+  lastIn,
   putRow,
   type RecordStore,
   type RecordWriter,
@@ -273,6 +274,12 @@ export class Overlay implements RowStore {
     if (meter === null) return this.rowsIn(from, to, isDraining)
     meter.scan(this.count)
     return new MeteredRows(this.rowsIn(from, to, isDraining), meter)
+  }
+
+  lastIn(from: string, to: string): string | null {
+    const below = lastIn(this.base, from, to)
+    const touched = this.count === 0 ? null : this.order.between(this.keys, this.count, below ?? from, to)
+    return touched === null ? below : [...touched].at(-1)!
   }
 
   private rowsIn(from: string, to: string, isDraining: boolean): Cursor {

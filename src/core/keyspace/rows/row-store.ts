@@ -1,3 +1,4 @@
+import { assert } from '../../../base/lib/assert.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
 import type { Slices } from '../../../base/lib/slices.ts'
@@ -42,6 +43,11 @@ export interface RowStore {
    * result.
    */
   range(from: string, to: string, isDraining?: boolean): Cursor
+  /**
+   * The greatest key with from ≤ key < to that has a row or a tombstone, or null if there is none. Only the stores that serve reads on
+   * the main thread have it.
+   */
+  lastIn?(from: string, to: string): string | null
   /** The lots of the rows with from ≤ key < to, or null if they cannot be sampled. */
   lots?(from: string, to: string): Lots | null
   /** These two serve only draws of feature level 9 (ranks.ts), among the `size` keys or elements with the prefix. */
@@ -94,6 +100,11 @@ export type RecordWriter = Pick<RecordStore, 'append' | 'trim' | 'drop'>
 
 export function getReplaced(rows: Pick<RowStore, 'get' | 'getReplaced'>, key: string): Bytes | undefined {
   return rows.getReplaced === undefined ? rows.get(key, true) : rows.getReplaced(key)
+}
+
+export function lastIn(rows: RowStore, from: string, to: string): string | null {
+  assert(rows.lastIn !== undefined, 'this store cannot be read backward')
+  return rows.lastIn(from, to)
 }
 
 export function getPaged(rows: RowStore, key: string): RowValue | undefined {

@@ -32,6 +32,7 @@ export interface ProbedLayers {
   getIfCached(cache: BaseCache, key: string, isHeaderOnly: boolean, isReplaced: boolean): Bytes | undefined
   /** Throws `probeEnded` where the cached rows end. */
   rangeIfCached(cache: BaseCache, from: string, to: string): Cursor
+  lastInIfCached(cache: BaseCache, from: string, to: string): string | null
   checkRange(cache: BaseCache, from: string, to: string, rowsMax: number): void
   checkRecords(cache: BaseCache, log: string, from: number, to: number, bytesMax: number): void
 }
@@ -59,6 +60,10 @@ export class ProbedRows implements RowProbe {
 
   range(from: string, to: string): Cursor {
     return this.layers.rangeIfCached(this.cache, from, to)
+  }
+
+  lastIn(from: string, to: string): string | null {
+    return this.layers.lastInIfCached(this.cache, from, to)
   }
 
   expect(from: string, to: string, rowsMax: number): void {

@@ -120,6 +120,8 @@ function listText(items: readonly KeyValue[]): string {
   const lines = items.map((item, index) => {
     const key = keyOf(item)
     const number = String(index + 1).padStart(width)
+    if (item.type !== undefined && item.value === undefined)
+      return `${number}# ${quoted(key!)} (${item.type})`
     if (item.value === undefined) return `${number}) ${key === undefined ? '(nil)' : quoted(key)}`
     if (key === undefined) return `${number}) ${quoted(item.value)}`
     return `${number}# ${quoted(key)} => ${quoted(item.value)}`

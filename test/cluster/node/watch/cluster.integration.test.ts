@@ -62,8 +62,8 @@ class Watching {
         }
         assert.ok(position >= (this.cursor.get(shard) ?? 0n))
         this.cursor.set(shard, position)
-      } else
-        for (const [shard, position] of Object.entries(update?.value.places ?? {}))
+      } else if (typeof update?.value === 'object')
+        for (const [shard, position] of Object.entries(update.value.places))
           this.cursor.set(Number(shard), position)
       this.wake()
     })

@@ -95,7 +95,7 @@ const words: Readonly<Record<string, string>> = {
 
 /** What `randomCall` lacks. `a|b` is a choice, and `#` a digit. A longer read of records would end where a checkpoint has. */
 const listedForms = `
-  PING ; ECHO a ; DBSIZE ; DATABASE.SIZES ; KEYS * ; SCAN 0 COUNT 1000 ; RANDOMKEY ; KEY.EXPIRING 1000
+  PING ; ECHO a ; DBSIZE ; DATABASE.SIZES ; KEYS * ; SCAN 0 COUNT 1000 ; KEY.LIST NOVALUES|REV ; RANDOMKEY ; KEY.EXPIRING 1000
   OBJECT ENCODING {k}s1|{k}h1|{k}l1|{k}S1|{k}z1 ; MEMORY USAGE {k}s1|{k}h1|{k}l1 ; DELEX {k}s1 IFEQ a ; KEY.TAIL {k}x1
   GEORADIUS_RO {k}g1 0 0 5000 km ASC ; GEORADIUSBYMEMBER_RO {k}g1 a 5000 km ASC ; SPOP pool1|pool2 #
   SORT_RO {k}l1|{k}S1 ALPHA ; BITFIELD_RO {k}s1 GET u8 ##

@@ -50,6 +50,7 @@ export const largeCalls = [...listed, ...derivedCalls(listed, largeKeys, true)]
 /** The commands that take a list or a count and need no case, and why. */
 export const exempt: readonly (readonly [names: RegExp, reason: string])[] = [
   [/^KEY\.MARK$/, 'It takes at most 1,000 keys.'],
+  [/^KEY\.LIST$/, 'A page has at most 1,000 keys.'],
   [/^SCAN$/, 'A page visits at most 10,000 keys, and its cursor leads to the other shards.'],
   [
     /^(XGROUP|XSETID|MEMORY|OBJECT)$/,

@@ -10,7 +10,7 @@ import { derivedCalls, largeKeys } from './derived-calls.ts'
 const lines = (text: string) => text.trim().split(/\s*[\n|]\s*/)
 
 const listedAsBounded = lines(`
-  PING | ECHO a | DBSIZE | SCAN 0 | RANDOMKEY 1 | FLUSHALL | FLUSHDB
+  PING | ECHO a | DBSIZE | SCAN 0 | KEY.LIST PREFIX :filler LIMIT 5 | KEY.LIST PREFIX :filler LIMIT 5 REV | RANDOMKEY 1 | FLUSHALL | FLUSHDB
   DEL :set :zset :hash :list :stream :text :few | UNLINK :set :text :few | EXISTS :text :set :few | TOUCH :text :few
   PERSIST :text ; EXPIRE :text 100
   EXPIRE :text 100 | PEXPIRE :hash 100000 | EXPIREAT :text 9999999999 | PEXPIREAT :zset 9999999999999

@@ -8,6 +8,7 @@ import { type Client, connect } from '../../../../src/client/entry.ts'
 import type { WatchResult } from '../../../../src/cluster/node/watch/ports.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
+import { getSubcommand } from '../../../../src/tools/cli/keys/get.ts'
 import { watchSubcommand } from '../../../../src/tools/cli/watch/watch.ts'
 import { count, FakeNodes } from '../../../client/fake-nodes.ts'
 import { changed, reported } from '../../../client/watch-messages.ts'
@@ -48,6 +49,36 @@ describe('watch in the CLI', () => {
     }
     return started
   }
+
+  it('starts with the existing keys on request, which get lists too', async () => {
+    await client.set('old:2', '')
+    await client.set('old:1', 'a', { pxAt: 9_000_000_000_000 })
+    await client.sadd('old:3', 'member')
+    const lines = '"old:1" "a"\n"old:2" ""\n"old:3" (set)\n'
+    const started = start('--prefix', 'old:', '--initial')
+    await until('it has loaded', () => started.out().includes('loaded'))
+    assert.deepEqual([started.out(), await started.end()], [`loading\n${lines}loaded\n`, 0])
+    const get = async (...args: string[]) => {
+      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses.join(',') })
+      return [await runCli(['get', ...args], shell, [getSubcommand]), shell.stdout.text()] as const
+    }
+    assert.deepEqual(await get('--prefix', 'old:'), [0, lines])
+    assert.deepEqual(await get('-p', 'old:', '--reverse', '--max', '2', '--keys-only'), [
+      0,
+      '"old:3"\n"old:2"\n',
+    ])
+    const [, json] = await get('--from', 'old:', '--to', 'old:2', '-o', 'json')
+    const { revision } = (await client.getrev('old:1'))!
+    assert.deepEqual(JSON.parse(json), {
+      key: 'old:1',
+      value: 'a',
+      type: 'string',
+      revision,
+      expires_at_ms: 9e12,
+    })
+    for (const args of [[], ['k', '-p', 'k'], ['k', '--reverse'], ['-p', 'k', '--raw']])
+      assert.deepEqual(await get(...args), [2, ''])
+  })
 
   it('prints changes as they arrive, and the resume cursor on Ctrl-C', async () => {
     const started = await watching('user:first', '--prefix', 'user:')

@@ -40,7 +40,10 @@ export interface WatchRequest {
   revision?:
     | bigint
     | undefined;
-  /** Include the value with each change to a string, if the node still has it and it is at most 64 KiB. */
+  /**
+   * Include the value with each change to a string, if the node still has it and it is at most 64 KiB. With
+   * `initial`, a value of any size is included unless the key has changed again.
+   */
   values: boolean;
   /**
    * For geo objects: an area in the syntax of GEO.WITHIN, such as CIRCLE, latitude, longitude and meters. Empty means
@@ -50,7 +53,11 @@ export interface WatchRequest {
   /** The interval between progress messages while idle, from 100 to 600,000. 0 means 10,000. */
   progressMs: number;
   /** The database of the keys, as in CommandRequest. */
-  database?: number | undefined;
+  database?:
+    | number
+    | undefined;
+  /** Start with the existing keys, unless there is a cursor or a revision. Not for geo objects. */
+  initial?: boolean | undefined;
 }
 
 export interface WatchRequest_CursorEntry {
@@ -63,7 +70,14 @@ export interface WatchResponse {
   /** The cursor is unchanged for shards that are not listed. */
   { $case: "progress"; value: WatchCursor } | //
   /** The final message. Read the keys again, then resume from this cursor. */
-  { $case: "compacted"; value: WatchCursor } | undefined;
+  { $case: "compacted"; value: WatchCursor } | //
+  /**
+   * Discard all keys and the cursor. The existing keys follow in byte order, mixed with the changes of those that
+   * were already sent. There is no cursor until a `progress` message after `loaded` has a whole one.
+   */
+  { $case: "loading"; value: boolean } | //
+  /** All existing keys have been sent. */
+  { $case: "loaded"; value: boolean } | undefined;
 }
 
 export interface WatchCursor {
@@ -78,10 +92,12 @@ export interface WatchCursor_PlacesEntry {
 export interface WatchChanges {
   shard: number;
   changes: WatchChange[];
-  /** The shard's cursor after these changes. */
+  /** The shard's cursor after these changes. Ignore it while the watch has no cursor. */
   place: bigint;
   /** True if the last entry continues in the next message. The cursor stays before that entry until it is complete. */
   isCut: boolean;
+  /** These are existing keys. Each is a SET with the key's revision, and has no shard and no time. */
+  isInitial?: boolean | undefined;
 }
 
 export interface WatchChange {
@@ -95,7 +111,12 @@ export interface WatchChange {
   type: string;
   /** The time of the change, by the shard's log clock. */
   timestampMs: bigint;
-  value?: Buffer | undefined;
+  /** Only a SET of a string has a value. */
+  value?:
+    | Buffer
+    | undefined;
+  /** The key is a string, but this message lacks its value. With `initial` and `values`, a later change of the key follows. */
+  valueOmitted?: boolean | undefined;
 }
 
 export const WatchChange_Kind = {
@@ -122,6 +143,7 @@ function createBaseWatchRequest(): WatchRequest {
     area: [],
     progressMs: 0,
     database: undefined,
+    initial: undefined,
   };
 }
 
@@ -158,6 +180,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.database !== undefined) {
       writer.uint32(72).uint32(message.database);
+    }
+    if (message.initial !== undefined) {
+      writer.uint32(80).bool(message.initial);
     }
     return writer;
   },
@@ -250,6 +275,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.database = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.initial = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -303,6 +336,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     message.area = object.area?.map((e) => e) || [];
     message.progressMs = object.progressMs ?? 0;
     message.database = object.database ?? undefined;
+    message.initial = object.initial ?? undefined;
     return message;
   },
 };
@@ -396,6 +430,12 @@ export const WatchResponse: MessageFns<WatchResponse> = {
       case "compacted":
         WatchCursor.encode(message.news.value, writer.uint32(34).fork()).join();
         break;
+      case "loading":
+        writer.uint32(40).bool(message.news.value);
+        break;
+      case "loaded":
+        writer.uint32(48).bool(message.news.value);
+        break;
     }
     return writer;
   },
@@ -445,6 +485,22 @@ export const WatchResponse: MessageFns<WatchResponse> = {
             message.news = { $case: "compacted", value: WatchCursor.decode(reader, reader.uint32()) };
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.news = { $case: "loading", value: reader.bool() };
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.news = { $case: "loaded", value: reader.bool() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -484,6 +540,18 @@ export const WatchResponse: MessageFns<WatchResponse> = {
       case "compacted": {
         if (object.news?.value !== undefined && object.news?.value !== null) {
           message.news = { $case: "compacted", value: WatchCursor.fromPartial(object.news.value) };
+        }
+        break;
+      }
+      case "loading": {
+        if (object.news?.value !== undefined && object.news?.value !== null) {
+          message.news = { $case: "loading", value: object.news.value };
+        }
+        break;
+      }
+      case "loaded": {
+        if (object.news?.value !== undefined && object.news?.value !== null) {
+          message.news = { $case: "loaded", value: object.news.value };
         }
         break;
       }
@@ -629,7 +697,7 @@ export const WatchCursor_PlacesEntry: MessageFns<WatchCursor_PlacesEntry> = {
 };
 
 function createBaseWatchChanges(): WatchChanges {
-  return { shard: 0, changes: [], place: 0n, isCut: false };
+  return { shard: 0, changes: [], place: 0n, isCut: false, isInitial: undefined };
 }
 
 export const WatchChanges: MessageFns<WatchChanges> = {
@@ -648,6 +716,9 @@ export const WatchChanges: MessageFns<WatchChanges> = {
     }
     if (message.isCut !== false) {
       writer.uint32(32).bool(message.isCut);
+    }
+    if (message.isInitial !== undefined) {
+      writer.uint32(40).bool(message.isInitial);
     }
     return writer;
   },
@@ -697,6 +768,14 @@ export const WatchChanges: MessageFns<WatchChanges> = {
             message.isCut = reader.bool();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isInitial = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -718,12 +797,22 @@ export const WatchChanges: MessageFns<WatchChanges> = {
     message.changes = object.changes?.map((e) => WatchChange.fromPartial(e)) || [];
     message.place = (object.place !== undefined && object.place !== null) ? BigInt(object.place) : 0n;
     message.isCut = object.isCut ?? false;
+    message.isInitial = object.isInitial ?? undefined;
     return message;
   },
 };
 
 function createBaseWatchChange(): WatchChange {
-  return { index: 0n, number: 0, kind: 0, key: Buffer.alloc(0), type: "", timestampMs: 0n, value: undefined };
+  return {
+    index: 0n,
+    number: 0,
+    kind: 0,
+    key: Buffer.alloc(0),
+    type: "",
+    timestampMs: 0n,
+    value: undefined,
+    valueOmitted: undefined,
+  };
 }
 
 export const WatchChange: MessageFns<WatchChange> = {
@@ -754,6 +843,9 @@ export const WatchChange: MessageFns<WatchChange> = {
     }
     if (message.value !== undefined) {
       writer.uint32(58).bytes(message.value);
+    }
+    if (message.valueOmitted !== undefined) {
+      writer.uint32(64).bool(message.valueOmitted);
     }
     return writer;
   },
@@ -827,6 +919,14 @@ export const WatchChange: MessageFns<WatchChange> = {
             message.value = Buffer.from(reader.bytes());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.valueOmitted = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -853,6 +953,7 @@ export const WatchChange: MessageFns<WatchChange> = {
       ? BigInt(object.timestampMs)
       : 0n;
     message.value = object.value ?? undefined;
+    message.valueOmitted = object.valueOmitted ?? undefined;
     return message;
   },
 };
@@ -864,6 +965,9 @@ export const WatchService = {
    * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
    * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
    * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
+   *
+   * With `initial`, `created` is followed by `loading`, the existing keys as `changes`, and `loaded`. The three repeat
+   * wherever the call would otherwise end with COMPACTED.
    */
   watch: {
     path: "/roundhouse.v1.Watch/Watch" as const,
@@ -881,6 +985,9 @@ export interface WatchServer extends UntypedServiceImplementation {
    * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
    * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
    * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
+   *
+   * With `initial`, `created` is followed by `loading`, the existing keys as `changes`, and `loaded`. The three repeat
+   * wherever the call would otherwise end with COMPACTED.
    */
   watch: handleServerStreamingCall<WatchRequest, WatchResponse>;
 }
@@ -890,6 +997,9 @@ export interface WatchClient extends Client {
    * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
    * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
    * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
+   *
+   * With `initial`, `created` is followed by `loading`, the existing keys as `changes`, and `loaded`. The three repeat
+   * wherever the call would otherwise end with COMPACTED.
    */
   watch(request: WatchRequest, options?: Partial<CallOptions>): ClientReadableStream<WatchResponse>;
   watch(

@@ -5,7 +5,7 @@ export const summaries = [
   {"path":["dev","add-node"],"group":"node","summary":"Add a node to the local cluster that npm start is running"},
   {"path":["serve"],"group":"node","summary":"Run a node in the foreground"},
   {"path":["set"],"group":"data","summary":"Set a key; returns once the value is durable on a majority of replicas"},
-  {"path":["get"],"group":"data","summary":"Print the value of a key"},
+  {"path":["get"],"group":"data","summary":"Print the value of a key, or list keys in order"},
   {"path":["del"],"group":"data","summary":"Delete keys, and print how many existed"},
   {"path":["run"],"group":"data","summary":"Run any command: SET, HGETALL, INCR, …"},
   {"path":["geo","save"],"group":"data","summary":"Save the position of an object"},
