@@ -237,6 +237,28 @@ export const mixMutations: readonly Mutation[] = [
     find: 'await this.sendOnce<Response>(session ?? this.newSession(), command, request, isGivenUp),',
     replace: '{ response: await this.execute<Response>(command, request), isRepeated: false },',
   },
+  // --- Lists of keys ----------------------------------------------------------------------------------------------------
+  {
+    name: 'list-passes-unread-shard',
+    reason: 'A page takes keys beyond the one at which a shard has stopped, and so skips keys of that shard.',
+    file: 'src/core/commands/keys/list-plan.ts',
+    find: 'first !== undefined && this.compare(name, first.next) >= 0',
+    replace: 'false',
+  },
+  {
+    name: 'load-repeats-changes',
+    reason: 'A watch passes on a change that its page has included, so an older value follows a newer one.',
+    file: 'src/cluster/node/watch/initial-watch.ts',
+    find: 'return index > (',
+    replace: 'return true || index > (',
+  },
+  {
+    name: 'list-ignores-transactions',
+    reason: 'A page does not wait for an acknowledged transaction that a shard has yet to finish.',
+    file: 'src/cluster/node/transactions/all-keys.ts',
+    find: 'key >= from && key < to',
+    replace: "key >= from && key < to && command.name !== 'KEY.LIST'",
+  },
   // --- Membership -------------------------------------------------------------------------------------------------------
   {
     name: 'canceled-leave-completes',

@@ -43,6 +43,8 @@ export interface Mix {
   readonly slicesWrites: boolean
   /** Connections that keep their order across shards (ordered-connections.ts). */
   readonly ordersConnections: boolean
+  /** Ordered lists, and a watch that starts with the existing keys (key-lists.ts). */
+  readonly listsKeys: boolean
   /** The shards are doubled (doubling/operator.ts). */
   readonly doubles: boolean
 }
@@ -65,6 +67,7 @@ export const noMix: Mix = {
   hasConsumers: false,
   slicesWrites: false,
   ordersConnections: false,
+  listsKeys: false,
   doubles: false,
 }
 
@@ -73,6 +76,8 @@ const lastPlainSeed = 9
 
 /** Remainders by 40 with which no other mutation is recorded. */
 const orderedSeeds = [2, 4, 8, 26, 32, 34]
+/** Remainders by 40 with which few mutations are recorded. Two of them double the shards. */
+const listSeeds = [0, 3, 23, 27, 37, 39]
 
 export const seedsPerDoubling = 5
 export const isDoublingSeed = (seed: number) => seed > lastPlainSeed && seed % seedsPerDoubling === 3
@@ -103,6 +108,7 @@ export function drawMix(seed: number): Mix {
     // These seeds shrink no limit, which could turn such a write into a job.
     slicesWrites: seed % 40 === 31,
     ordersConnections: orderedSeeds.includes(seed % 40),
+    listsKeys: listSeeds.includes(seed % 40),
     doubles: isDoublingSeed(seed),
   }
 }

@@ -159,6 +159,8 @@ export const sometimes = {
   rolledThroughDoubling: 'a backup was rolled forward through a doubling',
   archiveMerged: 'files of an archive were merged',
   imageArchived: 'an archive stored the image of a restore',
+  watchReloaded: 'a watch loaded its keys again instead of ending with COMPACTED',
+  changeDuringLoad: 'a watch delivered a change between two pages of its keys',
   historyChecked: 'a history with unknown outcomes was found linearizable',
 } as const
 

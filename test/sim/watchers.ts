@@ -44,7 +44,7 @@ export class Watchers {
       const machine = up[this.random.below(Math.max(1, up.length))]
       const node = machine?.node ?? null
       if (machine !== undefined && node !== null) await this.watch(machine, node)
-      await this.pause(pauseMs)
+      await pause(this.cluster, pauseMs)
     }
   }
 
@@ -54,7 +54,8 @@ export class Watchers {
     const untilMs = world.nowMs + 500 + this.random.below(8_000)
     const isOver = () => !this.isRunning || machine.node !== node || world.nowMs > untilMs
     const from = this.positions.size === 0 ? null : new Map(this.positions)
-    const opened = await this.unless(
+    const opened = await unless(
+      this.cluster,
       isOver,
       node.watches.open({ key: null, prefix: emptyBytes, from, isBlocked: () => false }),
     )
@@ -71,7 +72,7 @@ export class Watchers {
       }
     this.followDoubling(watch)
     while (!isOver()) {
-      const update = await this.unless(isOver, watch.next(readBytes, 1_000))
+      const update = await unless(this.cluster, isOver, watch.next(readBytes, 1_000))
       if (update instanceof Error) {
         if ((update as { code?: string }).code === 'COMPACTED') this.compacted(watch)
         break
@@ -155,7 +156,7 @@ export class Watchers {
     // The ends are fixed, because idle shards keep applying entries without changes, which a cursor passes only with a delay.
     const ends = this.ends()
     const isBehind = () => ends.filter(([shard, end]) => (this.positions.get(shard) ?? 0) < end)
-    while (isBehind().length > 0 && world.nowMs < untilMs) await this.pause(pauseMs)
+    while (isBehind().length > 0 && world.nowMs < untilMs) await pause(this.cluster, pauseMs)
     for (const [shard, end] of isBehind())
       this.violated(
         `a watch of shard ${shard} is at ${this.positions.get(shard)} at the end, ${end} is applied`,
@@ -190,28 +191,32 @@ export class Watchers {
         if (group !== metaGroup) ends.set(group, Math.max(revision, ends.get(group) ?? 0))
     return this.started.size === 0 ? [] : [...ends]
   }
+}
 
-  /** Returns a rejection as a value, and stops waiting on `isOver`, because a dead node settles nothing. */
-  private unless<T>(isOver: () => boolean, promise: Promise<T>): Promise<T | Error | Ended> {
-    return new Promise(resolve => {
-      let isSettled = false
-      const settle = (value: T | Error | Ended) => {
-        isSettled = true
-        resolve(value)
-      }
-      promise.then(settle, (error: Error) => settle(error))
-      const check = () => {
-        if (isSettled) return
-        if (isOver()) settle({ kind: 'ended' })
-        else this.cluster.world.at(pauseMs, check)
-      }
-      check()
-    })
-  }
+/** Returns a rejection as a value, and stops waiting on `isOver`, because a dead node settles nothing. */
+export function unless<T>(
+  { world }: SimCluster,
+  isOver: () => boolean,
+  promise: Promise<T>,
+): Promise<T | Error | Ended> {
+  return new Promise(resolve => {
+    let isSettled = false
+    const settle = (value: T | Error | Ended) => {
+      isSettled = true
+      resolve(value)
+    }
+    promise.then(settle, (error: Error) => settle(error))
+    const check = () => {
+      if (isSettled) return
+      if (isOver()) settle({ kind: 'ended' })
+      else world.at(pauseMs, check)
+    }
+    check()
+  })
+}
 
-  private pause(ms: number): Promise<void> {
-    return new Promise(resolve => this.cluster.world.at(ms, resolve))
-  }
+export function pause({ world }: SimCluster, ms: number): Promise<void> {
+  return new Promise(resolve => world.at(ms, resolve))
 }
 
 function textOf({ kind, key, type }: Change): string {

@@ -25,6 +25,7 @@ import { GeoObjects } from './geo-objects.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaConsumers } from './kafka-consumers.ts'
 import { KafkaGroup } from './kafka-groups.ts'
+import { KeyLists } from './key-lists.ts'
 import { LargeWrites } from './large-writes.ts'
 import type { Mix } from './mix.ts'
 import { OrderedConnections } from './ordered-connections.ts'
@@ -82,6 +83,7 @@ const pipelinesShare = 0.3
 const collectionsShare = 0.05
 const consumersShare = 0.4
 const connectionsShare = 1
+const listsShare = 1
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -127,6 +129,7 @@ export class Workload {
   private readonly transactions: Transactions | null
   private readonly erasures: Erasures | null
   private readonly batches: Batches
+  private readonly lists: KeyLists | null = null
   private isRunning = true
   private active = 0
   private tokens = 0
@@ -209,6 +212,10 @@ export class Workload {
     if (mix.growsCollections && mix.erasures !== 'all keys') {
       const collections = new ExpiringCollections(text => this.violated(text))
       this.families.push([collectionsShare * weightOf(), client => collections.act(client)])
+    }
+    if (mix.listsKeys && mix.erasures !== 'all keys') {
+      this.lists = new KeyLists(cluster, text => this.violated(text))
+      this.families.push([listsShare * weightOf(), client => this.lists!.act(client)])
     }
     if (mix.hasConsumers)
       this.families.push([consumersShare * weightOf(), client => this.consumers.act(client)])
@@ -763,6 +770,7 @@ export class Workload {
     })
     await this.watchers.finish()
     await this.transactions?.finish(client)
+    await this.lists?.finish(client)
     const { keys } = this.options
     for (const { nodeId, node } of this.cluster.machines) {
       if (node === null) continue
