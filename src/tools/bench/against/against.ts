@@ -4,6 +4,7 @@
  */
 import { randomBytes } from 'node:crypto'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { partsOf } from '../../../base/lib/lists.ts'
 import { Prng } from '../../../base/lib/prng.ts'
 import { drive } from '../drive.ts'
 import { inPath, removeDirectory, temporaryDirectory } from '../own-process.ts'
@@ -25,12 +26,15 @@ import type {
   SideCost,
   SideName,
 } from './ports.ts'
+import { pageKeys } from './ports.ts'
 import { inTurn, ratioOf } from './ratio.ts'
 import { RoundhouseSide } from './roundhouse-side.ts'
 import type { NodeReading, Side } from './side.ts'
 
 const leadersEveryMs = 1_000
-const fillInFlight = 128
+const fillInFlight = 16
+/** One call of the fill has at most this many keys and bytes. etcd accepts 128 operations and 1.5 MiB. */
+const fillMax = { keys: 100, bytes: 256 * 1024 } as const
 const callMsMax = 10_000
 const h2loadKey = `${keyPrefix}h2load`
 
@@ -122,7 +126,9 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
 function casesOf({ calls, inFlight }: AgainstPlan, hasH2load: boolean) {
   const callers: readonly Caller[] = hasH2load ? ['own', 'h2load'] : ['own']
   return callers.flatMap(caller =>
-    calls.flatMap(call => inFlight.map(count => ({ caller, call, inFlight: count }))),
+    calls
+      .filter(call => caller === 'own' || call !== 'list')
+      .flatMap(call => inFlight.map(count => ({ caller, call, inFlight: count }))),
   )
 }
 
@@ -159,12 +165,23 @@ function keyNames({ keys, keyBytes }: AgainstPlan): string[] {
 }
 
 /** Writes every key, including the one that h2load uses. */
-async function fill({ keys, values, signal }: Comparison, side: Side): Promise<void> {
+async function fill({ plan, keys, values, signal }: Comparison, side: Side): Promise<void> {
   await side.refreshLeaders()
-  await inParallel([...keys, h2loadKey], fillInFlight, key => {
+  const count = Math.min(fillMax.keys, Math.ceil(fillMax.bytes / (plan.keyBytes + plan.valueBytes)))
+  await inParallel([...partsOf([...keys, h2loadKey], count)], fillInFlight, part => {
     signal.throwIfAborted()
-    return clientOf(side, key).call(side.path('set'), side.message('set', key, values.next()), callMsMax)
+    const [path, message] = side.fill(part.map(key => [key, values.next()]))
+    return clientOf(side, part[0]!).call(path, message, callMsMax)
   })
+  if (!plan.calls.includes('list')) return
+  const first = keys[0]!
+  const page = await clientOf(side, first).call(
+    side.path('list'),
+    side.message('list', first, values.next()),
+    callMsMax,
+  )
+  if (side.keysIn(page) !== pageKeys)
+    throw new Error(`${side.name}: a page has ${side.keysIn(page)} keys instead of ${pageKeys}`)
 }
 
 function clientOf(side: Side, key: string) {
@@ -212,7 +229,7 @@ async function byOwnClient(
       warmUpMs: plan.warmUpMs,
       durationMs: plan.durationMs,
       start: (_slot, done) => {
-        const key = keys[random.below(keys.length)]!
+        const key = keys[random.below(keys.length - (call === 'list' ? pageKeys - 1 : 0))]!
         const message = side.message(call, key, values.next())
         clientOf(side, key).send(path, message, failure => done(failure, 0))
       },

@@ -5,12 +5,15 @@ import {
   RangeRequest,
   RangeResponse,
   StatusResponse,
+  TxnRequest,
 } from '../../../base/gen/etcdserverpb/etcd.ts'
 import { bufferOf } from '../../../base/lib/bytes.ts'
 
 export const etcdPaths = {
   set: '/etcdserverpb.KV/Put',
   get: '/etcdserverpb.KV/Range',
+  list: '/etcdserverpb.KV/Range',
+  fill: '/etcdserverpb.KV/Txn',
   status: '/etcdserverpb.Maintenance/Status',
 } as const
 
@@ -18,9 +21,20 @@ export function putRequest(key: Uint8Array, value: Uint8Array): Uint8Array {
   return PutRequest.encode({ key: bufferOf(key), value: bufferOf(value) }).finish()
 }
 
-export function rangeRequest(key: Uint8Array): Uint8Array {
-  return RangeRequest.encode({ key: bufferOf(key) }).finish()
+export function txnRequest(entries: readonly (readonly [key: string, value: Uint8Array])[]): Uint8Array {
+  const success = entries.map(([key, value]) => ({
+    requestPut: { key: Buffer.from(key), value: bufferOf(value) },
+  }))
+  return TxnRequest.encode({ success }).finish()
 }
+
+/** With a limit, it asks for the keys from `key` on, which the end `\0` stands for. */
+export function rangeRequest(key: Uint8Array, limit = 0): Uint8Array {
+  const rangeEnd = Buffer.alloc(limit === 0 ? 0 : 1)
+  return RangeRequest.encode({ key: bufferOf(key), rangeEnd, limit: BigInt(limit) }).finish()
+}
+
+export const rangeLength = (response: Uint8Array): number => RangeResponse.decode(response).kvs.length
 
 /** The value of the first key found, or null. */
 export function rangeValue(response: Uint8Array): Uint8Array | null {

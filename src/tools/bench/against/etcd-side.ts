@@ -14,8 +14,16 @@ import {
   temporaryDirectory,
   untilReady,
 } from '../own-process.ts'
-import { etcdPaths, putRequest, rangeRequest, rangeValue, statusOf } from './etcd-messages.ts'
-import type { CallName } from './ports.ts'
+import {
+  etcdPaths,
+  putRequest,
+  rangeLength,
+  rangeRequest,
+  rangeValue,
+  statusOf,
+  txnRequest,
+} from './etcd-messages.ts'
+import { type CallName, pageKeys } from './ports.ts'
 import type { NodeReading, Side } from './side.ts'
 
 const host = '127.0.0.1'
@@ -121,7 +129,17 @@ export class EtcdSide implements Side {
   }
 
   message(call: CallName, key: string, value: Uint8Array): Uint8Array {
-    return call === 'set' ? putRequest(Buffer.from(key), value) : rangeRequest(Buffer.from(key))
+    return call === 'set'
+      ? putRequest(Buffer.from(key), value)
+      : rangeRequest(Buffer.from(key), call === 'list' ? pageKeys : 0)
+  }
+
+  fill(entries: Parameters<Side['fill']>[0]): ReturnType<Side['fill']> {
+    return [etcdPaths.fill, txnRequest(entries)]
+  }
+
+  keysIn(response: Uint8Array): number {
+    return rangeLength(response)
   }
 
   valueIn(response: Uint8Array): Uint8Array | null {

@@ -3,7 +3,10 @@ import type { BenchCluster, Failure, Latency } from '../shared/ports.ts'
 
 export type SideName = 'roundhouse' | 'etcd'
 
-export type CallName = 'set' | 'get'
+/** `list` reads the `pageKeys` keys from a random one on, with their values. */
+export type CallName = 'set' | 'get' | 'list'
+
+export const pageKeys = 100
 
 /**
  * The load generator. `own` is the built-in client in this process. `h2load` is a separate C program, whose lower

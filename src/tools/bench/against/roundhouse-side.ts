@@ -8,11 +8,19 @@ import { partsOf } from '../../../base/lib/lists.ts'
 import { NodeConnection } from '../node-connection.ts'
 import { OwnCluster, type OwnClusterOptions } from '../own-cluster.ts'
 import type { BenchCluster } from '../shared/ports.ts'
-import type { CallName } from './ports.ts'
+import { type CallName, pageKeys } from './ports.ts'
 import type { NodeReading, Side, SideNode } from './side.ts'
 
 const keysPerDelete = 100
 const deleteMsMax = 10_000
+
+function commandOf(command: string, [key, ...args]: readonly (string | Uint8Array)[]): Uint8Array {
+  const request = CommandRequest.create()
+  request.command = command
+  request.key = String(key)
+  request.args = args.map(each => Buffer.from(each))
+  return CommandRequest.encode(request).finish()
+}
 
 export class RoundhouseSide implements Side {
   readonly name = 'roundhouse'
@@ -74,12 +82,22 @@ export class RoundhouseSide implements Side {
   }
 
   message(call: CallName, key: string, value: Uint8Array): Uint8Array {
+    if (call === 'list') return commandOf('KEY.LIST', ['FROM', key, 'LIMIT', String(pageKeys)])
     const request = CommandRequest.create()
     request.command = call === 'set' ? 'SET' : 'GET'
     request.key = key
     request.args = call === 'set' ? [Buffer.from(value.buffer, value.byteOffset, value.length)] : []
     request.read = Read.LINEARIZABLE
     return CommandRequest.encode(request).finish()
+  }
+
+  fill(entries: Parameters<Side['fill']>[0]): ReturnType<Side['fill']> {
+    return [this.path(), commandOf('MSET', entries.flat())]
+  }
+
+  keysIn(response: Uint8Array): number {
+    const { response: reply } = CommandResponse.decode(response)
+    return reply?.$case === 'list' ? reply.value.list.length : 0
   }
 
   valueIn(response: Uint8Array): Uint8Array | null {
@@ -135,13 +153,8 @@ export class RoundhouseSide implements Side {
   /** Deletes the benchmark's keys from an existing cluster. */
   async remove(keys: readonly string[]): Promise<void> {
     const node = this.nodes[0]!
-    for (const [first, ...rest] of partsOf(keys, keysPerDelete)) {
-      const request = CommandRequest.create()
-      request.command = 'DEL'
-      request.key = first!
-      request.args = rest.map(key => Buffer.from(key))
-      await this.client(node.id).call(this.path(), CommandRequest.encode(request).finish(), deleteMsMax)
-    }
+    for (const part of partsOf(keys, keysPerDelete))
+      await this.client(node.id).call(this.path(), commandOf('DEL', part), deleteMsMax)
   }
 
   private shardOf(key: string): number {

@@ -15,6 +15,12 @@ export interface Side {
   keysLedBy(nodeId: string, max: number): readonly string[]
   path(call: CallName): string
   message(call: CallName, key: string, value: Uint8Array): Uint8Array
+  /** One call that writes up to 100 keys. */
+  fill(
+    entries: readonly (readonly [key: string, value: Uint8Array])[],
+  ): readonly [path: string, message: Uint8Array]
+  /** The number of keys in a list response. */
+  keysIn(response: Uint8Array): number
   /** Extracts the value from a get response, or returns null if there is none. */
   valueIn(response: Uint8Array): Uint8Array | null
   client(nodeId: string): NodeConnection
@@ -39,5 +45,5 @@ export interface NodeReading {
   readonly cpuS: number | null
   readonly syncs: number | null
   /** The node's own count of successful calls, or null if it does not report one. */
-  readonly served: Readonly<Record<CallName, number>> | null
+  readonly served: Readonly<Partial<Record<CallName, number>>> | null
 }

@@ -34,6 +34,8 @@ const defaults = {
 } as const
 const nodes = 3
 const keyBytesMin = 16
+/** One page of the list workload. */
+const listKeysMin = 100
 /** Flags of the plain benchmark and of --verify that do not apply here. */
 const foreign = ['calls', 'clients', 'route', 'rate', 'batch', 'partitions', 'sessions', 'keep', 'history']
 
@@ -62,7 +64,7 @@ export const againstNotes =
   'Both use default settings, free ports and temporary directories, and are removed afterward. Durable writes (set) and ' +
   'linearizable reads (get) are measured in alternating runs, as unary calls to the leader. If h2load is in PATH, they are ' +
   'also measured with it, to reduce the effect of client overhead. The defaults are 1, 64 and 256 requests in flight, 10,000 ' +
-  'keys and 5 s per run. The failover workload kills leaders on each side in turn and measures how long writes are unavailable.'
+  'keys and 5 s per run. The list workload reads pages of 100 keys. The failover workload kills leaders on each side in turn and measures how long writes are unavailable.'
 
 /** Returns the exit status. */
 export async function benchAgainst(
@@ -109,15 +111,15 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
     if (options[name] !== undefined)
       problems.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
   if (options.verify === true) problems.push('--verify and --against cannot be used together')
-  const unknown = positionals.filter(each => !['set', 'get', 'failover'].includes(each))
+  const unknown = positionals.filter(each => !['set', 'get', 'list', 'failover'].includes(each))
   if (unknown.length > 0)
-    problems.push(`${unknown.join(', ')}: --against supports only set, get and failover`)
-  const calls = (['set', 'get'] as const).filter(
-    each => positionals.length === 0 || positionals.includes(each),
+    problems.push(`${unknown.join(', ')}: --against supports only set, get, list and failover`)
+  const calls = (['set', 'get', 'list'] as const).filter(
+    each => (positionals.length === 0 && each !== 'list') || positionals.includes(each),
   )
   const integer = (name: string, fallback: string, min: number, max: number, parse?: typeof parseSize) =>
     flags.integer(name, textOf(name, fallback), min, max, parse)
-  const keys = integer('keys', defaults.keys, 1, 1_000_000)
+  const keys = integer('keys', defaults.keys, calls.includes('list') ? listKeysMin : 1, 1_000_000)
   const min = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const shardCount = integer('shard-count', defaults.shards, 1, 4_096)
   if (!Number.isInteger(Math.log2(shardCount))) problems.push('--shard-count: expected a power of two')

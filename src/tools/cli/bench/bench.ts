@@ -34,8 +34,8 @@ export function benchSubcommand(
         kind: 'many',
         describe:
           'For keys: set, get, stale-get, mixed (90% get), mset. For streams: produce, consume (from the start), end-to-end ' +
-          '(from producer to consumer). With --against: set, get, failover. Default: set and get',
-        choices: [...workloads, 'failover'],
+          '(from producer to consumer). With --against: set, get, list, failover. Default: set and get',
+        choices: [...workloads, 'list', 'failover'],
       },
     ],
     options: {

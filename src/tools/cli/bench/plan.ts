@@ -96,6 +96,7 @@ export function planOf({ positionals, options }: Input): BenchPlan {
   if (options.history !== undefined) problems.push('--history requires --verify')
   for (const name of ['rounds', 'kills', 'shard-count'])
     if (options[name] !== undefined) problems.push(`--${name} requires --against`)
+  if (positionals.includes('list')) problems.push('list requires --against')
   if (positionals.includes('failover'))
     problems.push(
       'failover requires --against, because it kills leaders only in clusters that it starts itself',

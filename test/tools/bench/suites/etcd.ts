@@ -1,6 +1,11 @@
 /** Compares unary calls with etcd, in alternating runs. */
 import { runAgainst } from '../../../../src/tools/bench/against/against.ts'
-import type { AgainstPlan, AgainstRun, Ratio } from '../../../../src/tools/bench/against/ports.ts'
+import type {
+  AgainstPlan,
+  AgainstResult,
+  AgainstRun,
+  Ratio,
+} from '../../../../src/tools/bench/against/ports.ts'
 import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
 import { type Cell, type Context, defaultShardCount, type Suite } from './suite.ts'
@@ -42,6 +47,53 @@ const ratioCells = (ratio: Ratio | null): Cell[] =>
 const sum = (values: readonly number[]) => values.reduce((all, each) => all + each, 0)
 const mean = (values: readonly number[]) => (values.length === 0 ? null : sum(values) / values.length)
 
+const cpu = (runs: readonly AgainstRun[], side: string) =>
+  mean(
+    runs
+      .filter(each => each.side === side)
+      .map(({ nodes }) => sum(nodes.map(each => each.cpuUsPerOperation))),
+  )
+const failed = (runs: readonly AgainstRun[]) =>
+  sum(runs.flatMap(({ failures }) => failures.map(each => each.count)))
+
+export const lists: Suite = {
+  name: 'lists',
+  summary: "Pages of 100 keys in order, compared with etcd's Range in alternating runs",
+  spaceNeeded: () => 2 * spaceNeeded(3) + 3 * 2 ** 30,
+  async run(context) {
+    const rows: Cell[][] = []
+    const data: AgainstResult[] = []
+    for (const keys of context.options.listKeys) {
+      const result = await run(
+        context,
+        planOf(context, { calls: ['list'], keys, inFlight: [1, 16], mayUseH2load: false }),
+      )
+      data.push(result)
+      for (const { inFlight, operationsRatio, runs } of result.cases)
+        rows.push([
+          keys,
+          inFlight,
+          ...ratioCells(operationsRatio),
+          cpu(runs, 'roundhouse'),
+          cpu(runs, 'etcd'),
+          failed(runs),
+        ])
+    }
+    const caption = `Medians of ${context.options.rounds} runs of each side; etcd ${data[0]!.sides[1]!.version}`
+    const head = [
+      'Keys',
+      'In flight',
+      'Pages/s',
+      'etcd pages/s',
+      'Ratio',
+      'CPU µs per page',
+      'etcd CPU µs',
+      'Failed',
+    ]
+    return { tables: [{ caption, head, rows }], charts: [], notes: [], data }
+  },
+}
+
 export const etcd: Suite = {
   name: 'etcd',
   summary: 'Writes and reads, compared with etcd in alternating runs',
@@ -53,12 +105,6 @@ export const etcd: Suite = {
     const nameOf = (each: (typeof result.cases)[number]) =>
       single.cases.includes(each) ? 'SET, one shard' : each.call
     const byName = (caller: string) => (caller === 'own' ? 'own client' : caller)
-    const cpu = (runs: readonly AgainstRun[], side: string) =>
-      mean(
-        runs
-          .filter(each => each.side === side)
-          .map(({ nodes }) => sum(nodes.map(each => each.cpuUsPerOperation))),
-      )
     const syncs = (runs: readonly AgainstRun[], side: string) =>
       mean(
         runs
@@ -66,8 +112,6 @@ export const etcd: Suite = {
           .map(({ nodes }) => sum(nodes.map(each => each.fsyncsPerOperation ?? 0))),
       )
     const nodeCpu = ({ nodes }: AgainstRun) => nodes.map(each => cellText(each.cpuUsPerOperation)).join(' + ')
-    const failed = (runs: readonly AgainstRun[]) =>
-      sum(runs.flatMap(({ failures }) => failures.map(each => each.count)))
     const groups = result.cases.filter(
       each => each.caller === (result.cases.some(({ caller }) => caller === 'h2load') ? 'h2load' : 'own'),
     )

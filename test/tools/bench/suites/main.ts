@@ -20,7 +20,7 @@ import { delay } from './delay.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
 import { doubling } from './doubling.ts'
-import { etcd } from './etcd.ts'
+import { etcd, lists } from './etcd.ts'
 import { factsNow } from './facts.ts'
 import { follow } from './follow.ts'
 import { nodes, shards, values } from './growth.ts'
@@ -49,6 +49,7 @@ const suites: readonly Suite[] = [
   kafkaImport,
   queues,
   etcd,
+  lists,
   interruptions,
   neighbors,
   nodes,
@@ -88,6 +89,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --rounds 2                    runs per system in the etcd and neighbors suites; --kills 10 runs per event in the
                                 interruptions suite
   --nodes 1,3,5                 cluster sizes; --shards 1,16,64,256,1024; --values 16,128,1KiB,16KiB,128KiB,1MiB
+  --list-keys 10000,1000000     keys in the lists suite
   --idle 10s                    how long to measure an idle cluster; --idle-shards 64,1024
   --cache-keys 50000            keys that fit in the cache; --cache-databases 0,2
   --disk 32MiB                  data for each data type and value size in the disk suite
@@ -145,6 +147,7 @@ const { values: flags, positionals } = parseArgs({
     idle: { type: 'string', default: '10s' },
     'idle-shards': { type: 'string', default: '64,1024' },
     'cache-keys': { type: 'string', default: '50000' },
+    'list-keys': { type: 'string', default: '10000,1000000' },
     'cache-databases': { type: 'string', default: '0,2' },
     disk: { type: 'string', default: '32MiB' },
     'queue-parts': { type: 'string', default: 'rate,rate-sharded,failover,failover-redis' },
@@ -229,6 +232,7 @@ function optionsOf(): SuiteOptions {
     cpuWarmUpMs: one('cpu-warm-up', parseDuration),
     cpuMs: one('cpu-duration', parseDuration),
     cacheKeys: one('cache-keys'),
+    listKeys: list('list-keys'),
     cacheDatabases: flags['cache-databases']
       .split(',')
       .map(each => read('cache-databases', each, integer, 0)),

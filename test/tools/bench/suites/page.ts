@@ -66,6 +66,12 @@ export const sections: readonly Section[] = [
     ),
   },
   {
+    suite: 'lists',
+    page,
+    detail: etcdVersion,
+    columns: same('Keys', 'In flight', 'Pages/s', 'etcd pages/s', 'Ratio', 'CPU µs per page', 'etcd CPU µs'),
+  },
+  {
     suite: 'interruptions',
     page,
     detail: etcdVersion,

@@ -35,6 +35,7 @@ export interface SuiteOptions {
   readonly idleMs: number
   readonly idleShards: readonly number[]
   readonly cacheKeys: number
+  readonly listKeys: readonly number[]
   readonly cacheDatabases: readonly number[]
   /** The approximate space that each case of the disk suite fills. */
   readonly diskBytes: number
