@@ -197,4 +197,8 @@ export const featureLevels = {
 
   /** KEY.LIST, which every shard's leader must know. */
   keyLists: 16,
+  /** META.LEAVE. */
+  jointLeaves: 16,
+  /** An event lists the shards that it concerns. */
+  eventShards: 16,
 } as const

@@ -169,6 +169,7 @@ describe('the event log of a simulated cluster', () => {
     await pass(20_000)
     const recorded = await events('quorum_lost')
     assert.deepEqual(recorded, [{ ...lost, id: recorded[0]?.id }])
+    assert.deepEqual(await loggedEvents(machines[0], { shard: 0, kinds: ['quorum_lost'] }), recorded)
     assert.equal((await events('node_up')).length, 3)
     await check()
   })
@@ -275,6 +276,48 @@ describe('the event log of a simulated cluster', () => {
     await pass(20_000)
     const wanted: ClusterEventKind[] = ['shards_unavailable', 'shards_available']
     assert.deepEqual(await kinds(...wanted), wanted)
+  })
+
+  it('dates an election after an outage by its own time, and lists the outage among the events of its shards', async () => {
+    const { machines, pass, start, nowMs, events, check } = await boot(5, { shardCount: 16 })
+    const [observer] = machines
+    const { shards } = observer.node!.status()
+    // Both victims lead a shard that they take the quorum from.
+    const leads = (a: SimMachine, b: SimMachine) =>
+      a !== b && shards.some(({ leader, voters }) => leader === a.nodeId && voters.includes(b.nodeId))
+    const others = machines.slice(1)
+    const victims = others.flatMap(a => others.filter(b => leads(a, b) && leads(b, a)).map(b => [a, b]))[0]!
+    const failed = (voters: readonly string[]) =>
+      victims.filter(({ nodeId }) => voters.includes(nodeId)).length
+    const lost = shards.filter(({ voters }) => failed(voters) === 2).map(({ shardId }) => shardId)
+    const lossMs = nowMs()
+    for (const machine of victims) machine.crash()
+    await pass(90_000)
+    const returnMs = nowMs()
+    for (const machine of victims) {
+      start(machine)
+      await pass(10_000)
+    }
+    let lateCount = 0
+    for (const { shardId: shard, leader } of shards) {
+      const own = await loggedEvents(observer, { shard, sinceMs: lossMs - 1_000 })
+      const outage = own.flatMap(({ kind }) => (kind.startsWith('shards_') ? kind : []))
+      const elections = own.filter(({ kind }) => kind === 'election')
+      if (lost.includes(shard)) {
+        assert.deepEqual(outage, ['shards_unavailable', 'shards_available'])
+        assert.ok(
+          elections.every(({ atMs }) => atMs >= returnMs),
+          lines(elections).join(),
+        )
+        lateCount += elections.length
+      } else assert.deepEqual([outage, elections.length], [[], failed([leader!])], `shard ${shard}`)
+    }
+    assert.ok(lateCount > 0)
+    assert.match(
+      lines(await events('election')).at(-1)!,
+      /^node\d was elected in \d shards? after \w+ without a leader/,
+    )
+    await check()
   })
 
   it('records an upgrade', async () => {

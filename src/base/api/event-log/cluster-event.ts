@@ -65,6 +65,8 @@ export interface EventFacts {
   /** The nodes that it concerns. The first is its subject. */
   readonly nodes?: readonly string[] | undefined
   readonly shard?: number | undefined
+  /** For an event that concerns several shards. Their filters match it. */
+  readonly shards?: readonly number[] | undefined
   /** The stream that it names. Only callers with a right on that stream see the event. */
   readonly stream?: string | undefined
   /** Who requested an administrative change. */

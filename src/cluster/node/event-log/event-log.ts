@@ -7,6 +7,7 @@
  */
 
 import { clusterEventKinds, type EventKindFacts } from '../../../base/api/event-log/cluster-event.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { reportsPerEntryMax } from '../../../core/metadata/event-log/append.ts'
@@ -82,6 +83,8 @@ export class EventLog {
     const report = bounded({
       atMs,
       ...event,
+      // A replica of an earlier release would store the event without them.
+      shards: this.options.level() < featureLevels.eventShards ? undefined : event.shards,
       key: event.key ?? `${this.keyPrefix} ${++this.keyCount}`,
     })
     if (this.backlog.some(({ key }) => key === report.key) || this.merge(report)) return

@@ -48,11 +48,14 @@ export class Observer implements Part {
   private readonly wrongNodes = new Map<string, number>()
   private disk: DiskState = 'ok'
   private rules: string
-  private quorumLostMs: number | null = null
+  /** Since when the meta shard has had no quorum, and the shards that lost theirs with it. */
+  private quorumLoss: { readonly sinceMs: number; readonly shards: readonly number[] } | null = null
   /** When this node was last without a quorum. */
   private cutOffMs: number
   /** The highest count of shards without a quorum that was reported in the current outage, or 0 outside one. */
   private unavailableCount = 0
+  /** All shards that were reported in that outage. */
+  private readonly unavailable = new Set<number>()
 
   constructor(options: ObserverOptions) {
     this.options = options
@@ -198,19 +201,27 @@ export class Observer implements Part {
     const { node, detector, hasQuorum } = this.options
     const nowMs = node.clock.now()
     if (hasQuorum(metaGroup)) {
-      if (this.quorumLostMs === null) return
-      const message = `${node.nodeId} has a quorum again after ${durationText(nowMs - this.quorumLostMs)}`
-      this.note({ kind: 'quorum_restored', message, cause: 'a majority of the meta shard responds' })
-      this.quorumLostMs = null
+      if (this.quorumLoss === null) return
+      const { sinceMs, shards } = this.quorumLoss
+      const message = `${node.nodeId} has a quorum again after ${durationText(nowMs - sinceMs)}`
+      this.note({ kind: 'quorum_restored', shards, message, cause: 'a majority of the meta shard responds' })
+      this.quorumLoss = null
       return
     }
     this.cutOffMs = nowMs
-    if (this.quorumLostMs !== null) return
+    if (this.quorumLoss !== null) return
     const voters = votersOf(metadata, metaGroup)
-    const missing = voters.filter(each => this.down.has(each) || !detector.isResponsive(each, 2)).sort()
-    this.quorumLostMs = nowMs
+    const isMissing = (voter: string) => this.down.has(voter) || !detector.isResponsive(voter, 2)
+    const missing = voters.filter(isMissing).sort()
+    const shards = [...metadata.shards.keys()].filter(
+      shard => shard === metaGroup || lacksMajority(metadata, shard, isMissing),
+    )
+    this.quorumLoss = { sinceMs: nowMs, shards }
     const message = `${node.nodeId} lost the quorum of the meta shard`
-    this.note({ kind: 'quorum_lost', message, cause: `it cannot reach ${missing.join(', ')}` }, missing)
+    this.note(
+      { kind: 'quorum_lost', shards, message, cause: `it cannot reach ${missing.join(', ')}` },
+      missing,
+    )
   }
 
   /** With more members than replicas, shards can lose their majority while the meta shard keeps its own. */
@@ -224,25 +235,29 @@ export class Observer implements Part {
       const cause = 'a majority of the voters of each shard responds'
       events.note({
         kind: 'shards_available',
+        shards: [...this.unavailable],
         message: 'every shard has a quorum again',
         cause,
         isObserved: true,
       })
+      this.unavailable.clear()
       return
     }
     // Each shard notices the loss after its own timeout, so they are counted by their voters, as the verdict counts them.
-    const failedVoters = (shard: number) =>
-      votersOf(metadata, shard).filter(node => !detector.isResponsive(node) || isUnreachable(node))
-    const shards = all.filter(shard => 2 * failedVoters(shard).length >= votersOf(metadata, shard).length)
+    const hasFailed = (node: string) => !detector.isResponsive(node) || isUnreachable(node)
+    const failedVoters = (shard: number) => votersOf(metadata, shard).filter(hasFailed)
+    const shards = all.filter(shard => lacksMajority(metadata, shard, hasFailed))
     if (shards.length <= this.unavailableCount) return
     const isFirst = this.unavailableCount === 0
     this.unavailableCount = shards.length
+    for (const shard of shards) this.unavailable.add(shard)
     const nodes = [...new Set(shards.flatMap(failedVoters))].sort()
     const incarnations = nodes.map(node => `${node}/${detector.view.member(node)?.incarnation}`)
     const named = `${shards.slice(0, shardsNamedMax).join(', ')}${shards.length > shardsNamedMax ? ', …' : ''}`
     events.note({
       kind: 'shards_unavailable',
       nodes,
+      shards,
       message: `${shards.length} of ${metadata.settings.shardCount} shards lost their quorum: ${named}`,
       cause: `their voters on ${nodes.join(', ')} do not respond`,
       // The log takes only the first observation of an outage. A key admits one report of each further failure.
@@ -274,6 +289,15 @@ export class Observer implements Part {
     const message = `${nodeId} reloaded its users and access rules (${digest})`
     this.note({ kind: 'admin', message, cause: 'their files were changed' })
   }
+}
+
+function lacksMajority(
+  metadata: ClusterMetadata,
+  shard: number,
+  hasFailed: (node: string) => boolean,
+): boolean {
+  const voters = votersOf(metadata, shard)
+  return 2 * voters.filter(hasFailed).length >= voters.length
 }
 
 const shutDown = 'it was shut down'

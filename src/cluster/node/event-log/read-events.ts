@@ -77,7 +77,7 @@ function matches(
     (untilMs === undefined || event.atMs <= untilMs) &&
     (kinds === undefined || kinds.includes(event.kind)) &&
     (node === undefined || event.nodes?.includes(node) === true) &&
-    (shard === undefined || event.shard === shard) &&
+    (shard === undefined || event.shard === shard || event.shards?.includes(shard) === true) &&
     (isVisible === undefined || isVisible(event))
   )
 }

@@ -5,9 +5,15 @@
  * therefore takes the shards from the silent node's last gossip record, and waits until it knows their new leaders. The log
  * keeps the first report. It recognizes the others by their key, or by their time if the winners had different records
  * (metadata/event-log/append.ts).
+ *
+ * That event has the time of the silence. An election that had to wait for a majority is not part of it: each winner reports those
+ * that it has won, with their own time.
  */
+import { electionMsMax } from '../../../base/api/health/availability.ts'
 
+import { amount } from '../../../base/lib/plural.ts'
 import type { Leadership } from '../../../core/gossip/member.ts'
+import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { ElectionNotice } from '../../shard/loop/notices.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -20,7 +26,7 @@ interface Leader {
 }
 
 interface SilentLeadersOptions {
-  readonly node: Pick<NodeOptions, 'clock' | 'raft' | 'tickMs' | 'heartbeatIntervalMs'>
+  readonly node: Pick<NodeOptions, 'nodeId' | 'clock' | 'raft' | 'tickMs' | 'heartbeatIntervalMs'>
   readonly events: Pick<EventLog, 'note'>
   readonly leadsOf: (node: string) => readonly Leadership[]
   readonly leaderOf: (shard: number) => Leader | null
@@ -47,6 +53,9 @@ export class SilentLeaders implements Part {
   /** Gossip records omit the meta shard, so its latest two leaders are kept here, with when each was last known to lead. */
   private metaLeaders: readonly (Leader & { readonly seenMs: number })[] = []
 
+  /** The late elections that this node has won since `atMs`. */
+  private late: { readonly atMs: number; readonly notices: ElectionNotice[] } | null = null
+
   constructor(options: SilentLeadersOptions) {
     this.options = options
   }
@@ -55,9 +64,21 @@ export class SilentLeaders implements Part {
     return [every(this.options.node.heartbeatIntervalMs, () => this.check())]
   }
 
-  elected({ group, silent, silentMs, silentTerm }: ElectionNotice): void {
+  /** The time within which the elections that one failure causes have ended. */
+  private get gatherMs(): number {
+    const { raft, tickMs, heartbeatIntervalMs } = this.options.node
+    return 2 * (raft.electionTicks * tickMs + heartbeatIntervalMs)
+  }
+
+  elected(notice: ElectionNotice): void {
+    const { group, silent, silentMs, silentTerm } = notice
     const { node, leadsOf } = this.options
     const nowMs = node.clock.now()
+    if (silentMs > Math.max(electionMsMax, this.gatherMs)) {
+      this.late ??= { atMs: nowMs, notices: [] }
+      this.late.notices.push(notice)
+      return
+    }
     const sinceMs = nowMs - silentMs
     const metaLeads = this.metaLeaders
       .filter(({ nodeId, seenMs }) => nodeId === silent && seenMs >= sinceMs - node.heartbeatIntervalMs)
@@ -68,7 +89,7 @@ export class SilentLeaders implements Part {
     )
     const silence = this.silences.get(silent) ?? {
       sinceMs,
-      untilMs: nowMs + 2 * (node.raft.electionTicks * node.tickMs + node.heartbeatIntervalMs),
+      untilMs: nowMs + this.gatherMs,
       terms: new Map(leads.map(({ shard, term }) => [shard, term])),
     }
     this.silences.set(silent, silence)
@@ -84,6 +105,7 @@ export class SilentLeaders implements Part {
   check(): void {
     const { node, events, leaderOf, downCause } = this.options
     const nowMs = node.clock.now()
+    this.reportLate(nowMs)
     const meta = leaderOf(metaGroup)
     if (meta !== null) {
       const earlier = this.metaLeaders.filter(({ nodeId }) => nodeId !== meta.nodeId).slice(-1)
@@ -95,15 +117,14 @@ export class SilentLeaders implements Part {
       this.silences.delete(silent)
       if (lost.length === 0) continue
       for (const [shard, term] of lost) this.reported.set(shard, term)
-      const names = lost.map(([shard]) => (shard === metaGroup ? 'meta' : shard))
-      const named = `${names.slice(0, shardsNamedMax).join(', ')}${names.length > shardsNamedMax ? ', …' : ''}`
+      const shards = lost.map(([shard]) => shard)
       const [shard, term] = lost[0]!
       events.note(
         {
           kind: 'election',
           nodes: [silent],
-          shard: lost.length === 1 ? shard : undefined,
-          message: `${silent} fell silent, and ${lost.length} of its shards elected a new leader: ${named}`,
+          ...subjectOf(shards),
+          message: `${silent} fell silent, and ${lost.length} of its shards elected a new leader: ${namesOf(shards)}`,
           cause: downCause(silent) ?? unknownCause,
           key: `election ${silent} ${shard} ${term}`,
         },
@@ -111,4 +132,31 @@ export class SilentLeaders implements Part {
       )
     }
   }
+
+  private reportLate(nowMs: number): void {
+    if (this.late === null || nowMs < this.late.atMs + this.gatherMs) return
+    const { node, events } = this.options
+    const { atMs, notices } = this.late
+    this.late = null
+    const shards = [...new Set(notices.map(({ group }) => group))].sort((a, b) => a - b)
+    const silent = [...new Set(notices.map(each => each.silent))].sort()
+    const waited = durationText(Math.max(...notices.map(({ silentMs }) => silentMs)))
+    events.note(
+      {
+        kind: 'election',
+        nodes: [node.nodeId, ...silent],
+        ...subjectOf(shards),
+        message: `${node.nodeId} was elected in ${amount(shards.length, 'shard')} after ${waited} without a leader: ${namesOf(shards)}`,
+        cause: `${silent.join(', ')} fell silent, and no majority could elect a leader sooner`,
+      },
+      nowMs - atMs,
+    )
+  }
+}
+
+const subjectOf = (shards: readonly number[]) => (shards.length === 1 ? { shard: shards[0] } : { shards })
+
+function namesOf(shards: readonly number[]): string {
+  const names = shards.slice(0, shardsNamedMax).map(shard => (shard === metaGroup ? 'meta' : shard))
+  return `${names.join(', ')}${shards.length > shardsNamedMax ? ', …' : ''}`
 }

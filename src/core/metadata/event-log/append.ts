@@ -10,6 +10,7 @@ import {
   type EventFacts,
   isClusterEventKind,
 } from '../../../base/api/event-log/cluster-event.ts'
+import { shardCountMax } from '../../../base/api/slot.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Command } from '../../commands/command.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -119,6 +120,7 @@ export const isEventReport = fits<EventReport>({
   cause: text,
   nodes: optional(list(text, eventLimits.nodesMax)),
   shard: optional(id),
+  shards: optional(list(id, shardCountMax + 1)),
   stream: optional(text),
   actor: optional(text),
   restoreMs: optional(id),

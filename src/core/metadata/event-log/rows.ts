@@ -62,7 +62,8 @@ export function clipped(text: string, max: number = eventLimits.textMax): string
 
 /** Returns the known fields within their limits. An event is shortened, because rejecting it would lose it. */
 export function bounded(report: EventReport): EventReport {
-  const { kind, atMs, message, cause, nodes, shard, stream, actor, restoreMs, key, isObserved } = report
+  const { kind, atMs, message, cause, nodes, shard, shards, stream, actor, restoreMs, key, isObserved } =
+    report
   const name = (text: string | undefined) => text && clipped(text, eventLimits.nameMax)
   return {
     kind,
@@ -71,6 +72,7 @@ export function bounded(report: EventReport): EventReport {
     cause: clipped(cause),
     nodes: nodes?.slice(0, eventLimits.nodesMax).map(node => name(node)!),
     shard,
+    shards,
     stream: name(stream),
     actor: name(actor),
     restoreMs,

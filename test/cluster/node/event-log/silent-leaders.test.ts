@@ -9,7 +9,7 @@ function keysOf(group: number, gossip: readonly Leadership[]): unknown[] {
   const keys: unknown[] = []
   const clock = { now: () => 10_000, wall: () => 0, after: () => () => {} }
   const leaders = new SilentLeaders({
-    node: { clock, raft: defaultRaftSettings, tickMs: 50, heartbeatIntervalMs: 1_000 },
+    node: { nodeId: 'node2', clock, raft: defaultRaftSettings, tickMs: 50, heartbeatIntervalMs: 1_000 },
     events: { note: ({ key }) => void keys.push(key) },
     leadsOf: () => gossip,
     leaderOf: () => ({ nodeId: 'node2', term: 6 }),
