@@ -1,4 +1,5 @@
 /** The progress of a backup or a restore, as the CLI and the web UI show it. */
+import { secondsLeft } from '../lib/time-left.ts'
 import { bytesText, secondsText } from '../lib/units.ts'
 
 export interface ByteProgress {
@@ -24,7 +25,7 @@ export function byteProgressText({
 }: ByteProgress): string {
   const parts = [`${bytesText(doneBytes)} of ${isEstimate ? 'about ' : ''}${bytesText(totalBytes)}`]
   if (bytesPerSecond > 0) parts.push(`${bytesText(bytesPerSecond)}/s`)
-  if (bytesPerSecond > 0 && doneBytes < totalBytes)
-    parts.push(`${secondsText((totalBytes - doneBytes) / bytesPerSecond)} left`)
+  const seconds = secondsLeft(totalBytes - doneBytes, bytesPerSecond, doneBytes / bytesPerSecond)
+  if (seconds !== null) parts.push(`${secondsText(seconds)} left`)
   return parts.join(', ')
 }

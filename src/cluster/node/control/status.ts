@@ -15,16 +15,17 @@ import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
-import { shardCountAdvice, withDoubling } from '../doubling/status.ts'
+import { DoublingWait, shardCountAdvice, withDoubling } from '../doubling/status.ts'
 import { presentNodes } from '../require.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import { votersOf } from './majority.ts'
+import { MoveEstimate } from './move-estimate.ts'
 import type { MovePace } from './move-pace.ts'
 import { pinStatus } from './pins.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
 import type { Reachability } from './reachability.ts'
-import { machinesByNode } from './rebalancer.ts'
+import { machinesByNode, type RebalancePlan } from './rebalancer.ts'
 
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
@@ -41,8 +42,8 @@ export class ClusterView {
   /** For each group without a known leader, when that was first observed. */
   private readonly leaderlessSince = new Map<number, number>()
   /** The starting point of the rebalancing in progress. */
-  private run: { readonly startedMs: number; readonly doneBefore: number; readonly epoch: number } | null =
-    null
+  private run: { readonly doneBefore: number; readonly estimate: MoveEstimate } | null = null
+  private readonly doublingWait = new DoublingWait()
 
   constructor(
     host: Host,
@@ -62,9 +63,26 @@ export class ClusterView {
     this.reachability = reachability
   }
 
-  /** Called once per heartbeat, so that the status can tell an election from an outage. */
+  /** Called once per heartbeat, so that the status can tell an election from an outage, and a step from a stall. */
   checkLeaders(): void {
     for (const group of this.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
+    const [plan, { metadata }] = [this.controller.plan(), this.controller]
+    if (plan === null || metadata === null) return
+    const run = this.runOf(plan, metadata)
+    const atMs = this.clock.now()
+    run?.estimate.add({ atMs, movesDone: metadata.movesDone, bytesDone: this.moveProgress().doneBytes })
+    this.doublingWait.check(metadata, run !== null, atMs)
+  }
+
+  /** Returns null if nothing is moving. */
+  private runOf(plan: RebalancePlan, metadata: ClusterMetadata): ClusterView['run'] {
+    const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
+    const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
+    const isMoving = plan.moves.length > 0 || isOpen || plan.operations.length > 0 || isDraining
+    this.run = isMoving
+      ? (this.run ?? { doneBefore: metadata.movesDone, estimate: new MoveEstimate() })
+      : null
+    return this.run
   }
 
   /** The leader of a group whose quorum is reachable. Also records since when there has been none. */
@@ -165,7 +183,11 @@ export class ClusterView {
       shards,
       meta,
       lagging,
-      rebalance: withDoubling(this.rebalance(lagging), metadata),
+      rebalance: withDoubling(
+        this.rebalance(lagging),
+        metadata,
+        this.doublingWait.isLasting(metadata, this.run !== null),
+      ),
       pins: (metadata?.pins ?? []).map(pin =>
         pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
       ),
@@ -304,12 +326,9 @@ export class ClusterView {
     if (plan === null || metadata === null) {
       return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
     }
-    const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
-    const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
-    const isMoving = plan.moves.length > 0 || isOpen || plan.operations.length > 0 || isDraining
+    const run = this.runOf(plan, metadata)
     const speed = metadata.isFullSpeed && { isFullSpeed: true }
-    if (!isMoving) {
-      this.run = null
+    if (run === null) {
       // Only the meta leader starts transfers.
       const wanted = this.hasQuorum(metaGroup) ? [...this.controller.wantedTransfers(metadata).keys()] : []
       // A leader stays while it helps a follower to catch up. That is worth waiting for only if the follower makes progress.
@@ -319,16 +338,10 @@ export class ClusterView {
       const leadersToMove = wanted.filter(shard => !stalled.has(shard) && this.hasQuorum(shard)).length
       return { leadersToMove, ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
     }
-    this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
-    const movesDone = metadata.movesDone - this.run.doneBefore
+    const movesDone = metadata.movesDone - run.doneBefore
     const movesTotal = movesDone + plan.moves.length
     const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
-    const seconds = (this.clock.now() - this.run.startedMs) / 1000
-    // No bytes remain while the last snapshots are installed.
-    const secondsLeft =
-      leftBytes > 0 && bytesPerSecond > 0
-        ? leftBytes / bytesPerSecond
-        : (seconds * plan.moves.length) / movesDone
+    const secondsLeft = run.estimate.secondsLeft(plan.moves.length, leftBytes)
     const blockedBy = plan.blockedBy ?? this.obstacleTo(plan.moves)
     const limitedBy = this.pace.limit()
     return {
@@ -341,7 +354,7 @@ export class ClusterView {
       bytesDone: doneBytes,
       bytesTotal: doneBytes + leftBytes,
       bytesPerSecond,
-      etaSeconds: Number.isFinite(secondsLeft) ? Math.min(Math.ceil(secondsLeft), uint32Max) : null,
+      etaSeconds: secondsLeft === null ? null : Math.min(Math.ceil(secondsLeft), uint32Max),
       blockedBy: metadata.isPaused ? 'paused by the operator' : blockedBy,
     }
   }

@@ -4,9 +4,44 @@ import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metada
 import type { RebalanceStatus } from '../control/ports.ts'
 import { automaticDoubling, type DueDoubling, dueDoubling } from './due.ts'
 
-export function withDoubling(moves: RebalanceStatus, metadata: ClusterMetadata | null): RebalanceStatus {
-  const doubling = metadata && doublingOf(metadata)
-  if (doubling === null) return moves
+/** A healthy doubling also waits, for its children to start, for a move to end or for another attempt, but not this long. */
+const usualWaitMs = 5_000
+
+/** Tells a wait that holds a doubling up from one that is a normal step. */
+export class DoublingWait {
+  private current: { readonly step: string; readonly sinceMs: number } | null = null
+  private checkedMs = 0
+
+  /** Called once per heartbeat. */
+  check(metadata: ClusterMetadata, isMoving: boolean, nowMs: number): void {
+    const { doubling } = metadata
+    this.checkedMs = nowMs
+    // A hold that fails is part of the wait for a pause.
+    if (doubling?.phase === 'holding') return
+    const step = stepOf(metadata, isMoving)
+    if (doubling?.waitsFor === undefined) this.current = null
+    else if (this.current?.step !== step) this.current = { step, sinceMs: nowMs }
+  }
+
+  isLasting(metadata: ClusterMetadata | null, isMoving: boolean): boolean {
+    const { current } = this
+    if (metadata === null || current?.step !== stepOf(metadata, isMoving)) return false
+    return this.checkedMs - current.sinceMs >= usualWaitMs
+  }
+}
+
+/** The recorded reason outlasts the moves that it names, so a wait counts only since they have started or ended. */
+const stepOf = ({ doublings, doubling }: ClusterMetadata, isMoving: boolean) =>
+  `${doublings} ${doubling?.phase} ${isMoving}`
+
+export function withDoubling(
+  moves: RebalanceStatus,
+  metadata: ClusterMetadata | null,
+  isWaitLasting = true,
+): RebalanceStatus {
+  const recorded = metadata && doublingOf(metadata)
+  if (recorded === null) return moves
+  const doubling = isWaitLasting ? recorded : { ...recorded, waitsFor: undefined }
   if (moves.state !== 'idle') return { ...moves, doubling }
   if (doubling.waitsFor === undefined) return { ...moves, doubling, state: 'running' }
   const blockedBy = `the doubling of the shards waits for ${doubling.waitsFor}`

@@ -13,11 +13,12 @@ import type { Filter } from '../../../backup/restore/filter.ts'
 import { databaseCount } from '../../../base/api/databases.ts'
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { hasCode } from '../../../base/errors.ts'
+import { secondsLeft } from '../../../base/lib/time-left.ts'
 import { secondsText } from '../../../base/lib/units.ts'
 import { CallError } from '../../../client/core/call-error.ts'
 import type { Nodes } from '../core/connection.ts'
 import { countText, quoted } from '../core/print.ts'
-import { ProgressBar } from '../core/progress.ts'
+import { ProgressBar, writeNote } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, exitCodes, interrupted, type Shell } from '../core/shell.ts'
 import { withoutWrites } from './dry-run.ts'
@@ -70,7 +71,7 @@ export const abortOf = (shell: Shell, follows: boolean): AbortSignal =>
 export const logTo =
   ({ stderr }: Shell) =>
   (line: string) =>
-    stderr.write(`${stderr.isTerminal ? '\r\x1b[K' : ''}${line}\n`)
+    writeNote(stderr, `${stderr.isTerminal ? '\r\x1b[K' : ''}${line}`)
 
 export class Driver {
   readonly follower: Follower
@@ -184,15 +185,15 @@ export class Driver {
     const show = () => {
       const { written, waiting } = source.records?.() ?? this.follower.progress
       const { done, left } = scan?.keys ?? { done: written, left: waiting }
-      const perSecond = (done * 1_000) / (performance.now() - startedMs)
-      const rest = perSecond > 0 ? `, ${secondsText(left / perSecond)} left` : ''
-      // A bar without a total would be full.
-      if (done + left > 0) bar.show({ done, total: done + left, detail: `${Math.round(perSecond)}/s${rest}` })
+      const seconds = (performance.now() - startedMs) / 1_000
+      // Other sources name their keys as the copy proceeds, so the waiting ones are not all that remain.
+      const total = done + left > 0 && (scan ?? source.records) !== undefined ? done + left : null
+      const rest = total === null ? null : secondsLeft(left, done / seconds, seconds)
+      const detail = `${Math.round(done / seconds)}/s${rest === null ? '' : `, ${secondsText(rest)} left`}`
+      bar.show({ done, total, detail: done > 0 ? detail : `reading the source for ${secondsText(seconds)}` })
+      return done
     }
-    const stop = () => {
-      show()
-      bar.stop()
-    }
+    const stop = () => (show() > 0 ? bar.stop() : bar.erase())
     return { show, stop }
   }
 }

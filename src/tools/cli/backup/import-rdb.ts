@@ -26,6 +26,7 @@ export async function importRdb(
   if (path !== null) await file.content[Symbol.asyncIterator]().return?.()
   const name = source === '-' ? 'standard input' : source
   const options = { path: shell.env.PATH, signal: shell.signal }
+  if (shell.stderr.isTerminal) shell.stderr.write(`loading ${name} into a temporary server\n`)
   return await withRdbServer({ name, data: path ?? file.content }, options, async endpoint => {
     const notes = await notesOn(endpoint, shell.signal)
     const status = await importServer(endpoint, databases, nodes, input, shell)

@@ -15,7 +15,7 @@ import { colorsFor } from '../core/colors.ts'
 import { clusterSubcommand, type Nodes } from '../core/connection.ts'
 import { columnsOf } from '../core/fit.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
-import { detailOf, ProgressBar } from '../core/progress.ts'
+import { detailOf, ProgressBar, writeNote } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { planOptions, showPlan } from './plan.ts'
 import { fetchRecentMoves, recentMovesJson, recentSummary } from './recent-moves.ts'
@@ -119,7 +119,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
   const hasAllNodes = (status: StatusResponse) => {
     const up = status.nodes.filter(node => node.state === 'alive' && !isDown(node)).length
     if (up < nodeCount && up !== reported)
-      shell.stderr.write(`waiting: ${up} of ${amount(nodeCount, 'node')} up\n`)
+      writeNote(shell.stderr, `waiting: ${up} of ${amount(nodeCount, 'node')} up`)
     reported = up
     return up >= nodeCount
   }
@@ -158,18 +158,13 @@ async function follow(
   isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<StatusResponse | null> {
   const progress = new ProgressBar(shell.stdout, 'rebalance')
-  const doubled = new ProgressBar(shell.stdout, 'rebalance', null)
+  const doubled = new ProgressBar(shell.stdout, 'shards', null)
   const notes = new WaitingNotes(shell)
   let idleSince: number | null = null
-  let total = 0
+  /** The shard count before the doubling that `doubled` shows. */
+  let doubledFrom: number | undefined
   let last = ''
   const limit = new SteadyLimit()
-  /** The last moves finish between two polls; do not leave the bar short of its end. */
-  const end = () => {
-    if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
-    progress.stop()
-    total = 0
-  }
   try {
     while (!shell.signal.aborted) {
       const status = await fetch()
@@ -179,7 +174,13 @@ async function follow(
       if (isJson && line !== last) shell.stdout.write(`${line}\n`)
       last = line
       if (isEnough(status)) return status
-      const { doubling, movesTotal } = state
+      const { doubling, movesDone, movesTotal } = state
+      if (movesTotal === 0) progress.finish()
+      if (doubling?.shardCount !== doubledFrom) {
+        if (status.shards.length === doubledFrom) doubled.stop()
+        else doubled.finish()
+      }
+      doubledFrom = doubling?.shardCount
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && movesTotal === 0 && !doubling)
       const obstacle = seesMajority(status)
         ? (missingVoters(status) ?? movingLeadersReason(status))
@@ -187,24 +188,17 @@ async function follow(
       if (hasNothing && obstacle !== null) notes.show(obstacle)
       const isIdle = isReady(status) && hasNothing && isMembershipStable(status) && obstacle === null
       idleSince = isIdle ? (idleSince ?? performance.now()) : null
-      if (!isJson && doubling && movesTotal === 0) {
-        end()
-        doubled.show({ done: doubling.percent, total: 100, detail: detailOf(state) })
-      } else if (!isJson && !hasNothing) {
-        doubled.stop()
-        total = movesTotal
+      if (!isJson && movesTotal > 0) {
         // A terminal cuts off the end of the bar's line, so the limit also gets a line of its own.
-        if (shell.stdout.isTerminal && limit.isNew(state.limitedBy)) {
-          progress.stop()
-          shell.stdout.write(`limited by ${state.limitedBy}\n`)
-        }
-        progress.show({ done: state.movesDone, total, detail: detailOf(state) })
-      }
+        if (shell.stdout.isTerminal && limit.isNew(state.limitedBy))
+          writeNote(shell.stdout, `limited by ${state.limitedBy}`)
+        progress.show({ done: movesDone, total: movesTotal, detail: detailOf(state) })
+      } else if (!isJson && doubling)
+        doubled.show({ done: doubling.percent, total: 100, detail: detailOf(state) })
+      else if (!isJson && state.state === 'blocked') notes.show(state.blockedBy)
       // A restarted node is up before the leaders report that it is catching up.
       const isSettled = isEven(status) && status.lagging.length === 0 && !status.nodes.some(awaitsSize)
       if (idleSince !== null && (isSettled || performance.now() - idleSince >= settledMs)) {
-        end()
-        doubled.stop()
         if (state.fullSpeed) shell.stderr.write(`${fullSpeedText}\n`)
         return status
       }

@@ -228,7 +228,12 @@ export const fullSpeedText = 'moves run at full speed until "roundhouse rebalanc
 export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): string {
   const { state, movesDone, movesTotal, doubling } = rebalance
   if (state === 'idle') return `idle: nothing to move${rebalance.fullSpeed ? `; ${fullSpeedText}` : ''}`
-  const moved = movesTotal === 0 && doubling ? '' : `${movesDone} of ${movesTotal} replicas moved`
+  const moved =
+    movesTotal > 0
+      ? `${movesDone} of ${movesTotal} replicas moved`
+      : doubling
+        ? ''
+        : 'updating the members and their votes'
   if (state === 'paused') {
     const work = [movesTotal > 0 && moved, doubling && doublingText(doubling)].filter(Boolean)
     const description = work.join('; ') || 'nothing to move now'

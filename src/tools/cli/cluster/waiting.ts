@@ -1,4 +1,5 @@
 /** Shared by the subcommands that wait for the cluster. */
+import { writeNote } from '../core/progress.ts'
 import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
@@ -32,7 +33,7 @@ export class WaitingNotes {
     const wordsOf = (text: string) => text.replaceAll(/[\d.]+/g, '')
     const isRecent = wordsOf(reason) === wordsOf(this.last) && performance.now() - this.shownAtMs < repeatMs
     if (isRecent || reason === this.last) return
-    this.shell.stderr.write(`waiting: ${reason}\n`)
+    writeNote(this.shell.stderr, `waiting: ${reason}`)
     this.last = reason
     this.shownAtMs = performance.now()
   }

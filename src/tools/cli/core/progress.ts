@@ -7,9 +7,19 @@ import type { Output } from './shell.ts'
 
 export interface Step {
   readonly done: number
-  readonly total: number
+  /** Null while it is unknown. There is then no bar, only the text. */
+  readonly total: number | null
   /** The text after the bar: bytes, rate, time left, and what limits or blocks them. */
   readonly detail: string
+}
+
+/** The bar on the terminal's last line. Standard output and standard error share that line. */
+let current: ProgressBar | null = null
+
+/** Writes a line of its own. A bar makes way for it, and returns below it with its next step. */
+export function writeNote(output: Output, line: string): void {
+  current?.erase()
+  output.write(`${line}\n`)
 }
 
 export class ProgressBar {
@@ -18,6 +28,7 @@ export class ProgressBar {
   private readonly unit: string | null
   private bar: SingleBar | null = null
   private last = ''
+  private hasTotal = false
 
   /** `unit` names what `done` and `total` count. If it is null, they only set the length of the bar. */
   constructor(output: Output, label: string, unit: string | null = 'replicas') {
@@ -27,18 +38,26 @@ export class ProgressBar {
   }
 
   show(step: Step): void {
-    const counted = this.unit === null ? '' : `${step.done} of ${step.total} ${this.unit}`
+    const hasTotal = step.total !== null
+    const counted =
+      this.unit === null ? '' : `${step.done}${hasTotal ? ` of ${step.total}` : ''} ${this.unit}`
     const line = `${this.label}: ${[counted, step.detail].filter(part => part !== '').join(', ')}`
     if (this.output.stream === null) {
       if (line !== this.last) this.output.write(`${line}\n`)
       this.last = line
       return
     }
-    const total = Math.max(1, step.total)
+    const total = Math.max(1, step.total ?? 0)
     const done = step.total === 0 ? 1 : step.done
+    const payload = { detail: hasTotal ? step.detail : line }
+    if (current !== this || hasTotal !== this.hasTotal) current?.erase()
     if (this.bar === null) {
+      current = this
+      this.hasTotal = hasTotal
       this.bar = new SingleBar({
-        format: `${this.label} {bar} {percentage}%  ${this.unit === null ? '' : `{value}/{total} ${this.unit}  `}{detail}`,
+        format: hasTotal
+          ? `${this.label} {bar} {percentage}%  ${this.unit === null ? '' : `{value}/{total} ${this.unit}  `}{detail}`
+          : '{detail}',
         barCompleteChar: '█',
         barIncompleteChar: '░',
         barsize: 28,
@@ -46,16 +65,29 @@ export class ProgressBar {
         gracefulExit: false,
         stream: this.output.stream,
       })
-      this.bar.start(total, done, { detail: step.detail })
+      this.bar.start(total, done, payload)
     }
     this.bar.setTotal(total)
-    this.bar.update(done, { detail: step.detail })
+    this.bar.update(done, payload)
   }
 
   /** Leaves the bar on screen and restores the cursor. */
   stop(): void {
     this.bar?.stop()
     this.bar = null
+    if (current === this) current = null
+  }
+
+  /** Work can end between two steps, and its bar must not stay short of the end. */
+  finish(): void {
+    if (this.hasTotal) this.bar?.update(this.bar.getTotal(), { detail: '' })
+    this.stop()
+  }
+
+  erase(): void {
+    if (this.bar === null) return
+    this.stop()
+    this.output.write('\x1b[A\x1b[K')
   }
 }
 

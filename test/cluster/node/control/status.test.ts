@@ -31,6 +31,22 @@ describe('the status of a simulated cluster', () => {
     assert.deepEqual([sawTransfer, ...states], [true, 'healthy'])
   })
 
+  it('never reports a healthy doubling or the growth after it as blocked, and its progress only rises', async () => {
+    const { cluster, run, node } = await start(2)
+    void node.placement.setShardCount(8)
+    void cluster.add().start({ seeds: [cluster.machines[0]!.address] })
+    const percents = new Map<number, number>()
+    const isDone = () => {
+      const { rebalance, shardCount } = node.status()
+      const { shardCount: from = 0, percent = 0, waitsFor } = rebalance.doubling ?? {}
+      assert.deepEqual([rebalance.blockedBy, waitsFor], [null, undefined])
+      assert.ok(percent >= (percents.get(from) ?? 0))
+      percents.set(from, percent)
+      return shardCount === 8 && rebalance.state === 'idle'
+    }
+    assert.ok(await run(120_000, isDone))
+  })
+
   it('shows the size of a new node within three heartbeats of its moves, and never as zero', async () => {
     const mount = (machine: SimMachine) => SimVolume.mount(machine, 2 ** 30, 2 ** 20)
     const { cluster, run, node } = await start(4, mount)
