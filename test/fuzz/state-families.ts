@@ -190,6 +190,7 @@ const requests: Requests = [
   ['META.REPLACE', { nodeId: 'node2' }],
   ['META.PAUSE', { isPaused: true }],
   ['META.SPEED', { isFullSpeed: true }],
+  ['META.LEAVE', { leavers: [{ nodeId: 'node2' }], members: ['node1', 'node2'] }],
 ]
 
 /** The time of every entry, and thus the number of the first hold. */

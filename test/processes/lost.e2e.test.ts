@@ -82,18 +82,18 @@ describe('a three-node cluster', () => {
         await session.write(cluster.anyNode, { command: 'SET', key: `k${i}`, args: [`v${i}`] }, soon())
       await two.kill()
       rmSync(two.dataDir, { recursive: true })
-      const four = await cluster.add()
-      four.start()
       const stateOf = async (id: string) => {
         const { nodes } = await cluster.status(one)
         return nodes.find(node => node.nodeId === id)?.state ?? null
       }
-      await eventually('node2 is dead and node4 a member', timeoutMs, async () => {
-        return (await stateOf(two.id)) === 'dead' && (await stateOf(four.id)) === 'alive'
+      await eventually('node2 is dead', timeoutMs, async () => {
+        return (await stateOf(two.id)) === 'dead'
       })
-      const unknown = await cli('replace', two.id, 'node9', '--node', one.address)
+      const unknown = await cli('replace', two.id, 'node9', '--timeout', '2s', '--node', one.address)
       assert.equal(unknown.code, 1, unknown.text)
       assert.match(unknown.text, /node9/)
+      const four = await cluster.add()
+      four.start()
       const { code, text } = await cli('replace', two.id, four.id, '--node', one.address)
       assert.equal(code, 0, text)
       const { shards, nodes } = await cluster.settled(timeoutMs)

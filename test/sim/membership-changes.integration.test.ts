@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import type { JournalWriter } from '../../src/cluster/shard/loop/journal-writer.ts'
-import { metaGroup } from '../../src/core/metadata/metadata.ts'
+import { metaGroup, namedBy } from '../../src/core/metadata/metadata.ts'
 import {
   assertIntact,
   boot,
@@ -16,6 +16,30 @@ import {
   wait,
 } from './by-hand.ts'
 import { SimCluster } from './sim-cluster.ts'
+
+describe('nodes that leave together', () => {
+  it('receive no replica, and all stay if the rules reject their removal', async () => {
+    const cluster = new SimCluster(1, { shardCount: 8 })
+    assert.ok(await cluster.boot(5))
+    const { administration, controller } = cluster.machines[0]!.node!
+    const leave = (...others: string[]) => administration.leave('node5', false, false, null, others)
+    const states = () => controller.metadata!.nodes.map(({ state }) => state).join(' ')
+    await assert.rejects(finish(cluster, leave('node4', 'node3')), /2 members would be left/)
+    assert.equal(states(), 'member member member member member')
+    const leavers = ['node4', 'node5']
+    const onLeavers = () =>
+      [...controller.metadata!.shards.values()]
+        .flatMap(namedBy)
+        .flatMap(({ node, replica }) => (leavers.includes(node) ? replica : []))
+    const before = new Set(onLeavers())
+    await finish(cluster, leave('node4'))
+    const haveLeft = () => {
+      assert.ok(onLeavers().every(replica => before.has(replica)))
+      return states() === 'member member member left left'
+    }
+    assert.ok(await wait(cluster, settleMs, haveLeft))
+  })
+})
 
 describe('a leaving node', () => {
   it('stays if a copy of its leave arrives after the cancellation, and can still leave later', async () => {

@@ -101,7 +101,12 @@ export class Client {
 
   leave(address: string, nodeId: string): Promise<unknown> {
     const { admin } = this.to(address)
-    return this.call(address, admin.leave.bind(admin), { nodeId, allowUnderReplicated: false }, attemptMsMax)
+    return this.call(
+      address,
+      admin.leave.bind(admin),
+      { nodeId, otherNodeIds: [], allowUnderReplicated: false },
+      attemptMsMax,
+    )
   }
 
   setShardCount(address: string, shardCount: number): Promise<unknown> {

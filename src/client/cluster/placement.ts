@@ -140,8 +140,9 @@ export class Placement {
     await this.admin(name).setShardCount({ shardCount, auto: count === 'auto' })
   }
 
-  /** Moves the node's replicas to the others, and then removes it from the cluster. */
-  async leave(node: string, options?: LeaveOptions): Promise<void> {
+  /** Moves the replicas of one node or several to the others, and then removes those nodes from the cluster. */
+  async leave(nodes: string | readonly string[], options?: LeaveOptions): Promise<void> {
+    const [node, ...others] = [nodes].flat()
     const { allowUnderReplicated = false, force = false } = optionsOf(
       options,
       { allowUnderReplicated: flag, force: flag },
@@ -149,6 +150,7 @@ export class Placement {
     )
     await this.admin('LEAVE').leave({
       nodeId: argument('LEAVE', 'node', text, node),
+      otherNodeIds: others.map(other => argument('LEAVE', 'node', text, other)),
       allowUnderReplicated,
       force,
     })

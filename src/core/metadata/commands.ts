@@ -109,6 +109,12 @@ export interface StateRequest {
   readonly cancels?: number | undefined
 }
 
+export interface LeaveRequest {
+  /** `cancels` and `members` are as in `StateRequest`. */
+  readonly leavers: readonly Pick<StateRequest, 'nodeId' | 'cancels'>[]
+  readonly members: readonly string[]
+}
+
 export interface OpenRequest {
   readonly group: number
   /** The operation that this one replaces, or 0 for none. Nothing is opened if a different one is open by then. */
@@ -294,16 +300,45 @@ const setState = defineGuarded<StateRequest>(
     if (isOutdated && keyspace.level >= featureLevels.canceledLeaves && !hasStartedLeaving(known))
       throw new Withdrawal(json(known))
     if (isOutdated && keyspace.level >= featureLevels.canceledLeaves) return json(known)
-    // The state only moves forward here (joining → member → leaving → left), so a late command changes nothing.
-    const order = states
-    if (order.indexOf(state) <= order.indexOf(known.state)) return json(known)
-    storeNode(keyspace, { ...known, state })
-    appendEvent(keyspace, membershipEvent(known, state))
-    if (state !== 'member') dropPinsOf(keyspace, nodeId)
-    storeCluster(keyspace, cluster)
-    return json({ ...known, state })
+    return json(advance(keyspace, cluster, known, state))
   },
 )
+
+/** The state only moves forward here (joining → member → leaving → left), so a late command changes nothing. */
+function advance(
+  keyspace: Keyspace,
+  cluster: ClusterRow,
+  node: NodeRecord,
+  state: MembershipState,
+): NodeRecord {
+  if (states.indexOf(state) <= states.indexOf(node.state)) return node
+  storeNode(keyspace, { ...node, state })
+  appendEvent(keyspace, membershipEvent(node, state))
+  if (state !== 'member') dropPinsOf(keyspace, node.nodeId)
+  storeCluster(keyspace, cluster)
+  return { ...node, state }
+}
+
+/** Makes several nodes leave in one entry, so that no plan moves replicas from one of them to another. */
+const leave: Command = {
+  ...define<LeaveRequest>(
+    'META.LEAVE',
+    { leavers: list(fits({ nodeId: text, cancels: optional(id) })), members: list(text) },
+    (keyspace, { leavers, members }) => {
+      const nodes = loadNodes(keyspace)
+      const staying = nodes.filter(
+        node => !hasStartedLeaving(node) && leavers.some(({ nodeId }) => nodeId === node.nodeId),
+      )
+      const isPlanned = (node: NodeRecord) =>
+        leavers.some(({ nodeId, cancels }) => nodeId === node.nodeId && cancels === node.cancels)
+      if (members.join() !== memberIdsOf(nodes).join() || !staying.every(isPlanned))
+        throw new Withdrawal(json({ isOutdated: true }))
+      for (const node of staying) advance(keyspace, loadCluster(keyspace), node, 'leaving')
+      return json({})
+    },
+  ),
+  since: featureLevels.jointLeaves,
+}
 
 /** Cancels a leave. The node takes its share of the replicas again, but the pins that it had are gone. */
 const stay: Command = defineGuarded('META.STAY', nodeIdOf, { nodeId: text }, (keyspace, { nodeId }) => {
@@ -557,7 +592,21 @@ const read: Command = {
 
 export const metaCommands: CommandTable = new Map(
   [
-    ...[bootstrap, join, setState, stay, open, close, report, unfit, replace, pause, setSpeed, raiseLevel],
+    ...[
+      bootstrap,
+      join,
+      setState,
+      leave,
+      stay,
+      open,
+      close,
+      report,
+      unfit,
+      replace,
+      pause,
+      setSpeed,
+      raiseLevel,
+    ],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read, settle],
     ...placementCommands,
     ...sizeCommands,

@@ -5,7 +5,7 @@ import type { StatusResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import type { ClusterStatus } from '../../cluster/node/control/ports.ts'
 import { adminChange } from '../auth/operation.ts'
 import type { AdminCalls } from './call.ts'
-import { flag, nodeId as nodeIdParameter } from './parameters.ts'
+import { flag, list, nodeId as nodeIdParameter } from './parameters.ts'
 import { blockerMessage, mapMessage, rebalanceMessage, statusMessage } from './status-messages.ts'
 
 const view = (path: string, summary: string, json: (status: StatusResponse) => unknown) =>
@@ -64,9 +64,14 @@ export const clusterCalls = {
   },
   leave: {
     need: 'admin',
-    audit: ({ nodeId }) => `leave ${nodeId}`,
-    event: ({ nodeId }, node) =>
-      isLeaving(node.status(), nodeId) ? null : adminChange(`the removal of ${nodeId} was started`, nodeId),
+    audit: ({ nodeId, otherNodeIds }) => ['leave', nodeId, ...otherNodeIds].join(' '),
+    event({ nodeId, otherNodeIds }, node) {
+      const status = node.status()
+      const started = [...new Set([nodeId, ...otherNodeIds])].filter(each => !isLeaving(status, each))
+      return started.length === 0
+        ? null
+        : adminChange(`the removal of ${started.join(', ')} was started`, ...started)
+    },
     routes: [
       {
         method: 'POST',
@@ -74,6 +79,7 @@ export const clusterCalls = {
         summary: 'Starts moving the replicas of a node to the others, and then removes it',
         parameters: {
           nodeId: leaver,
+          otherNodeIds: list('with', 'Other nodes that leave together with it, separated by commas', String),
           allowUnderReplicated: flag(
             'allow_under_replicated',
             'true proceeds even if fewer nodes remain than the replication factor',
@@ -83,9 +89,9 @@ export const clusterCalls = {
         json: (_, { nodeId }) => ({ node_id: nodeId, leaving: true }),
       },
     ],
-    async run({ nodeId, allowUnderReplicated, force = false }, node, { session }) {
+    async run({ nodeId, otherNodeIds, allowUnderReplicated, force = false }, node, { session }) {
       if (nodeId === '') throw invalid('node_id', 'a node ID')
-      await node.administration.leave(nodeId, allowUnderReplicated, force, session)
+      await node.administration.leave(nodeId, allowUnderReplicated, force, session, otherNodeIds)
       return {}
     },
   },

@@ -327,13 +327,17 @@ describe('the gRPC server', () => {
     })
 
     it('passes Leave on and rejects it without a node', async () => {
-      await promised(done => h.admin.leave({ nodeId: 'n1', allowUnderReplicated: true }, done as never))
+      await promised(done =>
+        h.admin.leave({ nodeId: 'n1', otherNodeIds: [], allowUnderReplicated: true }, done as never),
+      )
       assert.deepEqual(h.service.left, [{ node: 'n1', allowUnderReplicated: true }])
       const unknown = promised(done =>
-        h.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, done as never),
+        h.admin.leave({ nodeId: 'n9', otherNodeIds: [], allowUnderReplicated: false }, done as never),
       )
       assert.equal((await rejection(unknown)).code, status.FAILED_PRECONDITION)
-      const none = promised(done => h.admin.leave({ nodeId: '', allowUnderReplicated: false }, done as never))
+      const none = promised(done =>
+        h.admin.leave({ nodeId: '', otherNodeIds: [], allowUnderReplicated: false }, done as never),
+      )
       assert.equal((await rejection(none)).code, status.INVALID_ARGUMENT)
     })
 

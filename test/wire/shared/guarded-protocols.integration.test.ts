@@ -153,7 +153,7 @@ describe('access rules', () => {
       ),
     status: (metadata, done) => clients.admin.status({}, metadata, done),
     leave: (metadata, done) =>
-      clients.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, metadata, done),
+      clients.admin.leave({ nodeId: 'n9', otherNodeIds: [], allowUnderReplicated: false }, metadata, done),
     report: (metadata, done) =>
       clients.admin.reportProgress(ReportProgressRequest.fromPartial({ kind: 'backup' }), metadata, done),
     upload: (metadata, done) => clients.admin.writeImage(WriteImageRequest.create(), metadata, done),

@@ -1,6 +1,11 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { pollUntil } from '../../../base/lib/clock.ts'
-import { hasStartedLeaving, type ReplaceRequest, type StateRequest } from '../../../core/metadata/commands.ts'
+import {
+  hasStartedLeaving,
+  type LeaveRequest,
+  type ReplaceRequest,
+  type StateRequest,
+} from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
   memberIdsOf,
@@ -20,6 +25,9 @@ import { objection, type Waivers } from './placement-rules.ts'
 import type { MetaPlan, VerifyResult } from './ports.ts'
 import type { StopCheck } from './stop-check.ts'
 import type { Verifier } from './verifier.ts'
+
+/** The response of META.STATE or of META.LEAVE. */
+type Removal = NodeRecord | { readonly isOutdated?: true }
 
 interface Parts {
   readonly options: NodeOptions
@@ -43,12 +51,13 @@ export class Administration {
     this.parts = parts
   }
 
-  /** Starts draining the node, unless that breaks a placement rule that the request does not waive. */
+  /** Starts draining the node and the `others` together, unless that breaks a placement rule that the request does not waive. */
   async leave(
     node: string,
     allowUnderReplicated: boolean,
     isForced = false,
     session: Session | null = null,
+    others: readonly string[] = [],
   ): Promise<void> {
     const waivers = {
       replication_factor: allowUnderReplicated,
@@ -56,30 +65,44 @@ export class Administration {
       zones: isForced,
       pins: isForced,
     }
-    const reject = (why: string) => new RoundhouseError('LEAVE_REFUSED', { node, why })
-    await this.parts.metaRequests.decide(session, () => this.planRemoval(node, waivers, reject))
+    const leavers = [...new Set([node, ...others])]
+    const reject = (why: string) =>
+      new RoundhouseError('LEAVE_REFUSED', { node: leavers.join(' with '), why })
+    await this.parts.metaRequests.decide(session, () => this.planRemoval(leavers, waivers, reject))
   }
 
   private async planRemoval(
-    node: string,
+    leavers: readonly string[],
     waivers: Waivers,
     reject: (why: string) => Error,
-  ): Promise<MetaPlan<NodeRecord>> {
+  ): Promise<MetaPlan<Removal>> {
     const { nodes } = await this.parts.placement.current()
     const members = memberIdsOf(nodes)
-    const known = recordOf(nodes, node)
-    if (known.state === 'leaving') return { response: known }
-    if (members.every(member => member === node)) throw reject('it is the last member')
+    const known = leavers.map(node => recordOf(nodes, node))
+    const pending = known
+      .filter(({ state }) => state !== 'leaving')
+      .map(({ nodeId, cancels }) => ({ nodeId, cancels }))
+    if (pending.length === 0) return { response: known[0]! }
+    if (members.every(member => leavers.includes(member)))
+      throw reject(leavers.length === 1 ? 'it is the last member' : 'no member would remain')
     const { brokenRules } = await this.parts.placement.preview({
       add: [],
-      remove: [node],
+      remove: leavers,
       replicationFactor: null,
     })
     // A move to a node that is down only waits, and the leaving node keeps its votes meanwhile.
     const why = objection(brokenRules, { ...waivers, nodes_up: true })
     if (why !== null) throw reject(why)
-    const request: StateRequest = { nodeId: node, state: 'leaving', members, cancels: known.cancels }
-    return { command: 'META.STATE', request, isOutdated: response => !hasStartedLeaving(response) }
+    const isOutdated = (response: Removal) =>
+      'state' in response ? !hasStartedLeaving(response) : response.isOutdated === true
+    if (pending.length > 1)
+      return {
+        command: 'META.LEAVE',
+        request: { leavers: pending, members } satisfies LeaveRequest,
+        isOutdated,
+      }
+    const request: StateRequest = { ...pending[0]!, state: 'leaving', members }
+    return { command: 'META.STATE', request, isOutdated }
   }
 
   /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
@@ -103,7 +126,7 @@ export class Administration {
     await this.parts.metaRequests.decide(session, () => this.planReplacement(dead, replacement))
   }
 
-  private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<NodeRecord>> {
+  private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<Removal>> {
     const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
     const { nodes } = await this.parts.placement.current()
     const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
@@ -118,7 +141,7 @@ export class Administration {
     }
     if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
       throw reject(`${replacement} is not a live member`)
-    return this.planRemoval(dead, {}, why => reject(`${why}, or use leave, which can waive the rule`))
+    return this.planRemoval([dead], {}, why => reject(`${why}, or use leave, which can waive the rule`))
   }
 
   async verify(shard: number): Promise<VerifyResult> {

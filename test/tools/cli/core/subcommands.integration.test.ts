@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
+import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { MapResponse, StatsResponse } from '../../../../src/base/gen/roundhouse/v1/admin.ts'
 import { healthSubcommand } from '../../../../src/tools/cli/cluster/health.ts'
 import { leaveSubcommand } from '../../../../src/tools/cli/cluster/leave.ts'
@@ -582,7 +583,8 @@ describe('rebalance', () => {
     const grown = statusOf({ n2: 'a:2', n1: 'a:1' })
     const even = { ...grown, nodes: grown.nodes.map(node => ({ ...node, leaders: 1 })) }
     const moving = { ...grown, rebalance: rebalanceOf({ state: 'running', movesTotal: 2 }) }
-    const statuses = [alone, alone, moving]
+    const joining = { ...grown, rebalance: rebalanceOf({ state: 'running' }) }
+    const statuses = [alone, alone, joining, moving]
     const node = await start({ status: () => statuses.shift() ?? even })
     const { code, out, err } = await roundhouse([node], 'rebalance', '--watch', '--nodes', '2')
     assert.deepEqual([code, err], [0, 'waiting: 1 of 2 nodes up\n'])
@@ -636,7 +638,12 @@ describe('leave', () => {
     let replicas = 3
     const node = await start({
       leave: request => {
-        assert.deepEqual(request, { nodeId: 'n2', allowUnderReplicated: true, force: false })
+        assert.deepEqual(request, {
+          nodeId: 'n2',
+          otherNodeIds: [],
+          allowUnderReplicated: true,
+          force: false,
+        })
         return null
       },
       status: () => {
@@ -654,6 +661,28 @@ describe('leave', () => {
     const { code, out } = await roundhouse([node], 'leave', 'n2', '--allow-under-replicated')
     assert.equal(code, 0)
     assert.match(out, /n2 leaves: 1 of 2 replicas[\s\S]*n2 leaves: 2 of 2 replicas\nn2 has left\n$/)
+  })
+
+  it('requests the removal of several nodes at once, and waits for all of them', async () => {
+    const requests: string[][] = []
+    const status = statusOf({ n1: '', n2: '', n3: '' }, { featureLevel: supportedLevel })
+    const remaining = [3, 2]
+    const node = await start({
+      leave({ nodeId, otherNodeIds }) {
+        requests.push([nodeId, ...otherNodeIds])
+        return null
+      },
+      status: () => ({ ...status, nodes: status.nodes.slice(0, remaining.shift() ?? 1) }),
+    })
+    const { code, out } = await roundhouse([node], 'leave', 'n2', 'n3', '-o', 'json')
+    assert.deepEqual([code, requests], [0, [['n2', 'n3']]])
+    assert.deepEqual(
+      out
+        .trim()
+        .split('\n')
+        .map(line => Object.values(JSON.parse(line)).join(' ')),
+      ['n2 alive 0 2', 'n3 left 2 2', 'n2 left 2 2'],
+    )
   })
 
   it('exits with 1 and the reason when it is rejected', async () => {

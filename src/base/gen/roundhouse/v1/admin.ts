@@ -494,7 +494,11 @@ export interface LeaveRequest {
   nodeId: string;
   allowUnderReplicated: boolean;
   /** Proceeds even if that breaks one of the other rules in BrokenRule. */
-  force?: boolean | undefined;
+  force?:
+    | boolean
+    | undefined;
+  /** Nodes that leave together with `node_id`, so that none receives replicas from another. All of them start to leave, or none. */
+  otherNodeIds: string[];
 }
 
 export interface LeaveResponse {
@@ -4873,7 +4877,7 @@ export const StatsResponse_CountersEntry: MessageFns<StatsResponse_CountersEntry
 };
 
 function createBaseLeaveRequest(): LeaveRequest {
-  return { nodeId: "", allowUnderReplicated: false, force: undefined };
+  return { nodeId: "", allowUnderReplicated: false, force: undefined, otherNodeIds: [] };
 }
 
 export const LeaveRequest: MessageFns<LeaveRequest> = {
@@ -4886,6 +4890,9 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     }
     if (message.force !== undefined) {
       writer.uint32(24).bool(message.force);
+    }
+    for (const v of message.otherNodeIds) {
+      writer.uint32(34).string(v!);
     }
     return writer;
   },
@@ -4927,6 +4934,14 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
             message.force = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.otherNodeIds.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4947,6 +4962,7 @@ export const LeaveRequest: MessageFns<LeaveRequest> = {
     message.nodeId = object.nodeId ?? "";
     message.allowUnderReplicated = object.allowUnderReplicated ?? false;
     message.force = object.force ?? undefined;
+    message.otherNodeIds = object.otherNodeIds?.map((e) => e) || [];
     return message;
   },
 };

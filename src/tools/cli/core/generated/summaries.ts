@@ -44,7 +44,7 @@ export const summaries = [
   {"path":["database","list"],"summary":"Show the keys, size, limit and evictions of each database in use"},
   {"path":["database","change"],"summary":"Change the size limit or the eviction policy of a database"},
   {"path":["can-stop"],"summary":"Check that every shard keeps a majority in sync without a node (exit status 0 or 1)"},
-  {"path":["leave"],"summary":"Move the replicas of a node to the other nodes, then remove it"},
+  {"path":["leave"],"summary":"Move the replicas of one node or several to the other nodes, then remove them"},
   {"path":["replace"],"summary":"Replace a dead node whose data is lost, and rebuild its replicas"},
   {"path":["recover"],"summary":"Let one surviving node continue alone after the majority is permanently lost"},
   {"path":["verify"],"summary":"Compare the replicas of each shard, rebuild any that differ, and find damaged keys"},
