@@ -1,6 +1,7 @@
 /** One pending call: its request, its progress, and the errors that it can end with. */
 
 import type { SequenceNumber } from '../../base/api/sessions.ts'
+import { isErrorCode, kindOf } from '../../base/errors.ts'
 import type { CommandRequest, CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { CallError, type CallErrorCode, type Outcome } from './call-error.ts'
 import type { CallQueue } from './call-queue.ts'
@@ -206,7 +207,7 @@ export function aborted(command: string, signal: AbortSignal, call: Ending | nul
   const outcome = call === null ? 'refused' : outcomeOf(call)
   return new CallError({
     code: 'ABORTED',
-    message: `${command === '' ? 'connect' : command}: aborted: ${reason}${tailOf(outcome)}`,
+    message: `${command === '' ? 'connect' : command}: ${withOutcome(`aborted: ${reason}`, outcome)}`,
     outcome,
     command,
     attempts: call?.attempts ?? 0,
@@ -218,7 +219,7 @@ export function aborted(command: string, signal: AbortSignal, call: Ending | nul
 export function destroyedError(call: Ending & Pick<Call, 'command'>): CallError {
   const { command, attempts } = call
   const outcome = outcomeOf(call)
-  const message = `${command}: the client was closed${tailOf(outcome)}`
+  const message = `${command}: ${withOutcome('the client was closed', outcome)}`
   return new CallError({ code: 'CLOSED', message, outcome, command, attempts })
 }
 
@@ -254,13 +255,11 @@ export function lateFailure(text: string): Failure {
   return failureOf('DEADLINE', text, { retry: 'never' })
 }
 
-function unknownText({ code, text }: Failure): string {
+function unknownText({ code, text, isFromNode }: Failure): string {
   // The node's message already says that the outcome is unknown.
-  return code === 'OUTCOME_UNKNOWN' ? text : `outcome unknown: ${text}${mayBe}`
+  return isErrorCode(code) && kindOf(code) === 'outcome_unknown' && isFromNode ? text : withOutcome(text, 'unknown')
 }
 
-const mayBe = '; the write may or may not have been applied'
-
-function tailOf(outcome: Outcome): string {
-  return outcome === 'unknown' ? mayBe : ''
+function withOutcome(text: string, outcome: Outcome): string {
+  return outcome === 'unknown' ? `outcome unknown: ${text}; the write may or may not have been applied` : text
 }
