@@ -11,11 +11,10 @@ import { commandLimits } from '../../core/keyspace/limits.ts'
 const mebibyte = 2 ** 20
 /** V8's limit includes the young generation, which is three times the 64 MiB of main.ts, or less without that flag. */
 const youngBytesMax = 192 * mebibyte
-/** What an idle node takes. */
-const reservedBytes = 48 * mebibyte
-/** The peak of a MULTI across shards, which takes the most. Each of its commands also counts as `argumentsPerCommand`. */
-const bytesPerArgument = 320
-export const argumentsPerCommand = 4
+/** What an idle node takes, and the survivors of a minor collection. */
+const reservedBytes = 64 * mebibyte
+/** The peak of an MGET across shards, which takes the most. Each command of a transaction counts as one more argument. */
+const bytesPerArgument = 440
 
 export function fittingArguments(heapLimitBytes: number): number {
   const oldBytes = Math.max(heapLimitBytes - youngBytesMax, 0.4 * heapLimitBytes)
@@ -27,7 +26,7 @@ export const heapLimits = { argumentsMax: fittingArguments(getHeapStatistics().h
 /** Returns the error for a command or transaction with this many arguments, or null. `commands` is the length of a transaction. */
 export function excessOf(count: number, commands = 0): Error | null {
   if (count > commandLimits.argumentsMax) return tooMany('arguments', count, commandLimits.argumentsMax)
-  const max = heapLimits.argumentsMax - argumentsPerCommand * commands
+  const max = heapLimits.argumentsMax - commands
   if (count <= max) return null
   return new LimitError('INVALID_ARGUMENT', {
     what: `number of arguments ${count}`,

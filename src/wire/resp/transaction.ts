@@ -1,6 +1,6 @@
 /**
- * MULTI/EXEC. The queued commands on data become one isolated call (KEY.EXEC), in which each succeeds or fails individually, or
- * one for each database (multi/steps.ts). The others, such as PUBLISH and CONFIG, run afterward.
+ * MULTI/EXEC. The queued commands on data become one isolated call (KEY.EXEC), in which each succeeds or fails individually.
+ * The others, such as PUBLISH and CONFIG, run afterward.
  */
 
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -11,6 +11,7 @@ import { keysOf } from '../../core/commands/shared/scatter.ts'
 import { unitsOf } from '../../core/commands/shared/work.ts'
 import { checkCount, checkSize, commands as table } from '../../core/commands/table.ts'
 import { commandLimits } from '../../core/keyspace/limits.ts'
+import { excessOf } from './argument-limit.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
 import { withKnownPosition } from './cursors.ts'
@@ -67,7 +68,8 @@ export class Transaction {
     this.argumentCount += args.length
     for (const { length } of args) this.argumentBytes += length
     checkCount('commands', this.length, commandLimits.operationsMax)
-    checkCount('arguments', this.argumentCount, commandLimits.argumentsMax)
+    const excess = excessOf(this.argumentCount, this.length)
+    if (excess !== null) throw excess
     checkSize('transaction', this.argumentBytes, commandLimits.argumentBytesMax)
   }
 

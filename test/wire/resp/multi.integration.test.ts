@@ -4,7 +4,7 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { commandLimits } from '../../../src/core/keyspace/limits.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { argumentsPerCommand, fittingArguments, heapLimits } from '../../../src/wire/resp/argument-limit.ts'
+import { fittingArguments, heapLimits } from '../../../src/wire/resp/argument-limit.ts'
 import { keylessLimits } from '../../../src/wire/resp/multi/keyless.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
 
@@ -197,13 +197,14 @@ describe('more arguments than fit in the heap', () => {
   it('are rejected in a command and in a transaction', async t => {
     const { argumentsMax } = heapLimits
     t.after(() => Object.assign(heapLimits, { argumentsMax }))
-    heapLimits.argumentsMax = 12
-    assert.match(String(await send(`MSET ${pairs(7)}`)), /^-ERR .* at most 12, which fit in this node's heap/)
+    heapLimits.argumentsMax = 8
+    assert.match(String(await send(`MSET ${pairs(7)}`)), /^-ERR .* at most 8, which fit in this node's heap/)
+    assert.match(String(await multi('SET a 1; SET b 1; SET c 1')), /^-EXECABORT/)
     assert.deepEqual([await send('DBSIZE'), await multi('SET a 1; SET b 1')], [[0], ['OK', 'OK']])
   })
 
-  it('are those of the largest transaction in a container of 512 MiB, but not in one of 1 GiB', () => {
-    const largest = commandLimits.argumentsMax + argumentsPerCommand * commandLimits.operationsMax
+  it('are those of the largest command in a container of 512 MiB, but not in one of 1 GiB', () => {
+    const largest = commandLimits.argumentsMax
     const fits = (mebibytes: number) => fittingArguments((mebibytes / 2 + 192) * 2 ** 20) >= largest
     assert.deepEqual([fits(512), fits(1_024)], [false, true])
   })
