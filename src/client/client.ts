@@ -12,7 +12,7 @@ import { Placement } from './cluster/placement.ts'
 import { readSlowLog, type SlowLog, type SlowLogOptions } from './cluster/slow-log.ts'
 import { readTop, type Top, type TopOptions } from './cluster/top.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
-import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
+import { type CompareAndSetOptions, compareAndSet, revisionIn } from './commands/compare-and-set.ts'
 import {
   type KeyPage,
   type ListedKey,
@@ -138,7 +138,7 @@ export interface ConnectOptions extends CallOptions {
 export interface Reply<Data> {
   readonly value: Value<Data>
   /**
-   * The position in the shard's history at which the command ran, or 0 if no shard was involved. For a read, it can be
+   * The position in the shard's history at which the command ran, or -1 if no shard or several were involved. For a read, it can be
    * later than the key's last change, which `getrev` returns. `compareAndSet` accepts both.
    */
   readonly revision: number
@@ -301,7 +301,7 @@ class Base<Data> extends PubSubMethods<Data> {
     const { response, address } = await this.send(name, factsOf(name), args, null)
     return {
       value: readValue(response, this.settings.decode),
-      revision: Number(response.revision),
+      revision: revisionIn(response),
       lagMs: response.lagMs,
       node: address,
     }

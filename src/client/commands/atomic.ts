@@ -11,6 +11,7 @@ import { type Input, toBytes } from '../core/input.ts'
 import { type Deadline, sendWrite } from '../core/pending-call.ts'
 import { type Partitions, partitionKey } from '../streams/partitions.ts'
 import { bytesOf, type NewRecord, protoRecord } from '../streams/record.ts'
+import { revisionIn } from './compare-and-set.ts'
 import { type Decode, readValue, type Value } from './reply.ts'
 
 /** A command name followed by its key and its other arguments. */
@@ -26,7 +27,7 @@ export interface AtomicAppend {
 export interface AtomicResult<Data> {
   /** In the order of the operations. An append returns the offset of its first record. */
   readonly replies: readonly Value<Data>[]
-  /** The revision of the entry. Revisions are per shard, so it identifies a key's version only if all keys share a hash tag. */
+  /** The revision of the entry. Revisions are per shard, so it is -1 if the keys are in several. */
   readonly revision: number
 }
 
@@ -54,8 +55,11 @@ export async function atomic<Data>(
     if (isByKey) encoded.push(...(await byKey(operation.value, partitions, deadline)))
     else encoded.push(routed)
   }
-  const { responses, revision } = await send(engine, encoded, deadline)
-  return { replies: positions.map(at => readValue(responses[at]!, decode)), revision: Number(revision) }
+  const response = await send(engine, encoded, deadline)
+  return {
+    replies: positions.map(at => readValue(response.responses[at]!, decode)),
+    revision: revisionIn(response),
+  }
 }
 
 /** Returns one append per partition, starting with that of the first record. */

@@ -26,6 +26,12 @@ type Execute = (
   ...args: Input[]
 ) => Promise<{ readonly value: unknown; readonly revision: number }>
 
+/** What a call across shards reports. It matches no key, whereas 0 would match one that was deleted since. */
+const noRevision = -1
+
+export const revisionIn = ({ revision }: { readonly revision: bigint }): number =>
+  Number(revision) || noRevision
+
 export async function compareAndSet(
   execute: Execute,
   key: Input,
@@ -33,6 +39,7 @@ export async function compareAndSet(
   revision: number,
   options: CompareAndSetOptions | undefined,
 ): Promise<number | null> {
+  if (revision === noRevision) return null
   if (!Number.isSafeInteger(revision) || revision < 0)
     throw new TypeError(`compareAndSet: revision: expected an integer of at least 0, got ${String(revision)}`)
   const expiry = wordsOf([options], expiryOptions, 'compareAndSet')

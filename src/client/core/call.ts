@@ -257,7 +257,9 @@ export function lateFailure(text: string): Failure {
 
 function unknownText({ code, text, isFromNode }: Failure): string {
   // The node's message already says that the outcome is unknown.
-  return isErrorCode(code) && kindOf(code) === 'outcome_unknown' && isFromNode ? text : withOutcome(text, 'unknown')
+  return isErrorCode(code) && kindOf(code) === 'outcome_unknown' && isFromNode
+    ? text
+    : withOutcome(text, 'unknown')
 }
 
 function withOutcome(text: string, outcome: Outcome): string {

@@ -196,6 +196,25 @@ describe('client.transaction', () => {
     assert.deepEqual(await client.lrange(list, 0, -1), ['c'])
   })
 
+  it('has no revision across shards, so compareAndSet misses no later change', async () => {
+    const [a, b] = pair('revisions')
+    const replies = [
+      await client.execute('MSET', a, 1, b, 1),
+      await client.execute('MGET', a, b),
+      await client.execute('EXISTS', a, b),
+      await client.execute('DBSIZE'),
+      await client.execute('EVAL', 'return redis.call("MGET", KEYS[1], KEYS[2])', 2, a, b),
+      await client.atomic([
+        ['INCR', a],
+        ['INCR', b],
+      ]),
+    ]
+    assert.deepEqual(new Set(replies.map(({ revision }) => revision)), new Set([-1]))
+    await client.del(b)
+    for (const key of [a, b]) assert.equal(await client.compareAndSet(key, 9, -1), null)
+    assert.deepEqual(await client.mget(a, b), ['2', null])
+  })
+
   it('does not run again after a commit with an unknown outcome', async () => {
     const [a] = pair('unknown')
     const own = await connect({ addresses: cluster.addresses })
