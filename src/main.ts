@@ -16,6 +16,7 @@
  */
 import { fstatSync } from 'node:fs'
 import * as module from 'node:module'
+import { constants } from 'node:os'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
@@ -91,37 +92,41 @@ function drained(stream: NodeJS.WriteStream): Promise<void> {
   })
 }
 
-const sighup = 1
-const sigterm = 15
+const args = process.argv.slice(2)
+
 /** The first signal asks the subcommand to stop, and a second one exits at once. Signals this close count as one. */
 const sameSignalMsMax = 1_000
 
 function endingSignals(): Pick<Shell, 'signal' | 'abandoned'> {
   const [controller, abandoned] = [new AbortController(), new AbortController()]
-  const abandon = (number: number) => {
-    for (const each of [abandoned, controller]) each.abort(new Interrupted(number))
+  const abandon = (reason: Interrupted) => {
+    for (const each of [abandoned, controller]) each.abort(reason)
   }
+  // As in Redis, a logout or a log rotation does not stop a node. Any subcommand ignores SIGUSR1, at which Node.js would open
+  // its debugger's port.
+  const isNode = args[0] === 'serve'
+  const ignored = isNode ? (['SIGUSR1', 'SIGUSR2', 'SIGHUP'] as const) : (['SIGUSR1'] as const)
+  const ending = ['SIGINT', 'SIGTERM', isNode ? 'SIGQUIT' : 'SIGHUP'] as const
+  for (const name of ignored) process.on(name, () => {})
   let endingSinceMs = 0
-  const end = (name: 'SIGINT' | 'SIGTERM' | 'SIGHUP', number: number) => {
+  for (const name of ending)
     process.on(name, () => {
+      const reason = new Interrupted(constants.signals[name], name)
       // Under npm, one Ctrl-C arrives twice: the terminal signals the whole foreground group, and npm forwards its
       // copy.
       const isSecond = controller.signal.aborted && performance.now() - endingSinceMs > sameSignalMsMax
-      if (isSecond) exitNow(128 + number)
+      if (isSecond) exitNow(reason.exitCode)
       if (!controller.signal.aborted) endingSinceMs = performance.now()
-      if (number === sighup) abandon(number)
-      else controller.abort(new Interrupted(number))
+      if (name === 'SIGHUP') abandon(reason)
+      else controller.abort(reason)
     })
-  }
-  end('SIGHUP', sighup)
-  end('SIGINT', 2)
-  end('SIGTERM', sigterm)
+  const { SIGHUP, SIGTERM } = constants.signals
   if (process.env.ROUNDHOUSE_SUPERVISED === '1') {
     // The parent holds the other end of the pipe, so the pipe closes however the parent dies.
-    const abort = () => abandon(sighup)
+    const abort = () => abandon(new Interrupted(SIGHUP, 'the parent process closed its pipe'))
     process.stdin.on('end', abort).on('close', abort).on('error', abort).resume()
   }
-  whenNpxEnds(process.env, launchers, () => abandon(sigterm))
+  whenNpxEnds(process.env, launchers, () => abandon(new Interrupted(SIGTERM, 'npx exited')))
   return { signal: controller.signal, abandoned: abandoned.signal }
 }
 
@@ -159,7 +164,6 @@ const shell: Shell = {
   },
 }
 
-const args = process.argv.slice(2)
 const subcommands = await subcommandsFor(impliesPrompt(args, shell) ? ['prompt'] : args, parts)
 const code = await runCli(args, shell, subcommands)
 await Promise.all([drained(process.stdout), drained(process.stderr)])

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,7 +16,7 @@ import { decodeStored, encodeRecord } from '../../../src/core/keyspace/streams/r
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { examineCrash } from '../../../src/storage/state/upkeep/crash-examination.ts'
 import { ReadMarks, readMarks } from '../../../src/storage/state/upkeep/read-marks.ts'
-import { scrubState } from '../../../src/storage/state/upkeep/state-scrub.ts'
+import { type ScrubFinding, scrubState } from '../../../src/storage/state/upkeep/state-scrub.ts'
 import { programArguments } from '../../support/program.ts'
 import { fixedValue, rowAt, rowCount, rowKey } from './state-child.ts'
 
@@ -100,6 +101,22 @@ describe('LMDB state in a process that dies', () => {
         { replica: 1, failure: null },
       ])
     }
+  })
+
+  it("blames no replica when an operator's signal ends the scrub process", async t => {
+    const directory = join(root, 'signaled')
+    await new LmdbStateStore({ directory, replicasMax: 64 }).close()
+    let child: ChildProcess
+    const onSpawn = (message: unknown) => (child = (message as { process: ChildProcess }).process)
+    subscribe('child_process', onSpawn)
+    t.after(() => unsubscribe('child_process', onSpawn))
+    const signals: NodeJS.Signals[] = ['SIGHUP', 'SIGUSR2', 'SIGTERM']
+    const onFinding = ({ failure }: ScrubFinding) => {
+      assert.equal(failure, null)
+      for (const signal of signals.splice(0)) child.kill(signal)
+    }
+    const scrubbing = scrubState({ directory, replicas: Array(20_000).fill(1), replicasMax: 64, onFinding })
+    await assert.rejects(scrubbing, /exited with SIGTERM$/)
   })
 
   it('reopens its file in a process with only 128 GiB of address space', {

@@ -22,6 +22,9 @@ import { unpackRows } from '../row-codec.ts'
 import { readCheckpoint } from './checked-rows.ts'
 import type { ScrubLine, ScrubTask } from './state-scrub.ts'
 
+// A signal to the node's process group arrives here too, so this process ignores the same ones (main.ts).
+for (const name of ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const) process.on(name, () => {})
+
 /** The child process of state-scrub.ts. It opens the environment read-only, so it cannot cause further damage. */
 const task = JSON.parse(process.argv[2]!) as ScrubTask
 const root = openEnvironment(join(task.directory, 'state'), task.replicasMax, true)

@@ -43,6 +43,9 @@ export interface ScrubTask {
 /** The child prints one JSON line with `start` before it reads a replica, and one with the finding after. */
 export type ScrubLine = { readonly start: number } | ScrubFinding
 
+/** A child that one of these signals has ended says nothing about the replica that it was reading. */
+const operatorSignals = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2']
+
 export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]> {
   const findings: ScrubFinding[] = []
   let left = [...options.replicas]
@@ -111,5 +114,6 @@ async function runChild(
   }
   const how = await ended
   options.signal?.removeEventListener('abort', kill)
+  if (operatorSignals.includes(child.signalCode ?? '')) throw new Error(`the scrub's process ${how}`)
   return how === null ? null : { replica: at, how }
 }

@@ -154,9 +154,12 @@ export class Interrupted extends Error {
   override readonly name = 'Interrupted'
   /** 128 plus the signal number, as in Unix shells. */
   readonly exitCode: number
+  /** The name of the signal, or the event that counts as that signal. */
+  readonly trigger: string
 
-  constructor(signalNumber: number) {
+  constructor(signalNumber: number, trigger = `signal ${signalNumber}`) {
     super('interrupted')
+    this.trigger = trigger
     this.exitCode = 128 + signalNumber
   }
 }

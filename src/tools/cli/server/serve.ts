@@ -12,7 +12,7 @@ import { readFiles, readSettings, settingFlags } from '../../../server/config/se
 import type { Settings } from '../../../server/config/table.ts'
 import type { NodeExit, StartNode } from '../../../server/ports.ts'
 import { colorsFor } from '../core/colors.ts'
-import { exitCodes, type OptionSpec, type Subcommand } from '../core/shell.ts'
+import { exitCodes, interrupted, type OptionSpec, type Subcommand } from '../core/shell.ts'
 import { standBy } from './stand-by.ts'
 
 /** Container runtimes wait 10 s between SIGTERM and SIGKILL. */
@@ -42,7 +42,8 @@ export function serveSubcommand(
     ],
     notes:
       'Every flag has an environment variable, shown in brackets. The order of precedence is flag, variable, .env in the working ' +
-      'directory, configuration file. SIGTERM stops the node cleanly within 8 s, and a second signal stops it immediately.',
+      'directory, configuration file. SIGTERM, SIGINT or SIGQUIT stops the node cleanly within 8 s, and a second one stops it ' +
+      'immediately. The node ignores SIGHUP, SIGUSR1 and SIGUSR2.',
     async run(input, shell) {
       const files = readFiles(input.options, shell.env, shell.directory)
       const settings = readSettings(input.options, shell.env, input.problems, files)
@@ -90,7 +91,11 @@ async function serve(
     const end = await runNode(settings, logger, startNode, signal, stopped)
     if (typeof end === 'number') return end
     if (end.code !== 0 || settings.afterLeave === 'exit') return end.code
-    if (end.setAside === undefined) return await standBy(settings, logger, stopped)
+    if (end.setAside === undefined) {
+      const close = standBy(settings, logger)
+      await stopped
+      return await endWithin(logger, signal, async () => close())
+    }
     // Restarting a node that has left makes it rejoin, with its old name and a new data directory.
     const old = end.setAside()
     logger.warn('this node left the cluster earlier and is rejoining as a new node', { old_files: old })
@@ -108,7 +113,7 @@ async function runNode(
   const starting = startNode(settings, logger, signal)
   try {
     if ((await Promise.race([starting, stopped])) === 'stop') {
-      return await endWithin(logger, async () => {
+      return await endWithin(logger, signal, async () => {
         const node = await starting.catch(() => null)
         await node?.stop()
       })
@@ -120,7 +125,7 @@ async function runNode(
   }
   const node = await starting
   const end = await Promise.race([node.finished, stopped])
-  if (end === 'stop') return await endWithin(logger, () => node.stop())
+  if (end === 'stop') return await endWithin(logger, signal, () => node.stop())
   if (end.code !== 0) logger.error('the node failed', { exit: end.code })
   return end
 }
@@ -129,8 +134,8 @@ async function runNode(
  * Returns 0 if `stop` finishes in time. Acknowledged writes are safe either way, but an unclean shutdown slows the next
  * start.
  */
-async function endWithin(logger: Logger, stop: () => Promise<void>): Promise<number> {
-  logger.info('stopping')
+async function endWithin(logger: Logger, signal: AbortSignal, stop: () => Promise<void>): Promise<number> {
+  logger.info('stopping', { cause: interrupted(signal).trigger })
   const late = new Pause()
   const end = await Promise.race([stop(), late.wait(stopMsMax).then(() => 'late')])
   late.wake()

@@ -8,7 +8,6 @@ import type { Logger } from '../../../base/lib/logger.ts'
 import { loadCertificates } from '../../../base/net/tls/certificates.ts'
 import { tlsFilesOf } from '../../../server/config/settings.ts'
 import type { Settings } from '../../../server/config/table.ts'
-import { exitCodes } from '../core/shell.ts'
 
 const respond: RequestListener = ({ url }, response) => {
   const isAlive = url === '/livez'
@@ -17,12 +16,8 @@ const respond: RequestListener = ({ url }, response) => {
   response.end(isAlive ? 'ok\n' : '[-] member failed: it has left the cluster\nnot ready\n')
 }
 
-/** Runs until the process is stopped. */
-export async function standBy(
-  settings: Settings,
-  logger: Logger,
-  stopped: Promise<unknown>,
-): Promise<number> {
+/** Opens the port, and returns the function that closes it. */
+export function standBy(settings: Settings, logger: Logger): () => void {
   const tls = tlsFilesOf(settings)
   const certificates = tls === null ? null : loadCertificates(tls.server, Date.now())
   const server =
@@ -30,9 +25,9 @@ export async function standBy(
       ? createTlsServer({ cert: certificates.value.chainPem!, key: certificates.value.keyPem! }, respond)
       : createServer(respond)
   server.on('error', error => logger.error('cannot open the port for health checks', { error }))
+  // By default, other protocols would get an HTTP error. A Kafka client reads its first bytes as a length of over 1 GB.
+  server.on('clientError', (_, socket) => socket.destroy())
   server.listen(settings.port, settings.host)
   logger.warn('this node has left the cluster and is not ready; restart it to join as a new node')
-  await stopped
-  server.close()
-  return exitCodes.done
+  return () => void server.close()
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
@@ -96,6 +97,16 @@ describe('serve', () => {
     const [status, reason] = await call('/readyz')
     assert.equal(status, 503)
     assert.match(reason, /it has left the cluster/)
+    const others = {
+      redis: '*1\r\n$4\r\nPING\r\n',
+      kafka: '\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0',
+      grpc: 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n',
+    }
+    for (const [protocol, request] of Object.entries(others)) {
+      const socket = connect(port, '127.0.0.1')
+      socket.write(request)
+      assert.deepEqual(await socket.toArray(), [], protocol)
+    }
     shell.controller.abort()
     assert.equal(await ended, 0)
   })
