@@ -155,13 +155,19 @@ function fromFlags(setting: Setting<unknown>, flags: Flags, wrong: string[]): Gi
 
 /** An empty variable counts as unset, which is how Compose files and Helm charts use it. */
 function fromVariables(setting: Setting<unknown>, env: Env): Given | undefined {
-  const name = variablesOf(setting).find(each => (env[each] ?? '') !== '')
+  const name = variablesOf(setting).find(each => (variableIn(env, each) ?? '') !== '')
   return name === undefined ? undefined : { text: env[name]!, origin: { kind: 'variable', name } }
 }
 
 /** A variable in the process environment overrides `.env`, even if it is empty. */
 function isHidden(setting: Setting<unknown>, env: Env): boolean {
-  return variablesOf(setting).some(each => env[each] !== undefined)
+  return variablesOf(setting).some(each => variableIn(env, each) !== undefined)
+}
+
+/** For each service of the namespace, Kubernetes sets a variable such as REDIS_PORT=tcp://10.96.0.7:6379, which is no setting. */
+function variableIn(env: Env, name: string): string | undefined {
+  const value = env[name]
+  return name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value ?? '') ? undefined : value
 }
 
 /** The errors and warnings of one node's settings files, and the settings they give. The files that they name are not opened. */

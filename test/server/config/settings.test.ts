@@ -87,6 +87,19 @@ describe('settings', () => {
     assert.equal(read({}, { PORT: '' }).port, 8080)
   })
 
+  it('ignore the variables that Kubernetes sets for services', () => {
+    const env = {
+      REDIS_PORT: 'tcp://10.96.0.7:6379',
+      RPC_PORT: 'udp://[fd00::7]:53',
+      HTTP_PORT: 'sctp://a:1',
+    }
+    const { redisPort, port, httpPort } = read({}, env)
+    assert.deepEqual([redisPort, port, httpPort], [0, 8080, 0])
+    const files = { dotenv: file('.env', 'REDIS_PORT=6380'), config: null }
+    assert.equal(readSettings({ 'node-id': 'n1' }, env, [], files).redisPort, 6380)
+    assert.throws(() => read({}, { REDIS_PORT: 'redis://cache' }), /REDIS_PORT/)
+  })
+
   it('join repeated and listed seeds, and give bare hosts their own port', () => {
     assert.deepEqual(read({ seed: ['a', 'b:1,[::1]:2'], port: '9' }).seed, ['a:9', 'b:1', '[::1]:2'])
   })
