@@ -1,5 +1,4 @@
 import type { Sessions } from '../../base/api/sessions.ts'
-import type { FunctionId } from './awaiters.ts'
 import type { ClusterIdentity } from './cluster-identity.ts'
 import type { Security } from './tls.ts'
 
@@ -30,8 +29,8 @@ export interface Closer {
   close(): unknown
   /** Makes `close` stop waiting for the application. */
   destroy?(): void
-  /** Receives the functions that await the closing of the client, while that lasts. */
-  onAwaited?(awaiters: readonly FunctionId[]): void
+  /** The rest of the closing, for work that is still registered because its `close` has stopped waiting for the application. */
+  unfinished?(): Promise<void> | null
   /** True for a lock, which must outlast the pending calls that it protects. */
   readonly isLast?: boolean
 }

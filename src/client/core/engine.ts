@@ -17,7 +17,6 @@ import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
 import { Fifo } from '../../base/lib/fifo.ts'
 import { longReads } from '../commands/generated/facts.ts'
 import { Aborts } from './aborts.ts'
-import { reportingAwaiters } from './awaiters.ts'
 import { ByteWindow } from './byte-window.ts'
 import {
   aborted,
@@ -96,6 +95,7 @@ export class Engine {
   private isClosing = false
   private isDestroyed = false
   private onIdle: (() => void) | null = null
+  private drained: Promise<void> | null = null
   private closed: Promise<void> | null = null
 
   constructor(options: EngineOptions) {
@@ -242,20 +242,22 @@ export class Engine {
   }
 
   /** Rejects new calls and resolves when the pending ones have settled. */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.isClosing = true
-    this.closed ??= (async () => {
-      await this.drain([
-        ...[...this.watches].filter(({ isLast }) => !isLast || this.isDestroyed),
-        { close: () => this.operations.finish(() => this.isIdle) },
-      ])
+    this.drained ??= this.drain([
+      ...[...this.watches].filter(({ isLast }) => !isLast || this.isDestroyed),
+      { close: () => this.operations.finish(() => this.isIdle) },
+    ])
+    const unfinished = () => [...this.watches].flatMap(watch => watch.unfinished?.() ?? [])
+    this.closed ??= this.drained.then(async () => {
+      await Promise.all(unfinished())
       // No operation can write after this, so the locks that protect them can be released.
       await this.drain([...this.watches].filter(({ isLast }) => isLast))
       this.nodes.close()
-    })()
-    return reportingAwaiters(this.closed, awaiters => {
-      for (const watch of this.watches) watch.onAwaited?.(awaiters)
     })
+    await Promise.race([this.drained, this.closed])
+    // A member's loop may be awaiting this call. The member keeps the connections until it has committed and left.
+    if (this.isDestroyed || unfinished().length === 0) await this.closed
   }
 
   /** Fails all calls immediately. Writes that were already sent have an unknown outcome. */

@@ -15,7 +15,6 @@ import { isTransient } from '../../base/errors.ts'
 import { Pause } from '../../base/lib/clock.ts'
 import type { AtomicCommand } from '../commands/atomic.ts'
 import type { Decode } from '../commands/reply.ts'
-import { type FunctionId, loopFunctions, reportingAwaiters } from '../core/awaiters.ts'
 import { aborted, rejectionOf } from '../core/call.ts'
 import type { Closer } from '../core/engine-options.ts'
 import { integer, optionsOf } from '../core/options.ts'
@@ -43,6 +42,8 @@ const retryMs = 100
 const growthPollMs = 5_000
 /** Readers wake the loop when records arrive; this timer covers a node that stops responding. */
 const idleMsMax = 5_000
+/** How long `close` waits for the loop. The caller may be the loop itself, which cannot be told from any other. */
+const loopWaitMsMax = 10_000
 /** As Kafka's `max.poll.records`. */
 const batchSizeDefault = 500
 
@@ -81,11 +82,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private inHand: Delivery | null = null
   private readonly finishing = new Pause()
   private isAbandoned = false
-  private loop: readonly FunctionId[] = []
   private readonly closer: Closer = {
     close: () => this.close(),
     destroy: () => this.abandon(),
-    onAwaited: awaiters => this.onAwaited(awaiters),
+    unfinished: () => this.closed,
   }
   /** The seeks in progress, which run in the order of their calls. It never rejects. */
   private seeking: Promise<unknown> | null = null
@@ -216,12 +216,14 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. If the loop itself awaits it,
-   * it leaves after a second, and the group delivers that record or batch again.
+   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. If the loop needs more than 10 s,
+   * the promise resolves then, and the member commits and leaves when the loop has finished. Inside the loop, use `break`.
    */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.closed ??= this.end()
-    return reportingAwaiters(this.closed, awaiters => this.onAwaited(awaiters))
+    const wait = new Pause()
+    await Promise.race([this.closed, wait.wait(loopWaitMsMax)]).finally(() => wait.wake())
+    if (!this.isHeldByLoop) await this.closed
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -237,7 +239,6 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (this.isIterated)
       throw new TypeError('a consumer can be iterated only once; create another one from its positions')
     this.isIterated = true
-    if (this.context.requested.group !== undefined) this.loop = loopFunctions()
     try {
       await this.ready()
       const { session, decode } = this
@@ -352,16 +353,15 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     signal?.removeEventListener('abort', this.onAbort)
     if (this.session !== null) {
       // Another member would process the same records meanwhile. The session ends this wait after `processingTimeout`.
-      while (this.inHand !== null && this.session.isMember && !this.isAbandoned)
-        await this.finishing.wait(Number.POSITIVE_INFINITY)
+      while (this.isHeldByLoop) await this.finishing.wait(Number.POSITIVE_INFINITY)
       await this.session.leave(signal?.aborted !== true)
     }
     engine.unwatch(this.closer)
   }
 
-  /** A loop that awaits `close` cannot finish its delivery, and processes nothing meanwhile. */
-  private onAwaited(awaiters: readonly FunctionId[]): void {
-    if (awaiters.some(each => this.loop.includes(each))) this.abandon()
+  /** Whether the member must keep its partitions, because the loop is processing a delivery. */
+  private get isHeldByLoop(): boolean {
+    return this.inHand !== null && this.session?.isMember === true && !this.isAbandoned
   }
 
   /** Makes `end` stop waiting for the loop. */

@@ -64,17 +64,16 @@ describe('closing a member during a batch', { concurrency: true }, () => {
       })
 
   for (const closed of ['consumer', 'client'] as const)
-    it(`through its ${closed} does not wait for a loop that awaits it, even beside another caller`, async t => {
+    it(`through its ${closed} returns to a loop that awaits it, and leaves once that has finished its record`, async t => {
       const [group, own] = [`inside-${closed}`, await open()]
       t.after(() => own.destroy())
       const consumer = own.consume('mail', { group, follow: true })
-      const close = () => (closed === 'client' ? own : consumer).close()
       for await (const { value } of consumer) {
         if (value !== 'b') continue
-        void close()
-        await close()
-        assert.equal(await remaining(group), 'bc')
+        await (closed === 'client' ? own : consumer).close()
+        await heartbeats(group, 1)
       }
+      assert.equal(await remaining(group), 'c')
     })
 
   it('through its signal keeps its partitions too, and commits nothing', async () => {

@@ -73,7 +73,7 @@ describe('a consumer of several streams', () => {
 describe('a record counts as processed only if its processing has succeeded:', () => {
   before(() => create('exits', 'abcd'))
 
-  for (const exit of ['break', 'throw', 'close', 'seek'] as const)
+  for (const exit of ['break', 'throw', 'seek'] as const)
     for (const autoCommit of [true, false])
       it(`not after ${exit}, with ${autoCommit ? 'automatic commits' : 'a commit in onRevoke'}`, async () => {
         const group = `${exit}-${autoCommit}`
@@ -84,8 +84,7 @@ describe('a record counts as processed only if its processing has succeeded:', (
             if (record.value !== 'c') continue
             if (exit === 'break') break
             if (exit === 'throw') throw new Error('failed')
-            if (exit === 'close') await consumer.close()
-            else void Promise.allSettled([consumer.seek(record), consumer.close()])
+            void Promise.allSettled([consumer.seek(record), consumer.close()])
           }
         }
         await (exit === 'throw' ? assert.rejects(run, /failed/) : run())
