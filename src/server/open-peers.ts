@@ -46,11 +46,11 @@ export async function openSecurity({ settings, log, opened, failures }: Startup)
   })
   opened.push(() => access.close())
   failures.push(() => access.auditFailure())
-  return { tls, haveCertificates, access, discoverSeeds }
+  return { tls, haveCertificates, access, discoverSeeds, clusterName }
 }
 
 /** `node` returns null until the node exists. */
-export function openPeers(startup: Startup, { tls, access }: Security, node: () => Node | null) {
+export function openPeers(startup: Startup, { tls, access, clusterName }: Security, node: () => Node | null) {
   const { settings, log, memory, directory, opened } = startup
   /** Peers that reject this node. Without the cluster's access rules, it would expose its data to any client. */
   const rejectingPeers = new Set<string>()
@@ -90,7 +90,7 @@ export function openPeers(startup: Startup, { tls, access }: Security, node: () 
     },
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!
-      const why = await tlsProblem(host, port, tls?.certificates() ?? null)
+      const why = await tlsProblem(host, port, tls?.certificates() ?? null, clusterName?.nameOf(host))
       // Connections are retried constantly, so log each configuration problem only once.
       if (why !== null && tlsProblems.get(address) !== why)
         log.warn('a TLS problem prevents connecting to a peer', { address, why })

@@ -217,6 +217,8 @@ describe('a connection that reaches the wrong node', () => {
     const own = loadCertificates(certificates.of('n2'), Date.now())
     assert.ok(own.ok)
     assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n1'), false)
+    // An address that was found through DNS belongs to no known node.
+    assert.equal(await isUntrusted('n1', wrong.port, own.value, null), false)
     // If n3 is meant, its certificate lacks the name.
     assert.equal(await isUntrusted('n1', wrong.port, own.value, 'n3'), true)
   })

@@ -15,12 +15,13 @@ const http2SettingsFrame = 4
 
 /**
  * Explains why a call to a node failed. Returns null if TLS is not the cause, for example if no process is listening.
- * `tls` holds the certificates that the call used.
+ * `tls` holds the certificates that the call used, and `name` is another name that the server's certificate may have.
  */
 export async function tlsProblem(
   host: string,
   port: number,
   tls: Certificates | null,
+  name: string | null = null,
 ): Promise<string | null> {
   if (tls === null) {
     const result = await tryHandshake(host, port, null)
@@ -29,7 +30,7 @@ export async function tlsProblem(
           '(or --tls-ca-path, --tls-cert-path, --tls-key-path)'
       : null
   }
-  const result = await tryHandshake(host, port, tls)
+  const result = await tryHandshake(host, port, tls, name)
   if (result === 'secure' || result === null) return null
   if (await acceptsPlaintext(host, port)) {
     return 'the node does not use TLS, but certificates are configured; unset TLS_CA_PATH, TLS_CERT_PATH and TLS_KEY_PATH to connect in plaintext'
@@ -41,7 +42,8 @@ export async function tlsProblem(
 
 /**
  * Whether a handshake with `node` fails because of a certificate. False if the node is down or stopping, or if the address
- * leads to another node, as it can while DNS is late. `node` is null if it is not known. A server certificate need
+ * leads to another node, as it can while DNS is late. `node` is null if it is not known, as for an address from CLUSTER_DNS, which no
+ * certificate needs to name. A server certificate need
  * not have a node's URI, so one without it counts as another node's if it names one of the `memberHosts`.
  */
 export async function isUntrusted(
@@ -53,7 +55,8 @@ export async function isUntrusted(
 ): Promise<boolean> {
   const result = await tryHandshake(host, port, tls)
   if (result === null || result === 'secure' || ['ECONNRESET', 'EPIPE'].includes(result.code)) return false
-  if (node === null || result.code !== 'ERR_TLS_CERT_ALTNAME_INVALID') return true
+  if (result.code !== 'ERR_TLS_CERT_ALTNAME_INVALID') return true
+  if (node === null) return false
   const reached = nodeOfWrongHost(result)
   if (reached !== null) return reached === node
   return memberHosts.every(each => checkServerIdentity(each, result.cert!) !== undefined)
@@ -66,29 +69,31 @@ interface HandshakeFailure extends Error {
 }
 
 const noCertificates = { chainPem: null, keyPem: null, caPem: null }
-const noConnection = ['ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH', 'ENOTFOUND', 'EAI_AGAIN']
 
 /** If `tls` is null, any server certificate is accepted. Resolves to null if the connection fails or times out. */
 function tryHandshake(
   host: string,
   port: number,
   tls: Certificates | null,
+  name: string | null = null,
 ): Promise<'secure' | HandshakeFailure | null> {
   // Without `ca`, Node.js would parse its root certificates. That holds the thread for about 100 ms, just when a peer has crashed.
   const options =
     tls === null
       ? { ...tlsOptions(host, noCertificates), ca: [], rejectUnauthorized: false }
-      : tlsOptions(host, tls)
+      : tlsOptions(host, tls, name)
   return new Promise(resolve => {
     const socket = connect({ ...options, port, lookup: lookupNode, timeout: probeMsMax }, () => end('secure'))
     const end = (result: 'secure' | HandshakeFailure | null) => {
       socket.destroy()
       resolve(result)
     }
+    let isConnected = false
+    socket.once('connect', () => (isConnected = true))
     socket.on('timeout', () => end(null))
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const code = error.code ?? 'UNKNOWN'
-      end(noConnection.includes(code) ? null : Object.assign(error, { code }))
+      end(!isConnected || code === 'ETIMEDOUT' ? null : Object.assign(error, { code }))
     })
   })
 }
