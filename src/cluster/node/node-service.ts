@@ -33,6 +33,8 @@ export interface NodeService extends Service {
   top(query: TopQuery): Promise<ClusterSample>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
   checkStop(node: string): Promise<readonly StopBlocker[]>
+  /** Returns the shards for which this node should wait before it stops. If there are none, other nodes count it as stopping. */
+  claimStop(): Promise<readonly StopBlocker[]>
   passwordUse(): Promise<ClusterPasswordUse>
   /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
   announceTermination(): Promise<boolean>

@@ -175,6 +175,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     slowCalls: query => readSlowCalls(parts.context, slowLog, query),
     top: query => sampleCluster(parts.context, slowLog.sampler, query),
     checkStop: nodeId => parts.stopCheck.check(nodeId),
+    claimStop: () => parts.stopCheck.claim(),
     passwordUse: () => passwordUse(parts),
     announceTermination: () => parts.termination.announce(),
     isHealthy,

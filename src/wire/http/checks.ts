@@ -7,6 +7,7 @@ import { missingVoters } from '../../base/api/cluster-readiness.ts'
 import { clockJump } from '../../base/api/health/clocks.ts'
 import { stopText } from '../../base/api/health/lag.ts'
 import { isLoopback } from '../../base/net/networks.ts'
+import { worthWaiting } from '../../cluster/node/control/stop-check.ts'
 import { blockerMessage, statusMessage } from '../admin/status-messages.ts'
 import type { NodeView, ProtocolOptions } from '../shared/options.ts'
 import { text } from './exchange.ts'
@@ -75,7 +76,7 @@ export function checkRoutes({
         voters:
           'Also fail while a new node’s cluster is still creating the voters that it needs to tolerate a failure',
         peers:
-          'Also fail while one of the node’s shards would have no majority in sync without it, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
+          'Also fail while one of the node’s shards would have no majority in sync without it, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”. Other nodes then count the node as stopping once the check has passed, and it also passes if all running nodes are being stopped',
       },
       produces: ['text/plain'],
       need: 'anyone',
@@ -91,7 +92,7 @@ export function checkRoutes({
             name: 'quorum',
             reason: service.isServing() ? null : 'it reaches no quorum of any shard',
           })
-        if (query.has('peers') && !isClusterTerminating) found.push(await peersCheck(service))
+        if (query.has('peers') && !isClusterTerminating) found.push(await peersCheck(service, isTerminating))
         const isReady = found.every(({ reason }) => reason === null)
         const lines = found.map(({ name, reason }) =>
           reason === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${reason}\n`,
@@ -106,8 +107,9 @@ export function checkRoutes({
   ]
 }
 
-/** Callers wait for this check, and a shard with fewer than three voters would keep them waiting forever. */
-async function peersCheck(service: NodeView): Promise<Check> {
-  const blockers = (await service.checkStop(service.nodeId)).filter(({ reason }) => reason !== 'only_voter')
+async function peersCheck(service: NodeView, isTerminating: boolean): Promise<Check> {
+  const blockers = isTerminating
+    ? await service.claimStop()
+    : worthWaiting(await service.checkStop(service.nodeId))
   return { name: 'peers', reason: blockers.length === 0 ? null : stopText(blockers.map(blockerMessage)) }
 }

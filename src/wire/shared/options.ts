@@ -67,6 +67,7 @@ export type NodeView = Pick<
   | 'isHealthy'
   | 'isServing'
   | 'checkStop'
+  | 'claimStop'
   | 'announceTermination'
   | 'scripts'
 > & { readonly databases: Pick<NodeService['databases'], 'status'> }

@@ -259,6 +259,10 @@ export class FakeService implements NodeService {
     return []
   }
 
+  async claimStop(): ReturnType<NodeService['claimStop']> {
+    return []
+  }
+
   async announceTermination(): Promise<boolean> {
     return false
   }

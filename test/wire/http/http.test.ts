@@ -310,6 +310,7 @@ describe('HTTP on the node’s port', () => {
     assert.equal(response.status, 503)
     assert.match(await response.text(), /\[-\] peers failed: .*n2 in 1 shard: 2.0 KiB behind, .* 7s left/)
     assert.equal(await statusOf('/readyz'), 200)
+    t.mock.method(h.service, 'claimStop', async () => [blocker])
     assert.equal(await statusOf('/readyz?peers=terminating'), 503)
     t.mock.method(h.service, 'announceTermination', async () => true)
     assert.equal(await statusOf('/readyz?peers=terminating'), 200)

@@ -2,7 +2,7 @@
  * Decides whether a node can stop without a shard losing its majority of in-sync voters (shard/catch-up/follower-lag.ts).
  *
  * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
- * therefore queries all live nodes. It reserves nothing: two nodes that are checked at the same time can both pass.
+ * therefore queries all live nodes. It reserves nothing, so two nodes that are checked at the same time can both pass. Only `claim` does.
  */
 
 import { nodesOf } from '../../shard/replica/configuration.ts'
@@ -24,11 +24,15 @@ export interface StopCheckOptions extends NodeContext {
 export type SyncReports = ReadonlyMap<string, SyncReport>
 
 const reportMsMax = 2_000
+/** How long a node that has been allowed to stop counts as stopping. The Helm chart's hook stops it after five seconds. */
+const grantMs = 60_000
 
 export class StopCheck {
   private readonly options: StopCheckOptions
   /** Concurrent checks share their queries, because /readyz needs no credentials. */
   private collecting: Promise<SyncReports> | null = null
+  private claimsInFlight = 0
+  private grantedUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(options: StopCheckOptions) {
     this.options = options
@@ -42,6 +46,26 @@ export class StopCheck {
     // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows what it follows.
     const reports = await (node === nodeId ? this.reports() : this.reportsOfMajority())
     return stopBlockers(node, status(), reports)
+  }
+
+  /**
+   * Returns the shards for which this node should wait before it stops. If there are none, all other checks count it as stopping.
+   *
+   * The node reports that it is stopping before it queries the others. Of two nodes that claim, the later one therefore sees the
+   * earlier one. If each sees the other, both fail, and their callers try again.
+   */
+  async claim(): Promise<StopBlocker[]> {
+    const { nodeId, clock } = this.options
+    this.claimsInFlight++
+    try {
+      // These queries were sent before the claim.
+      await this.collecting
+      const blockers = worthWaiting(await this.check(nodeId))
+      if (blockers.length === 0) this.grantedUntilMs = clock.now() + grantMs
+      return blockers
+    } finally {
+      this.claimsInFlight--
+    }
   }
 
   /** A node that still hears from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
@@ -67,7 +91,7 @@ export class StopCheck {
 
   /** This node's part. */
   report(): SyncReport {
-    const { nodeId: self, host, isStopping, isSilent, metadata } = this.options
+    const { nodeId: self, host, isStopping, isSilent, metadata, clock } = this.options
     const replicas = [...host.all()]
     return {
       led: replicas.filter(replica => replica.isLeader).map(replica => this.syncOf(replica)),
@@ -76,7 +100,7 @@ export class StopCheck {
       silent: (metadata()?.nodes ?? [])
         .map(each => each.nodeId)
         .filter(node => node !== self && isSilent(node)),
-      isStopping: isStopping(),
+      isStopping: isStopping() || this.claimsInFlight > 0 || clock.now() < this.grantedUntilMs,
     }
   }
 
@@ -98,6 +122,11 @@ export class StopCheck {
     return (await queryNodes(this.options, 'sync', {}, reportMsMax, this.report(), [...others, self]))
       .responses
   }
+}
+
+/** Omits the shards with fewer than three voters, which would keep a caller waiting forever. */
+export function worthWaiting(blockers: readonly StopBlocker[]): StopBlocker[] {
+  return blockers.filter(({ reason }) => reason !== 'only_voter')
 }
 
 export function stopBlockers(

@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { stopBlockers } from '../../../../src/cluster/node/control/stop-check.ts'
+import { deferred } from '../../../../src/base/lib/deferred.ts'
+import {
+  StopCheck,
+  type StopCheckOptions,
+  stopBlockers,
+} from '../../../../src/cluster/node/control/stop-check.ts'
 import type { SyncReport } from '../../../../src/cluster/node/peer-methods.ts'
+import { ManualClock } from '../../../support/manual-clock.ts'
 import { someStatus } from '../../../wire/grpc/fake-service.ts'
 
 interface Facts {
@@ -84,4 +90,66 @@ describe('a node is needed', () => {
   it('during an election', () => assert.equal(check('b', { isElecting: true }), 'no_leader: '))
 
   it('if it is the only voter', () => assert.equal(check('a', { voters: 'a' }), 'only_voter: '))
+})
+
+describe('nodes that are about to be stopped', () => {
+  /** `a` leads a shard whose voters are `a`, `b` and `c`. A report is taken at once, and arrives when `delivered` resolves. */
+  function cluster() {
+    const clock = new ManualClock()
+    const network = { delivered: Promise.resolve() }
+    const nodes = [...'abcd'].map(nodeId => ({ ...someStatus.nodes[0]!, nodeId, state: 'alive' }))
+    const shards = [{ ...someStatus.shards[0]!, shardId: 0, leader: 'a', voters: [...'abc'] }]
+    const sync = { shard: 0, term: 1, quorums: [[...'abc']], inSync: [...'abc'] }
+    const request = async (address: string) => {
+      const report = JSON.stringify(checks[address]!.report())
+      await network.delivered
+      return report
+    }
+    const checks: Record<string, StopCheck> = {}
+    for (const { nodeId } of nodes) {
+      const check = new StopCheck({
+        nodeId,
+        clock,
+        peers: { request },
+        host: { all: () => [], catchUp: { lags: [] } },
+        addressOf: (node: string) => node,
+        metadata: () => null,
+        isDown: () => false,
+        isStopping: () => false,
+        status: () => ({ nodes, shards, meta: { ...someStatus.meta, voters: [] } }),
+      } as unknown as StopCheckOptions)
+      const report = check.report.bind(check)
+      check.report = () => ({ ...report(), led: nodeId === 'a' ? [sync] : [] })
+      checks[nodeId] = check
+    }
+    const mayStop = async (node: string) => (await checks[node]!.claim()).length === 0
+    return { clock, network, checks, mayStop }
+  }
+
+  it('go one at a time if they share a shard, until the first has evidently stayed', async () => {
+    const { clock, mayStop } = cluster()
+    const results: boolean[] = []
+    for (const node of 'bcdbc') results.push(await mayStop(node))
+    assert.deepEqual(results, [true, false, true, true, false])
+    await clock.pass(61_000)
+    assert.equal(await mayStop('c'), true)
+  })
+
+  it('do not both go if they check at the same moment', async () => {
+    const { mayStop } = cluster()
+    assert.deepEqual(await Promise.all([mayStop('b'), mayStop('c')]), [false, false])
+    assert.equal(await mayStop('c'), true)
+  })
+
+  it('do not rely on reports that are older than their claim', async () => {
+    const { network, checks, mayStop } = cluster()
+    const late = deferred<void>()
+    network.delivered = late.promise
+    void checks.c!.check('c')
+    network.delivered = Promise.resolve()
+    assert.equal(await mayStop('b'), true)
+    const claimed = mayStop('c')
+    late.resolve()
+    assert.equal(await claimed, false)
+  })
 })
