@@ -1,8 +1,8 @@
 /** Creates and connects the components that serve clients: routing, and one or two for each feature. */
 
 import { threadCursors } from '../../core/commands/shared/numeric-cursors.ts'
-import { ClientHold } from './backup/client-hold.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
+import { RewindPause } from './backup/rewind-pause.ts'
 import { Rewinds } from './backup/rewinds.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import type { ClusterParts } from './cluster-parts.ts'
@@ -83,8 +83,10 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     ...context,
     electionMs: options.raft.electionTicks * options.tickMs,
   })
-  const clientHold = new ClientHold({
+  const clientHold = router.gate.requests
+  const rewindPause = new RewindPause({
     ...context,
+    requests: clientHold,
     hasCalls: () => router.callsInFlight > 0,
     isStopping: () => cluster.phase.isStopping,
   })
@@ -151,7 +153,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     status: () => view.status(),
     isStopping: () => detector.view.self.isStopping === true,
   })
-  const copies = new ShardCopies(context, router.transactions.coordinator.admission)
+  const copies = new ShardCopies(context, router.transactions.coordinator)
   const placement = new PlacementChanges({
     ...context,
     movesMax: options.rebalanceMovesMax,
@@ -163,13 +165,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,
     hasCopies: () => copies.isInUse,
   })
-  const callPause = new CallPause({
-    ...context,
-    clients: clientHold,
-    gate: router.gate,
-    longCalls: router.longCalls,
-    splits,
-  })
+  const callPause = new CallPause({ ...context, gate: router.gate, longCalls: router.longCalls, splits })
   return {
     ...cluster,
     slowLog,
@@ -179,6 +175,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     leaderContact,
     splits,
     clientHold,
+    rewindPause,
     streams,
     tails: streams.tails,
     evictor,
@@ -212,7 +209,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     replication: new Replication({ ...context, router }),
     rewinds: new Rewinds({
       ...context,
-      clientHold,
+      pause: rewindPause,
       pops,
       tails: streams.tails,
       storage: options,

@@ -17,6 +17,7 @@ import { peerCommands } from './peer-commands.ts'
 import { peerServiceOf } from './peer-requests.ts'
 import {
   type Call,
+  type CallReceiver,
   type CallResult,
   type CallTarget,
   type OrderHost,
@@ -26,6 +27,7 @@ import {
 import { executeOnNode } from './pubsub/commands.ts'
 import { isOnOneKey } from './router.ts'
 import { ReroutedCall, type Rerouter } from './routing/rerouted-call.ts'
+import { mayPause } from './routing/route.ts'
 import { readSlowCalls } from './slow-log/cluster-log.ts'
 import { Trace } from './slow-log/trace.ts'
 import { sampleCluster } from './top/cluster-sample.ts'
@@ -87,12 +89,10 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const isHealthy = () =>
     phase.isReady && !host.isDiskHung && !host.recovery.isReplaying && !parts.clusterClock.isTooFarAhead
   /** Runs the call if it is one that the router cannot run by itself, and returns null otherwise. */
-  const runAboveRouter = (call: Call): Promise<CallResult> | null => {
-    const command = thisRelease.commands.get(call.command)
-    if (command !== undefined && isOnOneKey(command)) return null
-    return executeOnNode(node(), call) ?? executeReset(parts.streams, router, call) ?? scripts.execute(call)
-  }
-  const start: CallTarget['submit'] = (call, receiver) => {
+  const runAboveRouter = (call: Call): Promise<CallResult> | null =>
+    executeOnNode(node(), call) ?? executeReset(parts.streams, router, call) ?? scripts.execute(call)
+  /** `isNew`: a client's call starts for the first time. */
+  const start = (call: Call, receiver: CallReceiver, isNew = false) => {
     if (phase.isStopping)
       return passOutcome(Promise.reject(new RoundhouseError('SHUTTING_DOWN', {})), receiver)
     ticker.resume()
@@ -113,25 +113,30 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
         receiver,
       )
     const fitted = fitKeys(call)
-    const running = runAboveRouter(fitted)
-    if (running === null) router.submit(fitted, receiver)
-    else passOutcome(running, receiver)
+    const command = thisRelease.commands.get(call.command)
+    const isPlain = command !== undefined && isOnOneKey(command)
+    if (isNew && isPlain && !mayPause(fitted)) return router.submit(fitted, receiver, undefined, rerouter)
+    const target = isNew ? rerouted(call, receiver) : receiver
+    const running = isPlain ? null : runAboveRouter(fitted)
+    if (running === null) router.submit(fitted, target)
+    else passOutcome(running, target)
   }
   const rerouter: Rerouter = {
     gate: router.gate,
-    clock: parts.options.clock,
     longCalls: router.longCalls,
     start,
     isRead: ({ command }) => thisRelease.commands.get(command.toUpperCase())?.access === 'read',
   }
-  let entered = 0
-  const enter: CallTarget['submit'] = (call, receiver) =>
-    start(call, call.hops > 0 ? receiver : new ReroutedCall(rerouter, entered++, call, receiver))
+  const rerouted = (call: Call, receiver: CallReceiver) => {
+    const [number, startedMs] = [++router.gate.lastNumber, parts.options.clock.now()]
+    return new ReroutedCall(rerouter, { call, receiver, number, messages: call.order?.messages, startedMs })
+  }
+  const enter: CallTarget['submit'] = (call, receiver) => start(call, receiver, call.hops === 0)
   const orderHost: OrderHost = {
     commands: parts.context.commands,
     clock: parts.options.clock,
     shardCount: parts.context.shardCount,
-    gate: router.gate,
+    pause: router.gate.routes,
     submit: enter,
     count: (...args) => router.countBatched(...args),
     level: () => levelIn(controller.metadata),
@@ -144,8 +149,8 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   }
   return {
     submit(call, receiver) {
-      if (router.gate.isHolding && call.hops === 0)
-        router.gate.park('node', call, receiver, () => node().submit(call, receiver))
+      if (router.gate.calls.isOn && call.hops === 0)
+        router.gate.park(router.gate.calls, call, receiver, () => node().submit(call, receiver))
       else if (call.totalOrder === undefined) enter(call, receiver)
       else call.totalOrder.add(orderHost, fitKeys(call), receiver)
     },

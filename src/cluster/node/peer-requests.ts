@@ -104,7 +104,7 @@ function handlersOf(parts: NodeParts): Handlers {
 
     cut: ({ step }) => copies.runBarrierStep(step),
     'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
-    'hold-clients': ({ number }) => parts.clientHold.drain(number),
+    'hold-clients': ({ number }) => parts.rewindPause.drain(number),
     'rewind-report': selection => parts.rewinds.report(selection),
     'drop-copy': ({ id }) => copies.held.release(id),
     'install-image': request => parts.images.lead(request),

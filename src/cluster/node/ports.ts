@@ -13,6 +13,7 @@ import type { Outbox, PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { Replica } from '../shard/replica/replica.ts'
 import type { CallChain } from './routing/call-chain.ts'
 import type { CallOrder, KeptTicket } from './routing/call-order.ts'
+import type { Paused } from './routing/pause.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
 import type { Trace } from './slow-log/trace.ts'
 
@@ -26,8 +27,8 @@ export interface OrderHost extends CallTarget {
   readonly commands: CommandTable
   readonly clock: Clock
   shardCount(): number | null
-  /** See routing/call-gate.ts. */
-  readonly gate: { readonly isSwitching: boolean; whenOpen(start: () => void): void }
+  /** It is on while the shard count may change (routing/call-gate.ts). */
+  readonly pause: Pick<Paused, 'isOn' | 'wait'>
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
   level(): number

@@ -32,6 +32,7 @@ import { joinInherited } from './routing/inherited-parts.ts'
 import { type LocatedCall, locate, type Part, type Routing, severalShards } from './routing/located-call.ts'
 import { LongCalls } from './routing/long-calls.ts'
 import { hasManyArguments, runPacked } from './routing/packed-writes.ts'
+import { type Rerouter, receiverOf } from './routing/rerouted-call.ts'
 import { mayPause, type Route, Routes, type ScatteredPart } from './routing/route.ts'
 import { ShardCalls } from './routing/shard-calls.ts'
 import type { SlowLog } from './slow-log/slow-log.ts'
@@ -105,7 +106,7 @@ export class Router implements CallTarget, NodePart {
   readonly transactions: Transactions
 
   constructor(given: RouterOptions) {
-    this.gate = new CallGate(given.doublings)
+    this.gate = new CallGate(given.clock, given.doublings)
     this.longCalls = new LongCalls(given.clock, this.gate)
     const options = { ...given, routedUnder: () => this.gate.routedUnder() }
     this.options = options
@@ -133,9 +134,12 @@ export class Router implements CallTarget, NodePart {
     }
   }
 
-  /** With `run`, the caller validates and runs the call, and the router only admits and counts it. */
-  submit(call: Call, receiver: CallReceiver, run?: () => Promise<CallResult>): void {
-    if (run !== undefined || !mayPause(call)) this.start(call, receiver, run)
+  /**
+   * With `run`, the caller validates and runs the call, and the router only admits and counts it. With `rerouter`, a call that needs
+   * no pauses can start again after a doubling.
+   */
+  submit(call: Call, receiver: CallReceiver, run?: () => Promise<CallResult>, rerouter?: Rerouter): void {
+    if (run !== undefined || !mayPause(call)) this.start(call, receiver, run, undefined, rerouter)
     else this.startWithPauses(call, receiver).catch(error => receiver.receive(error))
   }
 
@@ -160,13 +164,14 @@ export class Router implements CallTarget, NodePart {
     receiver: CallReceiver,
     run?: () => Promise<CallResult>,
     known?: ResolvedCall,
+    rerouter?: Rerouter,
   ): void {
     if (this.gate.isClosed && call.hops === 0) {
       this.gate.park(
-        'router',
+        this.gate.routes,
         call,
         receiver,
-        () => this.start(call, receiver, run, known),
+        () => this.start(call, receiver, run, known, rerouter),
         run !== undefined,
       )
       return
@@ -176,6 +181,8 @@ export class Router implements CallTarget, NodePart {
     const isDirect = parsed !== null && this.isDirect(command, call)
     const shard = isDirect ? (call.shard ?? this.locateKey(parsed.keys[0]!)) : severalShards
     const located = this.admit({ shard, command, args: parsed?.args ?? call.args }, call, receiver)
+    located.rerouter = rerouter ?? null
+    located.messages = call.order?.messages
     const { evictor } = this.options
     if (evictor?.isActive === true && parsed !== null && call.hops === 0)
       for (const each of parsed.statements) evictor.noteUse(call, each.command, each.keys)
@@ -222,10 +229,10 @@ export class Router implements CallTarget, NodePart {
     this.finished = []
     const nowMs = this.options.clock.now()
     for (const located of finished) {
-      const { command, call, result, receiver, startedMs } = located
+      const { command, call, result, startedMs } = located
       if (result instanceof Error) this.countFailure(command, call, result)
       this.release(located, nowMs)
-      receiver!.receive(this.options.slowLog.end(call, result!, startedMs, nowMs))
+      receiverOf(located.rerouter, located).receive(this.options.slowLog.end(call, result!, startedMs, nowMs))
     }
   }
 
@@ -246,20 +253,20 @@ export class Router implements CallTarget, NodePart {
     if (this.callsInFlight >= callsMax) this.reject('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.callBytes + bytes > bytesMax) this.reject('bytes in flight', bytesMax)
-    const marks = call.hops === 0 ? this.gate.enter() : 0
+    const number = call.hops === 0 ? this.gate.enter() : 0
     if (!isBatchOfConnection(call)) this.counters.calls++
     this.callsInFlight++
     this.callBytes += bytes
     const located = locate(part, call, this.options)
     located.receiver = receiver
     located.bytes = bytes
-    located.marks = marks
+    located.number = number
     if (call.hops > 0) located.cohort = this.held.add(located.startedMs)
     return located
   }
 
-  private release({ command, call, bytes, marks, startedMs, cohort }: LocatedCall, nowMs: number): void {
-    if (call.hops === 0) this.gate.leave(marks)
+  private release({ command, call, bytes, number, startedMs, cohort }: LocatedCall, nowMs: number): void {
+    if (call.hops === 0) this.gate.leave(number)
     this.callsInFlight--
     this.callBytes -= bytes
     if (cohort !== null) cohort.count--

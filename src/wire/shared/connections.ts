@@ -32,8 +32,8 @@ import { hasCode, RoundhouseError } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { RejectionReporter } from '../../base/net/rejections.ts'
-import type { ClientHold } from '../../cluster/node/backup/client-hold.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
+import type { Paused } from '../../cluster/node/routing/pause.ts'
 import { type ReplyBudget, replyLimits } from '../../cluster/node/routing/reply-budget.ts'
 import type { Credentials } from '../auth/credentials.ts'
 import type { Need, Principal } from '../auth/principal.ts'
@@ -556,7 +556,7 @@ export class Connections {
   slowSubscribers = 0
   readonly replies: Pick<ReplyBudget, 'charge' | 'noteEncoding' | 'setReaders'> | null
   readonly pauses: Pick<Pauses, 'isWaking' | 'hold' | 'extend'> | null
-  readonly clientHold: Pick<ClientHold, 'isOn' | 'wait' | 'released'> | null
+  readonly clientHold: Paused | null
   /** Total bytes charged to all connections. */
   bytes = 0
   private forwardedBytes = 0

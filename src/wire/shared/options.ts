@@ -3,11 +3,11 @@ import type { Durations } from '../../base/lib/durations.ts'
 import type { Rejection } from '../../base/net/rejections.ts'
 import type { CertificateWatch } from '../../base/net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../base/net/tls/node-certificates.ts'
-import type { ClientHold } from '../../cluster/node/backup/client-hold.ts'
 import type { ShardRates } from '../../cluster/node/control/ports.ts'
 import type { NodeService } from '../../cluster/node/node-service.ts'
 import type { Pauses } from '../../cluster/node/pauses.ts'
 import type { Identity, PeerService } from '../../cluster/node/ports.ts'
+import type { Paused } from '../../cluster/node/routing/pause.ts'
 import type { ReplyBudget } from '../../cluster/node/routing/reply-budget.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
 import type { AccessControl } from '../auth/access.ts'
@@ -49,7 +49,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   /** Returns the error for clients while a restore holds them off. */
   readonly restoreHold?: () => Error | null
   /** While it is on, the requests of clients wait instead of getting that error. */
-  readonly clientHold?: Pick<ClientHold, 'isOn' | 'wait' | 'released'>
+  readonly clientHold?: Paused
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
   /** The operations that no caller may run. */

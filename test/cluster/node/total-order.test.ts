@@ -22,7 +22,7 @@ describe('a total order that is abandoned', () => {
       submit: (_, receiver) => void running.push(receiver),
       count: () => {},
       hasTransactions: () => false,
-      gate: { isSwitching: false, whenOpen: () => {} },
+      pause: { isOn: false, wait: () => () => {} },
     } satisfies Partial<OrderHost> as unknown as OrderHost
     const order = new TotalOrder({ takeSequence: () => null, isBackedUp: () => false })
     const effects: string[] = []
@@ -62,7 +62,7 @@ function connect() {
       ends.push(error => receiver.receive(error ?? { reply, revision: 1, lagMs: 0 }))
     },
     count: () => {},
-    gate: { isSwitching: false, whenOpen: () => {} },
+    pause: { isOn: false, wait: () => () => {} },
   } satisfies Partial<OrderHost> as unknown as OrderHost
   const order = new TotalOrder({
     takeSequence: () => null,

@@ -16,20 +16,20 @@ async function boot() {
   for (const { node } of cluster.machines) {
     const { router, options } = node!
     const submit = router.submit.bind(router)
-    router.submit = (call, receiver, run) => {
+    router.submit = (call, receiver, run, rerouter) => {
       const ms = call.command === 'GET' ? Number(Buffer.from(call.args[0]!)) : 0
       const slowly = async () => {
         await sleep(options.clock, ms)
         return { reply: { kind: 'nil' }, revision: 0, lagMs: 0 } as const
       }
-      submit(call, receiver, ms > 0 ? slowly : run)
+      submit(call, receiver, ms > 0 ? slowly : run, rerouter)
     }
   }
   const { clientHold } = cluster.machines[0]!.node!
-  const pause = clientHold.pause.bind(clientHold)
-  clientHold.pause = () => {
-    scene.pauses++
-    return pause()
+  const start = clientHold.start.bind(clientHold)
+  clientHold.start = cause => {
+    if (!clientHold.has(cause)) scene.pauses++
+    start(cause)
   }
   const repeat = async ({ node }: SimMachine, ms: number, isOpenLoop = false) => {
     while (!scene.isOver) {

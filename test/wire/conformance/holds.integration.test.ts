@@ -1,10 +1,12 @@
 /** Every protocol makes its requests wait while a rewind holds the clients. */
+
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
-import { ClientHold, type ClientHoldOptions } from '../../../src/cluster/node/backup/client-hold.ts'
+import { RewindPause, type RewindPauseOptions } from '../../../src/cluster/node/backup/rewind-pause.ts'
+import { Pause } from '../../../src/cluster/node/routing/pause.ts'
 import type { ConnectionLimits } from '../../../src/wire/shared/options.ts'
 import { until } from '../grpc/harness.ts'
 import { type Endpoint, endpoints } from './endpoints.ts'
@@ -12,13 +14,15 @@ import { resultOf, startNode } from './node.ts'
 
 async function heldNode(t: TestContext, endpoint: Endpoint, limits: Partial<ConnectionLimits> = {}) {
   const state = { isRewinding: false, timeMs: 0, waits: 0, calls: 0 }
-  const clientHold = new ClientHold({
+  const clientHold = new Pause(systemClock)
+  const rewind = new RewindPause({
+    requests: clientHold,
     clock: systemClock,
     timeMs: () => state.timeMs,
     metadata: () => (state.isRewinding ? { restore: { rewind: { seenMs: 0 } } } : {}),
     host: { all: () => [] },
     isStopping: () => false,
-  } as unknown as ClientHoldOptions)
+  } as unknown as RewindPauseOptions)
   const wait = clientHold.wait.bind(clientHold)
   clientHold.wait = (...args) => {
     state.waits++
@@ -34,7 +38,7 @@ async function heldNode(t: TestContext, endpoint: Endpoint, limits: Partial<Conn
     return resultOf(call)
   }
   state.isRewinding = true
-  clientHold.registered()
+  rewind.registered()
   return { state, client, node }
 }
 

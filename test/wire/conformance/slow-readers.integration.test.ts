@@ -124,7 +124,7 @@ it('delays no upload for the writes that wait until their Redis client reads', a
       void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
     },
     count: () => {},
-    gate: { isSwitching: false, whenOpen: () => {} },
+    pause: { isOn: false, wait: () => () => {} },
     hasTransactions: () => false,
   } satisfies Partial<OrderHost> as unknown as OrderHost
   service.onExecute = call =>

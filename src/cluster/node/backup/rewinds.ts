@@ -18,14 +18,14 @@ import type { WaitingPops } from '../pubsub/waiting-pops.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { StreamTails } from '../streams/tails.ts'
-import { type ClientHold, drainMsMax } from './client-hold.ts'
 import type { KeySelection, RewindReport, WaitingClient } from './ports.ts'
+import { drainMsMax, type RewindPause } from './rewind-pause.ts'
 
 interface Options extends NodeContext {
   readonly storage: Pick<NodeOptions, 'spareBytes' | 'journal' | 'disk'>
   readonly pops: Pick<WaitingPops, 'all'>
   readonly tails: Pick<StreamTails, 'fetchedStreams'>
-  readonly clientHold: Pick<ClientHold, 'drain'>
+  readonly pause: Pick<RewindPause, 'drain'>
   readonly router: CallTarget
   /** Returns true when this node's metadata has every change that was committed before the call. */
   readonly catchUp: () => Promise<boolean>
@@ -103,11 +103,11 @@ export class Rewinds {
 
   /** Repeats until every node has drained in time. One that never does costs its clients some errors, and nothing else. */
   private async drainNodes({ number }: RewindRecord): Promise<void> {
-    const { clientHold, clock } = this.options
+    const { pause, clock } = this.options
     for (let round = 0; round < drainRoundsMax; round++) {
       const startedMs = clock.now()
       await Promise.all([
-        clientHold.drain(number),
+        pause.drain(number),
         callOthers(this.options, 'hold-clients', { number }, drainMsMax),
       ])
       if (clock.now() - startedMs < drainMsMax - pollMs) return

@@ -17,7 +17,7 @@ import type { Session, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { confirmedIndex } from '../routing/own-reads.ts'
-import type { Admission } from '../transactions/admission.ts'
+import type { Coordinator } from '../transactions/coordinator.ts'
 import { BarrierCopies } from './barrier-copies.ts'
 import type { ClusterBarrier, ShardBarrier, ShardCopy } from './ports.ts'
 
@@ -60,13 +60,13 @@ export class ShardCopies implements Part {
   readonly onStop = { starting: () => this.stop() }
   readonly held: Leases<Snapshot>
   private readonly options: NodeContext
-  private readonly transactions: Admission
+  private readonly transactions: Pick<Coordinator, 'pause' | 'attempts'>
   private readonly marked: BarrierCopies
   private making = 0
   private processId: string | undefined
   private isStopped = false
 
-  constructor(options: NodeContext, transactions: Admission) {
+  constructor(options: NodeContext, transactions: ShardCopies['transactions']) {
     this.options = options
     this.transactions = transactions
     this.held = new Leases({ clock: options.clock, free: snapshot => snapshot.release() })
@@ -135,7 +135,7 @@ export class ShardCopies implements Part {
     else if (step === 'hold') host.hold(holdMsMax)
     else if (step === 'release') {
       host.release()
-      this.transactions.resume()
+      this.transactions.pause.end('backup')
     }
     if (step !== 'mark') return []
     if (!host.isHolding) throw notReady('the write pause for the backup timed out')
@@ -150,8 +150,8 @@ export class ShardCopies implements Part {
 
   /** An attempt that is still running afterward may only be waiting for a lock, so it is no reason to fail. */
   private async pauseTransactions(): Promise<void> {
-    this.transactions.pause(holdMsMax)
-    await pollUntil(this.options.clock, () => this.transactions.isIdle, drainMsMax, pollMs)
+    this.transactions.pause.start('backup', holdMsMax)
+    await pollUntil(this.options.clock, () => this.transactions.attempts === 0, drainMsMax, pollMs)
   }
 
   private async drainTransactions(): Promise<void> {

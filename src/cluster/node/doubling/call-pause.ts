@@ -6,18 +6,17 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
-import type { ClientHold } from '../backup/client-hold.ts'
 import type { Part } from '../part.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LongCalls, LongCallsWait } from '../routing/long-calls.ts'
+import { drain } from '../routing/pause.ts'
 import type { Splits } from './splits.ts'
 
 export interface CallPauseOptions
   extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
-  readonly clients: Pick<ClientHold, 'pause'>
   readonly gate: CallGate
-  readonly longCalls: Pick<LongCalls, 'wait' | 'release'>
+  readonly longCalls: Pick<LongCalls, 'wait'>
   readonly splits: Pick<Splits, 'isSwitching'>
 }
 
@@ -33,7 +32,6 @@ export class CallPause implements Part {
   private readonly options: CallPauseOptions
   /** The number of the latest hold. */
   private hold = 0
-  private endPause: (() => void) | null = null
 
   constructor(options: CallPauseOptions) {
     this.options = options
@@ -51,22 +49,16 @@ export class CallPause implements Part {
 
   /** Resolves once this node has no call in flight and starts none. Rejects with NOT_READY if a call takes too long. */
   async start({ hold, extraMs = 0 }: TimedHold): Promise<void> {
-    const { clients, gate, longCalls, clock, host } = this.options
+    const { gate, clock, host } = this.options
     if (hold <= this.hold) throw new RoundhouseError('NOT_READY', { why: 'the hold is outdated' })
     this.hold = hold
-    this.endPause ??= clients.pause()
-    gate.hold()
-    longCalls.release()
+    gate.hold('doubling')
+    gate.replies.end('doubling')
     host.checkpointer.postpone(pauseMsMax + extraMs)
     void this.endAfter(hold, pauseMsMax + extraMs)
-    const untilMs = clock.now() + drainMsMax + extraMs
-    // A request of several steps has no call in flight between them, so one quiet moment proves little.
-    for (let quietPolls = 0; quietPolls < 2; quietPolls = gate.calls === 0 ? quietPolls + 1 : 0) {
-      await sleep(clock, pollMs)
-      if (clock.now() > untilMs) this.end(hold)
-      if (this.hold !== hold || this.endPause === null)
-        throw new RoundhouseError('NOT_READY', { why: 'a call is still running' })
-    }
+    const isQuiet = () => gate.inFlight === 0 || !this.isOn(hold)
+    if (!(await drain(clock, isQuiet, drainMsMax + extraMs, pollMs))) this.end(hold)
+    if (!this.isOn(hold)) throw new RoundhouseError('NOT_READY', { why: 'a call is still running' })
     gate.close()
   }
 
@@ -77,14 +69,12 @@ export class CallPause implements Part {
   }
 
   private async catchUp(): Promise<void> {
-    const { clients, gate, clock, host } = this.options
-    const endPause = clients.pause()
+    const { gate, clock, host } = this.options
     gate.catchUp()
     // A timer also lets the last call reach its receiver.
     do await sleep(clock, pollMs)
     while (gate.isBehind && !host.isStopped)
     gate.endCatchUp()
-    endPause()
   }
 
   private async endAfter(hold: number, msMax: number): Promise<void> {
@@ -101,13 +91,13 @@ export class CallPause implements Part {
       log.info('calls were paused for a doubling', { ms, hasDoubled: doublings() !== before })
   }
 
+  private isOn(hold: number): boolean {
+    return this.hold === hold && this.options.gate.calls.has('doubling')
+  }
+
   private end(hold: number): boolean {
-    const { endPause } = this
-    if (this.hold !== hold || endPause === null) return false
-    this.endPause = null
-    // The parked calls are older than those that the clients still hold.
-    this.options.gate.open()
-    endPause()
+    if (!this.isOn(hold)) return false
+    this.options.gate.open('doubling')
     return true
   }
 }

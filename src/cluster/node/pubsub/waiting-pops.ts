@@ -10,17 +10,17 @@ import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
-import type { ClientHold } from '../backup/client-hold.ts'
 import type { Part } from '../part.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
+import type { Paused } from '../routing/pause.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { PopService, WaitingPop } from './ports.ts'
 
 export interface WaitingPopsOptions {
   readonly execute: (call: Call) => Promise<CallResult>
   readonly watches: WatchService
-  readonly hold?: Pick<ClientHold, 'isOn' | 'released'>
+  readonly hold?: Paused
   readonly clock: Clock
   readonly timeoutMs: number
 }

@@ -11,6 +11,7 @@ import type { Trace } from '../slow-log/trace.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 import type { Cohort } from './held-calls.ts'
+import type { Rerouter } from './rerouted-call.ts'
 
 /** The part of a call that runs in one shard. */
 export interface Part {
@@ -61,7 +62,10 @@ export interface LocatedCall extends Part {
   /** The bytes that the call counts toward `callBytesMax`. */
   bytes: number
   /** What `CallGate.enter` has returned. */
-  marks: number
+  number: number
+  /** Set in a client's call on one key. The record then also serves as its `Entry` (rerouted-call.ts). */
+  rerouter: Rerouter | null
+  messages: number | undefined
   /** Null unless another node has forwarded the call. */
   cohort: Cohort | null
   result: CallResult | Error | null
@@ -104,7 +108,9 @@ export function locate(
     startedMs,
     receiver: null,
     bytes: 0,
-    marks: 0,
+    number: 0,
+    rerouter: null,
+    messages: undefined,
     cohort: null,
     result: null,
   }

@@ -4,10 +4,12 @@
  * A client that repeats a long call would always have one in flight. While a doubling waits, the reply to such a call is therefore
  * delayed until the pause starts, which then holds the client's next call. A late reply is always safe: the network can delay it too.
  */
+
 import { isBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../../base/api/redis-streams/read-arguments.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Call } from '../ports.ts'
+import type { Pause } from './pause.ts'
 
 export const longCallLimits = {
   /** A shorter call ends early enough in a pause (doubling/call-pause.ts). */
@@ -25,11 +27,8 @@ export interface LongCallsWait {
 
 export class LongCalls {
   private readonly clock: Clock
-  private readonly gate: { readonly markedCalls: number; mark(): void }
-  private delayUntilMs = Number.NEGATIVE_INFINITY
+  private readonly gate: { readonly markedCalls: number; mark(): void; readonly replies: Pause }
   private lastEndMs = Number.NEGATIVE_INFINITY
-  /** Each sends one reply. They are in the order in which the calls have ended. */
-  private readonly delayed = new Set<() => void>()
 
   constructor(clock: Clock, gate: LongCalls['gate']) {
     this.clock = clock
@@ -44,7 +43,7 @@ export class LongCalls {
     gate.mark()
     for (; ; await sleep(clock, pollMs)) {
       const waitedMs = clock.now() - startedMs
-      this.delayUntilMs = clock.now() + replyDelayMsMax
+      gate.replies.start('doubling', replyDelayMsMax)
       if (gate.markedCalls === 0)
         return { state: this.lastEndMs >= startedMs || waitedMs >= msMin ? 'ended' : 'none', waitedMs }
       if (waitedMs >= waitMsMax) return { state: 'running', waitedMs }
@@ -53,30 +52,13 @@ export class LongCalls {
 
   /** How long the reply to a call that has just ended must wait. */
   delayMsOf({ command, args, callerTimeoutMs = Number.POSITIVE_INFINITY }: Call, startedMs: number): number {
-    if (this.delayUntilMs === Number.NEGATIVE_INFINITY) return 0
+    if (!this.gate.replies.isOn) return 0
     const nowMs = this.clock.now()
-    if (nowMs > this.delayUntilMs) this.delayUntilMs = Number.NEGATIVE_INFINITY
-    if (nowMs > this.delayUntilMs || nowMs - startedMs < longCallLimits.msMin) return 0
+    if (nowMs - startedMs < longCallLimits.msMin) return 0
     // A pause does not wait for these.
     const name = command.toUpperCase()
     if (isBlockingPop(name) || isBlockingRead(name, args)) return 0
     this.lastEndMs = nowMs
     return Math.min(longCallLimits.replyDelayMsMax, (startedMs + callerTimeoutMs - nowMs) / 2)
-  }
-
-  delay(ms: number, reply: () => void): void {
-    const send = () => {
-      cancel()
-      this.delayed.delete(send)
-      reply()
-    }
-    const cancel = this.clock.after(ms, send)
-    this.delayed.add(send)
-  }
-
-  /** Sends the delayed replies, and delays no others. */
-  release(): void {
-    this.delayUntilMs = Number.NEGATIVE_INFINITY
-    for (const send of this.delayed) send()
   }
 }

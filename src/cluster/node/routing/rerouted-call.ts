@@ -2,39 +2,46 @@
  * A call that entered a node under a former shard count can no longer reach a shard (call-gate.ts). It starts again under the new count
  * wherever its client could safely send it again, so that the client sees no error.
  */
-import type { Clock } from '../../../base/lib/clock.ts'
+
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { type Call, type CallReceiver, type CallResult, changedCall, newBatchReport } from '../ports.ts'
 import { afterUnknown, type Failure, failureOf, mayResend } from './call-outcome.ts'
 import type { LongCalls } from './long-calls.ts'
+import type { Pause } from './pause.ts'
 
 export interface Rerouter {
-  readonly gate: { readonly returned: ReroutedCall[] | null }
-  readonly clock: Clock
-  readonly longCalls: Pick<LongCalls, 'delayMsOf' | 'delay'>
+  readonly gate: { readonly returned: ReroutedCall[] | null; readonly replies: Pause }
+  readonly longCalls: Pick<LongCalls, 'delayMsOf'>
   start(call: Call, receiver: CallReceiver): void
   isRead(call: Call): boolean
 }
 
-export class ReroutedCall implements CallReceiver {
-  /** The calls of a node are numbered in the order in which they first started. */
-  readonly number: number
+/** A call as it was when it first started at this node. */
+export interface Entry {
   readonly call: Call
-  private readonly receiver: CallReceiver
+  readonly receiver: CallReceiver | null
+  readonly number: number
+  /** The messages that the call's client had published by then. */
+  readonly messages: number | undefined
+  readonly startedMs: number
+}
+
+/** The receiver for the outcome of a call that has just ended. Outside of a doubling, that needs no `ReroutedCall`. */
+export function receiverOf(rerouter: Rerouter | null, entry: Entry): CallReceiver {
+  const isAffected = rerouter !== null && (rerouter.gate.returned !== null || rerouter.gate.replies.isOn)
+  return isAffected ? new ReroutedCall(rerouter, entry) : entry.receiver!
+}
+
+export class ReroutedCall implements CallReceiver {
+  readonly entry: Entry
   private readonly rerouter: Rerouter
-  private readonly messages: number | undefined
-  private readonly startedMs: number
   /** The first attempt that may have been applied. */
   private unknown: Failure | null = null
   private ended: Deferred<void> | null = null
 
-  constructor(rerouter: Rerouter, number: number, call: Call, receiver: CallReceiver) {
+  constructor(rerouter: Rerouter, entry: Entry) {
     this.rerouter = rerouter
-    this.number = number
-    this.call = call
-    this.receiver = receiver
-    this.messages = call.order?.messages
-    this.startedMs = rerouter.clock.now()
+    this.entry = entry
   }
 
   receive(outcome: CallResult | Error): void {
@@ -44,7 +51,7 @@ export class ReroutedCall implements CallReceiver {
 
   /** Resolves when the call has ended, which may take another restart. */
   restart(): Promise<void> {
-    const { call } = this
+    const { call } = this.entry
     this.ended ??= deferred()
     try {
       // The owner of a batch must still find in its report that the first attempt may have been applied.
@@ -56,9 +63,9 @@ export class ReroutedCall implements CallReceiver {
   }
 
   private succeed(result: CallResult): void {
-    const { longCalls } = this.rerouter
-    const delayMs = longCalls.delayMsOf(this.call, this.startedMs)
-    if (delayMs > 0) longCalls.delay(delayMs, () => this.end(result))
+    const { longCalls, gate } = this.rerouter
+    const delayMs = longCalls.delayMsOf(this.entry.call, this.entry.startedMs)
+    if (delayMs > 0) gate.replies.wait(() => this.end(result), delayMs)
     else this.end(result)
   }
 
@@ -67,13 +74,13 @@ export class ReroutedCall implements CallReceiver {
     const failure = this.unknown === null ? last : afterUnknown(this.unknown, last, true)
     if (returned === null || !this.mayRestart(last)) this.end(failure.error)
     else {
-      if (last.status === 'unknown' && this.call.session !== null) this.unknown ??= last
+      if (last.status === 'unknown' && this.entry.call.session !== null) this.unknown ??= last
       returned.push(this)
     }
   }
 
   private mayRestart(failure: Failure): boolean {
-    const { call } = this
+    const { call } = this.entry
     const { order, session, batch } = call
     // These callers have chosen the shards, or repeat their calls themselves.
     if (call.shard !== null || call.shards !== undefined || !call.forward || call.chain !== undefined)
@@ -82,7 +89,7 @@ export class ReroutedCall implements CallReceiver {
     if (batch !== undefined)
       return session !== null && failure.status === 'unknown' && batch.mayBeApplied !== false
     // A later message of the client has been waiting for this call, and is on its way by now. A total order still holds it back.
-    if (call.totalOrder === undefined && order?.messages !== this.messages) return false
+    if (call.totalOrder === undefined && order?.messages !== this.entry.messages) return false
     // A read whose response was lost could see the writes behind it, which may have been applied.
     const isRepeatable = this.rerouter.isRead(call)
       ? order === undefined || call.isAlone === true
@@ -91,7 +98,7 @@ export class ReroutedCall implements CallReceiver {
   }
 
   private end(outcome: CallResult | Error): void {
-    this.receiver.receive(outcome)
+    this.entry.receiver!.receive(outcome)
     this.ended?.resolve()
   }
 }
@@ -99,8 +106,8 @@ export class ReroutedCall implements CallReceiver {
 /** Starts the calls in their first order. Those of a total order were in one shard and may now be in several, so they run in turn. */
 export function restartAll(calls: readonly ReroutedCall[]): void {
   const latest = new Map<unknown, Promise<void>>()
-  for (const each of calls.toSorted((a, b) => a.number - b.number)) {
-    const { totalOrder } = each.call
+  for (const each of calls.toSorted((a, b) => a.entry.number - b.entry.number)) {
+    const { totalOrder } = each.entry.call
     const ended = latest.get(totalOrder)?.then(() => each.restart()) ?? each.restart()
     if (totalOrder !== undefined) latest.set(totalOrder, ended)
   }

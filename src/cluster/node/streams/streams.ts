@@ -34,7 +34,6 @@ import { argsOf, type PartitionLocation, partitionKey } from '../../../core/meta
 import { newProducerId } from '../../../core/metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
-import type { ClientHold } from '../backup/client-hold.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import { every, type Part } from '../part.ts'
 import {
@@ -51,6 +50,7 @@ import type { NodeContext } from '../routing/context.ts'
 import type { Contact } from '../routing/leader-contact.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import { peek } from '../routing/own-reads.ts'
+import type { Paused } from '../routing/pause.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
@@ -92,7 +92,7 @@ import { StreamTails } from './tails.ts'
  */
 export interface StreamsOptions extends NodeContext {
   readonly contact: Contact
-  readonly hold: Pick<ClientHold, 'isOn' | 'released'>
+  readonly hold: Paused
   readonly router: CallTarget
   readonly slowLog: Pick<SlowLog, 'onStream'>
   readonly onEvent: (event: NewEvent) => void

@@ -128,8 +128,8 @@ export class TotalOrder implements CallQueue {
 
   private readonly advance = (): void => {
     // Calls that are planned for one shard might run in two after a doubling.
-    if (this.host?.gate.isSwitching === true) {
-      this.host.gate.whenOpen(this.advance)
+    if (this.host?.pause.isOn === true) {
+      this.host.pause.wait(this.advance)
       return
     }
     this.isAdvanceDue = false

@@ -28,7 +28,7 @@ import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
-import { Admission } from './admission.ts'
+import { Pause } from '../routing/pause.ts'
 import { Attempt, isSmall, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
 import { withDraws } from './draws.ts'
 import type { Finisher } from './finisher.ts'
@@ -103,7 +103,10 @@ export class Coordinator {
   /** The keys at which a parallel commit has met a lock. A transaction with one commits last in its shard, and so never locks it. */
   readonly hotKeys = new HotKeys()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
-  readonly admission: Admission
+  /** Lets a backup's barrier pause the attempts (backup/shard-copies.ts). */
+  readonly pause: Pause
+  /** The attempts that are running. The FINISH requests of others may still be in flight. */
+  attempts = 0
   private readonly steps: Steps
   private readonly finisher: Finisher
 
@@ -111,7 +114,7 @@ export class Coordinator {
     this.steps = steps
     this.finisher = finisher
     this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
-    this.admission = new Admission(steps.options.clock)
+    this.pause = new Pause(steps.options.clock)
   }
 
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
@@ -475,12 +478,19 @@ export class Coordinator {
     for (let count = 0; ; count++) {
       state.mayBeApplied = false
       const startedMs = clock.now()
+      if (this.pause.isOn) {
+        await this.pause.released()
+        state.trace?.add(spanOf('backup', null, startedMs, clock.now()))
+      }
+      this.attempts++
       try {
-        const result = await this.admission.admit(() => attempt(count), state.trace)
+        const result = await attempt(count)
         if (result !== null) return applied(result)
       } catch (error) {
         if (state.mayBeApplied || !hasCode(error, 'CONFLICT'))
           return failureOf(error as Error, !state.mayBeApplied)
+      } finally {
+        this.attempts--
       }
       const [late] = state.batch?.late ?? []
       if (late !== undefined) return notSent(stalledError(late))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sleep } from '../../../../src/base/lib/clock.ts'
-import { drainMsMax } from '../../../../src/cluster/node/backup/client-hold.ts'
+import { drainMsMax } from '../../../../src/cluster/node/backup/rewind-pause.ts'
 import { Rewinds } from '../../../../src/cluster/node/backup/rewinds.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -15,7 +15,7 @@ async function heldAfter(seconds: number): Promise<number> {
     metadata: () => ({ settings: { shardCount: 0 } }),
     decide: async () => ({ response: { number: 1, phase: 'holding', seenMs: 0 } }),
     others: () => [],
-    clientHold: { drain: () => sleep(clock, Math.min(drainMsMax, leftMs())) },
+    pause: { drain: () => sleep(clock, Math.min(drainMsMax, leftMs())) },
   }
   const rewinds = new Rewinds(options as unknown as ConstructorParameters<typeof Rewinds>[0])
   const request = { restoreId: 'a', note: '', selection: '', resumeCommand: [] }

@@ -6,6 +6,7 @@ import { isError } from '../../../../src/base/errors.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import type { Clock } from '../../../../src/base/lib/clock.ts'
+import { systemClock } from '../../../../src/base/lib/clock.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Call, type CallResult, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { CallGate } from '../../../../src/cluster/node/routing/call-gate.ts'
@@ -51,7 +52,7 @@ export class ScriptedNode implements RedisTarget {
       clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
       shardCount: () => this.shards.length,
       doublings: () => 0,
-      gate: new CallGate(() => 0),
+      gate: new CallGate(systemClock, () => 0),
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
       interact: interaction => this.interact(interaction),

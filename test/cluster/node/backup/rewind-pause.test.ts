@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import {
-  ClientHold,
-  type ClientHoldOptions,
   drainMsMax,
-} from '../../../../src/cluster/node/backup/client-hold.ts'
+  RewindPause,
+  type RewindPauseOptions,
+} from '../../../../src/cluster/node/backup/rewind-pause.ts'
+import { Pause } from '../../../../src/cluster/node/routing/pause.ts'
 import { storeHold } from '../../../../src/core/keyspace/hold.ts'
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -16,24 +17,26 @@ class Node {
   hasCalls = false
   isStopping = false
   private metadata = {}
-  readonly hold = new ClientHold({
+  readonly hold = new Pause(this.clock)
+  readonly rewind = new RewindPause({
+    requests: this.hold,
     clock: this.clock,
     timeMs: this.clock.now,
     metadata: () => this.metadata,
     host: { all: () => [{ state: this.state }] },
     hasCalls: () => this.hasCalls,
     isStopping: () => this.isStopping,
-  } as unknown as ClientHoldOptions)
+  } as unknown as RewindPauseOptions)
 
   /** The command of the rewind reports to the cluster. */
   report(): void {
     this.metadata = { restore: { rewind: { number: 1, seenMs: this.clock.now() } } }
-    this.hold.registered()
+    this.rewind.registered()
   }
 
   end(): void {
     this.metadata = {}
-    this.hold.registered()
+    this.rewind.registered()
   }
 
   wait(name: string): () => void {
@@ -92,7 +95,7 @@ describe('the hold of clients', () => {
   it('drains once the node knows of the rewind and has no calls, or gives up', async () => {
     const node = new Node()
     const drained: number[] = []
-    for (const number of [1, 2]) void node.hold.drain(number).then(() => drained.push(number))
+    for (const number of [1, 2]) void node.rewind.drain(number).then(() => drained.push(number))
     await node.clock.pass(200)
     node.hasCalls = true
     node.report()
