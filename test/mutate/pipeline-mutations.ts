@@ -148,7 +148,7 @@ export const pipelineMutations: readonly Mutation[] = [
     name: 'abort-needs-primary-shard',
     reason: 'A batch keeps the keys of healthy shards locked while its primary shard has no quorum.',
     file: 'src/cluster/node/transactions/attempt.ts',
-    find: 'this.mayBeWithdrawn ? responded : []',
+    find: 'rejecting.length > 0 ? [Math.max(...rejecting)] : [...this.responsive]',
     replace: '[] as number[]',
     needsTransactions: true,
   },

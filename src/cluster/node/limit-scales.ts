@@ -1,6 +1,5 @@
 /** Raises the limits of the shards that this node leads, in a cluster with few shards (core/keyspace/scale.ts). */
 import { isError } from '../../base/errors.ts'
-import { featureLevels } from '../../base/feature-levels.ts'
 import { fromUtf8 } from '../../base/lib/bytes.ts'
 import { shardScale, unscaledUsage } from '../../core/commands/server/scale.ts'
 import { scaleFor, scaleOf } from '../../core/keyspace/scale.ts'
@@ -15,7 +14,7 @@ const usageMin = 1 / 64
 export function scaleLimits(host: Pick<Host, 'all' | 'touch'>, metadata: ClusterMetadata | null): void {
   const level = levelIn(metadata)
   const factor = metadata === null ? 1 : scaleFor(metadata.settings.shardCount)
-  if (factor === 1 || level < featureLevels.doubling) return
+  if (factor === 1) return
   for (const replica of host.all()) {
     // Like a sweep, the entry would outdate a series in progress.
     if (!replica.isLeader || replica.group === metaGroup || replica.rules.upkeep !== 'go') continue

@@ -4,7 +4,6 @@ import { extended } from '../../base/lib/extended.ts'
 import { thisRelease } from '../../core/commands/machine/release.ts'
 import { withoutLongKeys } from '../../core/commands/shared/long-keys.ts'
 import { rejectWhileRestoring } from '../../core/metadata/backups.ts'
-import { levelIn } from '../../core/metadata/feature-level.ts'
 import { type ClusterParts, createClusterParts } from './cluster-parts.ts'
 import { passwordUse } from './control/password-use.ts'
 import { addFeatureParts, type NodeParts } from './feature-parts.ts'
@@ -139,7 +138,6 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     pause: router.gate.routes,
     submit: enter,
     count: (...args) => router.countBatched(...args),
-    level: () => levelIn(controller.metadata),
     commitMs: () => host.delays.shortestWaitMs,
     hasTransactions: () => !router.transactions.isIdle,
     isUnreachable: shard => router.shards.isPartitioned(shard),

@@ -31,7 +31,6 @@ export interface OrderHost extends CallTarget {
   readonly pause: Pick<Paused, 'isOn' | 'wait'>
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
-  level(): number
   /** What a write waits for the disk and the network without any queue. */
   commitMs(): number
   /** Whether this node is committing transactions across shards, or gathering them for a commit. */

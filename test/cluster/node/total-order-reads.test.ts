@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type CallReceiver, type OrderHost, plainCall } from '../../../src/cluster/node/ports.ts'
 import { type Member, shapeOf } from '../../../src/cluster/node/total-order/member.ts'
@@ -26,7 +25,6 @@ function kept(reads: readonly Read[], hasReplicas = true): number | null {
   const host = {
     commands,
     shardCount: () => 8,
-    level: () => supportedLevel,
     submit: (_, receiver) => void receivers.push(receiver),
     replicaOf: () => (hasReplicas ? replica : null),
   } satisfies Partial<OrderHost> as unknown as OrderHost

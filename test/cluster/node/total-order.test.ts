@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { RoundhouseError } from '../../../src/base/errors.ts'
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type CallReceiver, type OrderHost, plainCall } from '../../../src/cluster/node/ports.ts'
 import { publishInOrder } from '../../../src/cluster/node/routing/call-order.ts'
@@ -18,7 +17,6 @@ describe('a total order that is abandoned', () => {
     const host = {
       commands,
       shardCount: () => 8,
-      level: () => supportedLevel,
       submit: (_, receiver) => void running.push(receiver),
       count: () => {},
       hasTransactions: () => false,
@@ -52,7 +50,6 @@ function connect() {
     commands,
     clock,
     shardCount: () => 8,
-    level: () => supportedLevel,
     commitMs: () => 10,
     isUnreachable: () => false,
     hasTransactions: () => state.hasTransactions,

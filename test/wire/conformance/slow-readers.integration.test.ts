@@ -1,7 +1,6 @@
 /** While memory for replies is short, every protocol closes a client that takes nothing, and no other. */
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
-import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { execute, type OrderHost } from '../../../src/cluster/node/ports.ts'
 import type { Readers } from '../../../src/cluster/node/routing/reply-budget.ts'
@@ -119,7 +118,6 @@ it('delays no upload for the writes that wait until their Redis client reads', a
   const host = {
     commands,
     shardCount: () => 8,
-    level: () => supportedLevel,
     submit: (call, receiver) => {
       void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
     },

@@ -5,14 +5,7 @@ import { replyAt } from '../../../core/commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
 import { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { isWriting } from '../../../core/commands/transactions/piece.ts'
-import {
-  type BatchForm,
-  type BatchReport,
-  type CallResult,
-  execute,
-  newBatchReport,
-  type OrderHost,
-} from '../ports.ts'
+import { type BatchReport, type CallResult, execute, newBatchReport, type OrderHost } from '../ports.ts'
 import { failureOf } from '../routing/call-outcome.ts'
 import { Trace } from '../slow-log/trace.ts'
 import type { Member } from './member.ts'
@@ -36,12 +29,11 @@ export async function runBatch(
   host: OrderHost,
   takeSequence: () => SequenceNumber | null,
   calls: readonly BatchedCall[],
-  form: Omit<BatchForm, 'steps'>,
 ): Promise<BatchOutcome> {
   const writer = calls.find(({ parsed }) => parsed.statements.some(({ command }) => isWriting(command)))
   // A session stores rejections too, so the calls keep their own sequences for a later run.
   const sequence = writer === undefined ? null : takeSequence()
-  const report = newBatchReport({ ...form, steps: form.isStepwise ? stepsOf(calls) : undefined })
+  const report = newBatchReport({ isStepwise: true, mayBeMerged: true, steps: stepsOf(calls) })
   const trace = new Trace()
   // The signal of a read also aborts when its reply is no longer wanted, which must not drop a write.
   const { isStationary = false, isNoTouch = false, timeoutMs, signal } = (writer ?? calls[0]!).call

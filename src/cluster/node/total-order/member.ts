@@ -1,7 +1,6 @@
 import type { CallSize, PlannedCall } from '../../../base/api/batch-planner.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import { shortList } from '../../../base/lib/short-list.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
 import { exec } from '../../../core/commands/server/exec.ts'
@@ -36,8 +35,6 @@ export interface Shape extends CallSize {
   readonly mayPublish: boolean
   /** It is one command that needs no trial, so each of its pieces is one step of a stepwise batch. */
   readonly isPlain: boolean
-  /** The keys that it may write, if they are in one shard. Alone, it would then be a change of its own to each. */
-  readonly writtenKeys: readonly Bytes[]
   /** The keys of a plain read in one shard that uses no others, and otherwise null. */
   readonly readKeys: readonly Bytes[] | null
 }
@@ -51,7 +48,6 @@ const unknownShape: Shape = {
   mayJoinBatch: false,
   mayPublish: false,
   isPlain: false,
-  writtenKeys: [],
   readKeys: null,
   units: 0,
   bytes: 0,
@@ -78,14 +74,12 @@ function findShape(call: Call, host: OrderHost): Shape {
   let mayLeaveShard = false
   let mayPublish = false
   let units = 0
-  const written = shortList<Bytes>()
   let keys: readonly Bytes[] = []
   for (const { command: name, args } of outer.operations?.(call.args) ?? [call]) {
     const command = host.commands.get(name)!
     keys = keysOf(command, args)
     if (keys.length === 0) return unknownShape
     for (const key of keys) shards.push(shardOfSlot(slotOf(key), shardCount))
-    if (command.access === 'write') for (const key of keys) written.push(key)
     mayJoinBatch &&= isIndependent(command)
     units += unitsOf(command, args)
     if (!isEvaluation(command)) continue
@@ -100,10 +94,9 @@ function findShape(call: Call, host: OrderHost): Shape {
   const onlyShard = !mayLeaveShard && shards.every(shard => shard === shards[0]) ? shards[0]! : null
   const isDivided = outer.gather !== undefined && outer.preconditions === undefined
   const isPlain = !hasScript && outer.operations === undefined && (onlyShard !== null || isDivided)
-  const writtenKeys = onlyShard === null ? [] : written
   const isRead = isPlain && onlyShard !== null && outer.access === 'read' && !mayTouchAnyKey(outer, call.args)
   const readKeys = isRead ? keys : null
-  return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, writtenKeys, readKeys, units, bytes }
+  return { shards, onlyShard, mayJoinBatch, mayPublish, isPlain, readKeys, units, bytes }
 }
 
 /**

@@ -14,8 +14,6 @@
 import { BatchPlanner } from '../../../base/api/batch-planner.ts'
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
 import { notReady, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
-import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
@@ -174,7 +172,7 @@ export class TotalOrder implements CallQueue {
    */
   private mayShareCommit(member: Member): boolean {
     const host = this.host!
-    if (!host.hasTransactions() || host.level() < featureLevels.withdrawals) return false
+    if (!host.hasTransactions()) return false
     const shape = shapeOf(member, host)
     if (!shape.isPlain || shape.onlyShard !== null) return false
     return host.commands.get(member.call.command)!.access === 'write' && this.planner.admits(member, shape)
@@ -207,17 +205,10 @@ export class TotalOrder implements CallQueue {
       if (!this.planner.admits(each, shape) || (hasMessage && shape.mayPublish)) break
       members.push(each)
     }
-    if (!this.isStepwise(members) && !(members.length > 0 && this.areInOneShard(members)))
-      members.length = countBeforeRewrite(members)
     // Without keys in two shards, the calls would run as one entry, and any other would then wait for a long script.
     const shard = shapeOf(first, this.host!).shards[0]
     const spansShards = members.some(each => each.shape!.shards.some(other => other !== shard))
     return members.length > 1 && (spansShards || this.areInOneShard(members)) ? members : [first]
-  }
-
-  /** Whether watches can see the changes of each call in this batch (commands/server/stepwise.ts). */
-  private isStepwise(members: readonly Member[]): boolean {
-    return this.host!.level() >= featureLevels.stepRevisions || members.every(({ shape }) => shape!.isPlain)
   }
 
   private areInOneShard(members: readonly Member[]): boolean {
@@ -296,9 +287,7 @@ export class TotalOrder implements CallQueue {
     const startedMs = host.clock.now()
     const shardCount = host.shardCount()
     this.batch = members
-    const isStepwise = this.isStepwise(members)
-    const mayBeMerged = isStepwise || members.every(({ shape }) => shape!.writtenKeys.length === 0)
-    const outcome = await runBatch(host, this.connection.takeSequence, members, { isStepwise, mayBeMerged })
+    const outcome = await runBatch(host, this.connection.takeSequence, members)
     this.batch = null
     this.resume()
     // The calls are planned again for the new shards.
@@ -366,18 +355,6 @@ export class TotalOrder implements CallQueue {
     let left = length
     this.waiting = this.waiting.filter(({ kind }) => kind === 'message' || left-- <= 0)
   }
-}
-
-/** In a batch that is not stepwise, the second write of a key would hide the first from watches. */
-function countBeforeRewrite(members: readonly Member[]): number {
-  const written = new Set<string>()
-  const end = members.findIndex(({ shape }) => {
-    const keys = shape!.writtenKeys.map(key => toLatin1(key))
-    if (keys.some(key => written.has(key))) return true
-    for (const key of keys) written.add(key)
-    return false
-  })
-  return end === -1 ? members.length : end
 }
 
 const goneError = () => notReady('the caller has gone')

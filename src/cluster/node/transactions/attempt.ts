@@ -1,5 +1,4 @@
 import { hasCode, outcomeUnknown, type RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -112,7 +111,6 @@ export class Attempt {
   private readonly lease: Lease
   /** When its ID expires, on the monotonic clock. */
   private readonly expiresMs: number
-  private readonly mayBeWithdrawn: boolean
   /** The shards whose PREPARE is in flight, and those that have responded to one of a parallel commit. */
   private readonly preparing = new Set<number>()
   private readonly responsive = new Set<number>()
@@ -143,7 +141,6 @@ export class Attempt {
     const addedMs = 1_000 * Math.max(0, Math.floor((state.deadline - clock.now() - timeoutMsMax) / 1_000))
     const startMs = Math.max(steps.timeMs, state.decidingClockMs)
     this.id = newTransactionId(startMs + transactionLimits.attemptMs + addedMs, nodeId, random)
-    this.mayBeWithdrawn = steps.level >= featureLevels.withdrawals
     this.expiresMs = clock.now() + transactionLimits.attemptMs + addedMs
     this.lease = {
       id: this.id,
@@ -287,7 +284,7 @@ export class Attempt {
     for (this.state = first; isPending(this.state); ) {
       const outcomes = await this.outcomesOf(send(this.state))
       // A withdrawal takes one round at a shard that has just responded, and spares the client an unknown outcome.
-      const mayWithdraw = this.state.name === 'completing' && this.mayBeWithdrawn && this.responsive.size > 0
+      const mayWithdraw = this.state.name === 'completing' && this.responsive.size > 0
       const hasTime =
         mayWithdraw || this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
       const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
@@ -349,7 +346,7 @@ export class Attempt {
       locks,
       shards: (shard === primaryShard && this.parallelShards) || noShards,
       expected,
-      mayBeWithdrawn: this.mayBeWithdrawn && step === pieceSteps.parallel && shard !== primaryShard,
+      mayBeWithdrawn: step === pieceSteps.parallel && shard !== primaryShard,
     })
     this.contacted.add(shard)
     const outcome = await this.steps.call(shard, prepare, args, transactionState)
@@ -423,8 +420,7 @@ export class Attempt {
     // The primary shard may be the one that has failed. A leader on this node is the least likely to. But a shard that has rejected
     // its piece comes first: the ID may have expired by its clock, which the next attempt must know.
     const rejecting = this.conflicting.map(({ shard }) => shard)
-    const responded = rejecting.length > 0 ? [Math.max(...rejecting)] : [...this.responsive]
-    const shards = this.mayBeWithdrawn ? responded : []
+    const shards = rejecting.length > 0 ? [Math.max(...rejecting)] : [...this.responsive]
     const shard =
       shards.find(each => steps.leaderOf(each) === steps.options.nodeId) ?? shards.at(-1) ?? primary
     const first = this.withdraw(shard, trace)

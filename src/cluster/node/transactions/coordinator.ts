@@ -1,6 +1,5 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, notReady, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { incrementItems, type Pausable } from '../../../base/lib/pausable.ts'
@@ -150,7 +149,7 @@ export class Coordinator {
     // A retry needs the same primary shard, whose session must store the others' replies. A read is here only if its keys keep changing.
     const isFree = !run.isRetried && split.statements.some(({ command }) => isWriting(command))
     // Such a batch never sends COMMIT, which would keep its keys locked for as long as the primary shard is down.
-    const staysParallel = isFree && run.batch !== undefined && this.steps.level >= featureLevels.withdrawals
+    const staysParallel = isFree && run.batch !== undefined
     const mayChoose =
       isFree && !staysParallel && split.statements.length <= transactionLimits.unpausedArgumentsMax
     return this.repeat(state, async count => {

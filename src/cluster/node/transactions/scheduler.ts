@@ -7,7 +7,6 @@
  */
 
 import { isError, notReady, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { RecentMinimum } from '../../../base/lib/recent-minimum.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
@@ -93,7 +92,7 @@ export class Scheduler {
       this.queue.noteReply()
       job.settle(outcome)
     }
-    this.enqueue({ ...job, commitKind: commitKindOf(job, batch, this.steps.level), settle } as Job)
+    this.enqueue({ ...job, commitKind: commitKindOf(job, batch), settle } as Job)
   }
 
   /** A batch does not join others, or lock anything, for a wait that is already known. */
@@ -284,12 +283,11 @@ export class Scheduler {
 const isOfConnection = ({ call }: Job) => call.batch !== undefined && call.isSessionOwn === true
 
 /** Shards limit the steps of a batch, so it shares no commit with a transaction that a client has asked for. */
-function commitKindOf(job: Job, { mayBeMerged, isStepwise }: BatchReport, level: number): string | null {
+function commitKindOf(job: Job, { mayBeMerged }: BatchReport): string | null {
   if (!mayBeMerged || job.commitKind === null) return null
-  const isPlainWrite = job.kind === 'split' && job.commitKind === 'write' && isStepwise
-  if (isPlainWrite && level >= featureLevels.withdrawals)
-    return needsOneRound(job.run) ? nodeWideKind : apartKind
-  return `${job.commitKind} of a connection ${isStepwise}`
+  const isPlainWrite = job.kind === 'split' && job.commitKind === 'write'
+  if (isPlainWrite) return needsOneRound(job.run) ? nodeWideKind : apartKind
+  return `${job.commitKind} of a connection`
 }
 
 /** Only a parallel commit can be withdrawn from a shard that fails. Draws precede it, and checked replies rule it out. */

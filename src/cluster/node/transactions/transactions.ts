@@ -1,15 +1,13 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { LimitError, outcomeUnknown } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { mapWithPauses, type Pausable, runToEnd } from '../../../base/lib/pausable.ts'
 import { prices } from '../../../base/lib/prices.ts'
 import type { Command, Reply } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { atomicReply, atomicReplyWithPauses } from '../../../core/commands/server/atomic.ts'
-import { exec, rejectionIn } from '../../../core/commands/server/exec.ts'
+import { rejectionIn } from '../../../core/commands/server/exec.ts'
 import { checkNoLimitError } from '../../../core/commands/server/limit-errors.ts'
-import { notStepwise, writesKeyTwice } from '../../../core/commands/server/stepwise.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
 import { destinationOf } from '../../../core/commands/shared/scratch.ts'
@@ -296,10 +294,6 @@ export class Transactions {
     deadline: number,
     statements: readonly Statement[] | null,
   ): Promise<CallResult> {
-    // Below this level, watches see only the final rows of a trial. The client divides such a batch.
-    if (call.batch?.isStepwise === true && this.steps.level < featureLevels.stepRevisions)
-      if (writesKeyTwice(exec.operations!(call.args), this.options.commands))
-        return Promise.reject(notStepwise())
     const { operations, bytes } = sizeOf(statements ?? [], call)
     const { procedure, primary, keys = [], replyIn } = run
     const session = retriedSessionOf(call)
@@ -349,7 +343,7 @@ export async function runStatements<Each extends Operation>(
 
 /** Must be called before each statement of a procedure. In a stepwise batch, the first statement of a call starts its step. */
 export function startStep(trial: Trial, { batch }: Call, position: number): void {
-  if (batch?.isStepwise !== true || trial.level < featureLevels.stepRevisions) return
+  if (batch?.isStepwise !== true) return
   if (batch.steps === undefined || batch.steps[position] !== batch.steps[position - 1]) trial.startStep()
 }
 
