@@ -14,12 +14,14 @@ import { familyOf } from '../../src/tools/cli/core/command-help.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
 import { commandsTable, missingTable } from './commands.ts'
 import { errorsTable } from './error-codes.ts'
+import { replyFieldsTable } from './reply-fields.ts'
 
 const clusterNote = 'Reported only by the leader of the meta shard.'
 
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', create: commandsTable },
+  { name: 'reply-fields', page: 'docs/reference/commands.md', create: replyFieldsTable },
   { name: 'missing', page: 'docs/reference/redis.md', create: missingTable },
   { name: 'methods', page: 'docs/reference/typescript.md', create: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', create: metricsTable },

@@ -185,6 +185,7 @@ function statusOf(stream: ClientHttp2Stream): Promise<number | null> {
 
 const ok = 0
 const invalidArgument = 3
+const resourceExhausted = 8
 
 /** The value of one write. Enough of them are written for several checkpoints and files. */
 const large = Buffer.alloc(64 * 1024)
@@ -222,11 +223,11 @@ describe('a node', () => {
         const tooLarge = Buffer.alloc(grpcLimits.requestBytesMax + 1)
         const farTooLarge = Buffer.alloc(grpcLimits.messageBytesMax + 1)
         assert.equal(await send(framed(arguments16MiB)), invalidArgument)
-        assert.equal(await send(framed(tooLarge)), invalidArgument)
+        assert.equal(await send(framed(tooLarge)), resourceExhausted)
         // The request is rejected while it is still arriving.
-        assert.equal(await send(framed(farTooLarge)), invalidArgument)
+        assert.equal(await send(framed(farTooLarge)), resourceExhausted)
         // The prefix announces four gigabytes, but only a few bytes follow.
-        assert.equal(await send(framed(Buffer.alloc(100), 2 ** 32 - 1)), invalidArgument)
+        assert.equal(await send(framed(Buffer.alloc(100), 2 ** 32 - 1)), resourceExhausted)
         // A truncated message is invalid.
         assert.notEqual(await send(framed(Buffer.alloc(10), 1_000)), ok)
       })
