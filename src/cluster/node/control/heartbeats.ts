@@ -185,11 +185,13 @@ export class Heartbeats implements Part {
   }
 
   private send(nodeId: string, address: string): void {
-    const { detector, reachability } = this.options
-    reachability.called(nodeId)
+    const { detector, nodes, reachability } = this.options
+    const missed = reachability.called(nodeId)
     void this.exchange(address, nodeId).then(responder => {
       detector.noteCall(nodeId, responder === nodeId)
-      if (responder !== nodeId) reachability.missed(nodeId)
+      if (responder === nodeId || !missed()) return
+      // The fault may be this node's own, and gossip can take many rounds to draw each of the other peers.
+      this.sendTo(nodes.others.filter(each => !reachability.hasMissed(each)))
     })
   }
 

@@ -16,12 +16,18 @@ interface Peer {
   calledTick: number | null
   /** Whether it has refused a connection since then. */
   hasRefused: boolean
-  /** The heartbeats that it has not responded to since its last response, although it was heard from before each failed. */
+  /** The heartbeats that have failed since its last response. */
   misses: number
+  /** Whether it was heard from after the first of them had failed. */
   isHeardSinceMiss: boolean
+  /** Whether a heartbeat that was sent after that has failed too. A peer that was merely down or cut off responds to it. */
+  isDeaf: boolean
 }
 
-/** A peer that keeps sending is one-way once it has left this many heartbeats without a response. */
+/**
+ * A deaf peer is one-way once this many heartbeats have failed. It need not be heard between them: a peer without shared traffic
+ * is heard only when its gossip draws this node.
+ */
 const oneWayMisses = 5
 /** This node is unreached once peers have only responded to it for this many election timeouts. */
 const unreachedTimeouts = 5
@@ -42,7 +48,7 @@ export class Reachability {
     peer.heardTick = this.options.ticks()
     peer.calledTick = null
     peer.hasRefused = false
-    peer.isHeardSinceMiss = true
+    peer.isHeardSinceMiss = peer.misses > 0
   }
 
   /** A frame or a heartbeat has arrived on a connection that a peer has opened. */
@@ -57,33 +63,41 @@ export class Reachability {
 
   /** The peer itself has responded to a heartbeat, or has restarted, so that earlier failures say nothing about it. */
   responded(node: string): void {
-    this.peerOf(node).misses = 0
+    const peer = this.peerOf(node)
+    peer.misses = 0
+    peer.isHeardSinceMiss = peer.isDeaf = false
     this.lastResponseTick = this.options.ticks()
     if (this.firstResponseTick < 0) this.firstResponseTick = this.lastResponseTick
   }
 
-  missed(node: string): void {
-    const peer = this.peerOf(node)
-    if (peer.isHeardSinceMiss) peer.misses++
-    peer.isHeardSinceMiss = false
-  }
-
   /** Another node has responded at the peer's address. */
   misdirected(node: string): void {
-    this.peerOf(node).misses = oneWayMisses
+    const peer = this.peerOf(node)
+    peer.misses = oneWayMisses
+    peer.isDeaf = true
   }
 
   /** Whether this node's messages do not reach the peer, even if the peer's arrive here and gossip keeps it alive. */
   isOneWay(node: string): boolean {
-    return (this.peers.get(node)?.misses ?? 0) >= oneWayMisses
+    const peer = this.peers.get(node)
+    return peer?.isDeaf === true && peer.misses >= oneWayMisses
   }
 
   hasMissed(node: string): boolean {
     return (this.peers.get(node)?.misses ?? 0) > 0
   }
 
-  called(node: string): void {
-    this.peerOf(node).calledTick ??= this.options.ticks()
+  /** A heartbeat is being sent. Returns the function to call if it fails, which returns whether the peer has just turned out deaf. */
+  called(node: string): () => boolean {
+    const peer = this.peerOf(node)
+    peer.calledTick ??= this.options.ticks()
+    const wasHeard = peer.isHeardSinceMiss
+    return () => {
+      peer.misses++
+      if (peer.isDeaf || !wasHeard || !peer.isHeardSinceMiss) return false
+      peer.isDeaf = true
+      return true
+    }
   }
 
   refused(node: string): void {
@@ -147,6 +161,7 @@ export class Reachability {
         hasRefused: false,
         misses: 0,
         isHeardSinceMiss: false,
+        isDeaf: false,
       }
       this.peers.set(node, peer)
     }
