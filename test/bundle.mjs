@@ -23,6 +23,7 @@ import {
 import { createRequire } from 'node:module'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { isSimulated } from './runner/batches.mjs'
 import { exposeLimits } from './support/limits/expose.mjs'
 
 const root = resolve(import.meta.dirname, '..')
@@ -180,7 +181,9 @@ export async function bundle(files) {
     external: [...installed, ...ofTests],
     banner: { js: banner },
   }
-  const { metafile } = await compile('tests', named, { ...ofTest, metafile: true })
+  const simulation = flat('test/support/simulation/preload.ts')
+  const entries = files.some(isSimulated) ? [...named, simulation] : named
+  const { metafile } = await compile('tests', entries, { ...ofTest, metafile: true })
   // The rest takes longer than most test files do, so it is compiled only for tests that can start it.
   const startsPrograms = 'test/support/program.ts' in metafile.inputs
   if (startsPrograms || 'src/base/lib/thread.ts' in metafile.inputs) {
@@ -196,6 +199,7 @@ export async function bundle(files) {
   await esbuild.stop()
   return {
     directory: dist,
+    simulation: join(dist, 'tests', `${simulation.out}.js`),
     sources: new Map(named.map(each => [join(dist, 'tests', `${each.out}.js`), each.in])),
   }
 }

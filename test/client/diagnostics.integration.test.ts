@@ -1,3 +1,4 @@
+import '../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { readFileSync } from 'node:fs'

@@ -1,4 +1,5 @@
 /** The calls of a pipeline take effect in order, and a batch gives each the result that it would have had alone. */
+import '../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { brokenOff } from '../../src/client/core/failure.ts'

@@ -1,3 +1,4 @@
+import '../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { Engine } from '../../src/client/core/engine.ts'

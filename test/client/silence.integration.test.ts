@@ -1,3 +1,4 @@
+import '../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { createServer, connect as dial, type Socket } from 'node:net'
 import { after, before, describe, it } from 'node:test'

@@ -14,7 +14,7 @@ import {
   windowBytesMax,
 } from '../../src/base/net/http2/frame.ts'
 import { requestBlock } from '../../src/base/net/http2/grpc-call.ts'
-import { connectRaw } from './network.ts'
+import { connectRaw } from '../support/simulation/network.ts'
 
 /** Some requests that are sent together. The same connection sends the next ones when all responses have arrived. */
 export interface Request {

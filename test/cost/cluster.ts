@@ -1,6 +1,5 @@
 /** The nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
-import { existsSync, readFileSync } from 'node:fs'
-import { syncBuiltinESMExports } from 'node:module'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { movingReplicasReason } from '../../src/base/api/cluster-readiness.ts'
@@ -12,11 +11,17 @@ import type { Checkpointer } from '../../src/cluster/shard/upkeep/checkpointer.t
 import type { readSettings } from '../../src/server/config/settings.ts'
 import type { startNode } from '../../src/server/start-node.ts'
 import type { GrpcPeers } from '../../src/wire/peer/transport.ts'
+import { diskCounters } from '../support/simulation/disk.ts'
+import { networkCounters } from '../support/simulation/network.ts'
+import { simulate } from '../support/simulation/simulate.ts'
+import {
+  holdDuringLmdbThread,
+  loadWithoutThread,
+  type Store,
+  threadCounters,
+} from '../support/simulation/threads.ts'
+import { elapse, hold, nowMs } from '../support/simulation/world.ts'
 import { grpcConnection, grpcRequest, respConnection, responseTo, respRequest } from './clients.ts'
-import { diskCounters, simulateDisk } from './disk.ts'
-import { simulateMachine } from './machine.ts'
-import { networkCounters, simulateNetwork } from './network.ts'
-import { after, elapse, hold, nowMs, simulateTime } from './world.ts'
 
 /** `startCluster` adds the ports of the other nodes. */
 export const ports: [number, ...number[]] = [8081]
@@ -35,11 +40,7 @@ export interface Cluster {
 
 export async function startCluster(checkout: string, directory: string, nodes: number): Promise<Cluster> {
   while (ports.length < nodes) ports.push(ports[0] + ports.length)
-  simulateTime()
-  simulateMachine()
-  simulateNetwork()
-  simulateDisk()
-  syncBuiltinESMExports()
+  simulate()
   /** Later paths are those of earlier releases. */
   const load = <Exports>(...paths: string[]) => {
     const files = paths.map(path => join(checkout, 'dist', path))
@@ -78,7 +79,6 @@ export async function startCluster(checkout: string, directory: string, nodes: n
       host: '127.0.0.1',
       port: String(port),
       'data-dir': join(directory, idOf(port)),
-      'shard-count': '64',
       'disk-reserve': '0',
       'journal-budget': '256MiB',
       'scrub-interval': '0',
@@ -95,36 +95,6 @@ export async function startCluster(checkout: string, directory: string, nodes: n
       for (const each of checkpointers) each.checkpointSoon()
       await untilNoWorkerIsBusy()
     },
-  }
-}
-
-interface Store {
-  readonly lmdb: { openLater(replica: number): Promise<void> }
-  open(replica: number): unknown
-}
-
-/** `openLater` is the only call that waits for a thread of the LMDB library. Its class is private to the store. */
-function holdDuringLmdbThread(store: Store): void {
-  const { open } = store
-  store.open = function (replica) {
-    store.open = open
-    const base = Object.getPrototypeOf(this.lmdb) as Store['lmdb']
-    const { openLater } = base
-    base.openLater = function (each) {
-      return openLater.call(this, each).finally(hold())
-    }
-    return open.call(this, replica)
-  }
-}
-
-/**
- * The kernel may evict a node's pages during a run. The loader's thread does not reply to each message (disk.ts), and would
- * then hold time still forever.
- */
-function loadWithoutThread(loader: FileLoader): void {
-  loader.load = (extents, done) => {
-    for (const path of new Set(extents.map(({ path }) => path))) if (existsSync(path)) readFileSync(path)
-    after(0, done)
   }
 }
 
@@ -168,8 +138,8 @@ async function fillFirstSegment(): Promise<void> {
 }
 
 async function untilNoWorkerIsBusy(): Promise<void> {
-  for (let before = -1; before !== diskCounters.workerRequests; await elapse(pollMs))
-    before = diskCounters.workerRequests
+  for (let before = -1; before !== threadCounters.workerRequests; await elapse(pollMs))
+    before = threadCounters.workerRequests
 }
 
 function unevenLeadersReason({ shards }: StatusResponse): string | null {

@@ -1,7 +1,8 @@
 /** BullMQ's calls for one job. The real library makes them once, and the clients repeat them with other job IDs. */
+
+import type { Socket } from '../support/simulation/network.ts'
 import { type Client, respConnection, responseTo, respRequest } from './clients.ts'
 import { portOf } from './cluster.ts'
-import type { Socket } from './network.ts'
 
 const queues = 12
 const idOf = (number: number) => `job-${String(number).padStart(8, '0')}`

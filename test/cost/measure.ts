@@ -5,12 +5,12 @@ import { join } from 'node:path'
 import { GCProfiler, getHeapCodeStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
 import vm from 'node:vm'
 import koffi from 'koffi'
+import { latencyMs } from '../support/simulation/network.ts'
+import { elapse, hold, nowMs, postponeTimers, reseed } from '../support/simulation/world.ts'
 import type { Client, Request } from './clients.ts'
 import { startCluster } from './cluster.ts'
-import { latencyMs } from './network.ts'
 import { allocationsByFunction, type Profile } from './profiles.ts'
 import { workloads } from './workloads.ts'
-import { elapse, hold, nowMs, postponeTimers, reseed } from './world.ts'
 
 export interface Job {
   readonly checkout: string

@@ -2,6 +2,7 @@
 
 import { CommandRequest } from '../../src/base/gen/clusterpb/cluster.ts'
 import { sha1Hex } from '../../src/base/lib/digest.ts'
+import { after, elapse, random } from '../support/simulation/world.ts'
 import {
   type Client,
   type Connection,
@@ -15,7 +16,6 @@ import {
 import { type Cluster, portOf, ports } from './cluster.ts'
 import { jobClients } from './jobs.ts'
 import { grpcProducers, kafkaConsumers, kafkaProducers } from './streams.ts'
-import { after, elapse, random } from './world.ts'
 
 export interface Workload {
   /** What one operation is. */

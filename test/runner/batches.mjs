@@ -4,7 +4,7 @@
  * A marker test before each file shows where one file ends and the next starts.
  */
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { join, sep } from 'node:path'
+import { join, relative, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { tierOf } from './tiers.mjs'
 
@@ -28,9 +28,12 @@ const familyOf = source =>
 /** These files are small but take long. */
 const slowFiles = /\b(fuzz|operations|lmdb-state)\.integration\.test\.ts$/
 
+/** See support/simulated-time.ts. */
+export const isSimulated = source => /^import '.*\/simulated-time\.ts'$/m.test(readFileSync(source, 'utf8'))
+
 /** Top-level hooks and changes to the process would affect the other files of a batch. */
 function needsOwnProcess(source) {
-  if (familyOf(source) === undefined) return true
+  if (familyOf(source) === undefined || isSimulated(source)) return true
   const text = readFileSync(source, 'utf8')
   // Forced collections take much longer in the heap that other clusters have left.
   if (tierOf(source) === 'integration' && text.includes('--expose-gc')) return true
@@ -68,6 +71,8 @@ export function writeBatches(compiled) {
       `${stopwatch}?${new URLSearchParams({ file: source, log: timesPath(compiled) })}`,
       pathToFileURL(module).href,
     ])
+    // The bundler does not keep the order of a file's imports.
+    if (isSimulated(group[0].source)) urls.unshift(pathToFileURL(compiled.simulation).href)
     // A file of its own may have top-level hooks, which must all exist before the marker test starts.
     const lines =
       group.length === 1
@@ -82,7 +87,18 @@ export function writeBatches(compiled) {
       group.map(({ source }) => source),
     )
   }
+  // The bundle's own listener deletes the times.
+  process.prependListener('exit', status => status !== 0 && printReplays(compiled))
   return batches
+}
+
+/** The test process cannot print this itself, because it may have been killed. */
+function printReplays(compiled) {
+  const passed = readTimes(compiled).flatMap(({ file, exitCode }) => (exitCode === 0 ? [file] : []))
+  for (const source of compiled.sources.values()) {
+    if (passed.includes(source) || !isSimulated(source)) continue
+    console.log(`To replay: TEST_SEED=${process.env.TEST_SEED || 1} npm test -- ${relative('.', source)}`)
+  }
 }
 
 /** Returns `{ file, wallMs, cpuMs }` for each file that has finished. The last one of a process also has its `exitCode`. */

@@ -1,3 +1,4 @@
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { CallError, type Client, type Transaction } from '../../../src/client/entry.ts'

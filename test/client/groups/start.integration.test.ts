@@ -1,3 +1,4 @@
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Client, type ConsumeOptions, connect } from '../../../src/client/entry.ts'

@@ -1,4 +1,5 @@
 /** Channels and blocking pops through the client, the CLI, plain gRPC and HTTP, on a node with access rules. */
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,3 +1,4 @@
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { deferred } from '../../../src/base/lib/deferred.ts'

@@ -1,3 +1,4 @@
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import type { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'

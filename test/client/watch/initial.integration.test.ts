@@ -1,4 +1,5 @@
 /** Ordered lists, and watches that start with the existing keys, through each protocol. */
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { isDeepStrictEqual } from 'node:util'

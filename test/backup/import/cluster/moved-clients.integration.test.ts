@@ -1,3 +1,4 @@
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { type Client, connect } from '../../../../src/client/entry.ts'

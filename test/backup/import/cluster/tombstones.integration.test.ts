@@ -1,4 +1,5 @@
 /** A copy of a compacted stream that has fallen behind by more than the lifetime of a tombstone. */
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { rangeOf, readerOf, recordsOf } from '../../../../src/backup/import/streams/reads.ts'

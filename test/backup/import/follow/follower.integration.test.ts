@@ -1,3 +1,4 @@
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'

@@ -1,4 +1,5 @@
 /** `import kafka://` from the Kafka port of another cluster. broker.soak.test.ts uses Kafka itself. */
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { it } from 'node:test'

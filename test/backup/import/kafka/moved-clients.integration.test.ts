@@ -1,4 +1,5 @@
 /** Clients move to the destination, or stay at the source, while `import kafka://` runs. */
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'

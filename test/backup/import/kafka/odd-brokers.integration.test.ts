@@ -1,4 +1,5 @@
 /** `import kafka://` with responses that Kafka can send and Roundhouse does not. */
+import '../../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { it, type TestContext } from 'node:test'
 import { Brokers } from '../../../../src/backup/import/kafka/brokers.ts'
