@@ -5,7 +5,6 @@
 
 import { keysAmong, type ResultKind } from '../base/api/command-facts.ts'
 import { databaseCount } from '../base/api/databases.ts'
-import { followsDoublings } from '../base/api/fixed-count.ts'
 import { type Admin, adminOf } from './cluster/admin.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'
@@ -230,7 +229,7 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
     identity,
     addresses: parseAddresses(options.addresses ?? one ?? process.env.ROUNDHOUSE_NODE ?? defaultNodes),
     security: securityOf(tls, authorizationOf(process.env, options.user, options.password)),
-    userAgent: [userAgent, agentOf('client'), followsDoublings].filter(each => each !== undefined).join(' '),
+    userAgent: [userAgent, agentOf('client')].filter(each => each !== undefined).join(' '),
     database: options.database,
     inFlightMax: maxInFlight ?? limits.inFlightMax,
     queueMax: maxQueued ?? limits.queueMax,

@@ -37,7 +37,6 @@ export interface Call<Request> extends ServerCall<Request> {
   readonly isGokv: boolean
   /** The value of `sessionHeader`. */
   readonly sessionText?: string | undefined
-  readonly userAgent?: string | undefined
 }
 
 /** A method with one response ends its call through `respond`. */
@@ -56,7 +55,6 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   readonly memory: CallMemory
   readonly connection: Connection
   readonly sessionText: string | undefined
-  readonly userAgent: string | undefined
   readonly isGokv: boolean
   isCanceled = false
   lifetime: Lifetime = 'input'
@@ -92,7 +90,6 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     readonly encoding: Encoding
     readonly isGokv: boolean
     readonly sessionText: string | undefined
-    readonly userAgent?: string | undefined
     readonly onDenied: (reason: string) => void
   }) {
     super()
@@ -103,7 +100,6 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.encoding = options.encoding
     this.isGokv = options.isGokv
     this.sessionText = options.sessionText
-    this.userAgent = options.userAgent
     const bytesMax = options.method.messageBytesMax ?? grpcLimits.messageBytesMax
     const mayCompress = this.encoding !== 'identity'
     const isBulk = options.method.isBulk === true && !mayCompress

@@ -28,7 +28,7 @@ import { credentialsOfRequest } from '../auth/credentials.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
-import { oldCallerError } from '../peer/old-releases.ts'
+import { isOldClient, oldCallerError, oldClientText } from '../peer/old-releases.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -199,6 +199,9 @@ export class GrpcCalls implements RequestService {
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
     if (deadlineMs === null)
       return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
+    const userAgent = headerOf(headers, 'user-agent')
+    if (isOldClient(userAgent))
+      return reject(stream, memory, statusWith(status.FAILED_PRECONDITION, oldClientText))
     // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
     const addressee = headerOf(headers, addresseeHeader)
     const reached = addressee && this.identity && reachedInstead(addressee, this.identity())
@@ -223,8 +226,7 @@ export class GrpcCalls implements RequestService {
     }
     const start = (principal: Principal, mayWait = true): StreamReceiver => {
       let isNode: boolean
-      const obeysHold = () =>
-        need === 'client' && !isNode && !passesRestoreHold(path, headerOf(headers, 'user-agent'))
+      const obeysHold = () => need === 'client' && !isNode && !passesRestoreHold(path, userAgent)
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
         isNode = need === 'client' && peerProof !== undefined && principal.may('node')
@@ -262,7 +264,6 @@ export class GrpcCalls implements RequestService {
         encoding,
         isGokv,
         sessionText: headerOf(headers, sessionHeader),
-        userAgent: headerOf(headers, 'user-agent'),
         connection,
         onDenied,
       })

@@ -1,5 +1,4 @@
 /** roundhouse.v1.Shards: the shard map, at once or when the cluster has a node that the caller does not know. */
-import { needsFixedCount, withFirstCount } from '../../base/api/fixed-count.ts'
 import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
 import { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import { type NextMapRequest, ShardsService } from '../../base/gen/roundhouse/v1/shards.ts'
@@ -19,14 +18,10 @@ const checkMs = 2_000
 interface Waiter {
   readonly known: ReadonlySet<string>
   readonly untilMs: number
-  readonly isFixed: boolean
   readonly respond: (map: () => Buffer) => void
 }
 
-function encodeMap(status: ClusterStatus, isFixed: boolean): Buffer {
-  const map = mapMessage(status)
-  return encodeMessage(MapResponse, isFixed ? withFirstCount(map) : map)
-}
+const encodeMap = (status: ClusterStatus) => encodeMessage(MapResponse, mapMessage(status))
 
 export class ShardsHandlers {
   private readonly serving: Serving
@@ -39,9 +34,7 @@ export class ShardsHandlers {
 
   handlers(): Handlers<typeof shardsMethods> {
     return {
-      map: this.serving.unary((_, service, _session, { userAgent }) =>
-        encodeMap(service.status(), needsFixedCount(userAgent)),
-      ),
+      map: this.serving.unary((_, service) => encodeMap(service.status())),
       nextMap: (call, callback) => this.wait(call, callback),
     }
   }
@@ -61,7 +54,6 @@ export class ShardsHandlers {
     const waiter: Waiter = {
       known: new Set(request.message.knownAddresses),
       untilMs: serving.options.clock.now() + nextMapWaitMs,
-      isFixed: needsFixedCount(call.userAgent),
       respond: map => serving.respond(callback, memory, map),
     }
     this.waiters.add(waiter)
@@ -85,11 +77,11 @@ export class ShardsHandlers {
     try {
       const status = this.serving.options.node.status()
       const addresses = addressesIn(status.nodes)
-      const maps: Buffer[] = []
+      let map: Buffer | undefined
       for (const waiter of this.waiters) {
         if (nowMs < waiter.untilMs && addresses.every(address => waiter.known.has(address))) continue
         this.waiters.delete(waiter)
-        waiter.respond(() => (maps[Number(waiter.isFixed)] ??= encodeMap(status, waiter.isFixed)))
+        waiter.respond(() => (map ??= encodeMap(status)))
       }
     } catch (error) {
       for (const waiter of this.waiters)

@@ -30,6 +30,13 @@ const isOld = (version: string) => version.localeCompare(peerVersionMin, 'en', {
 const callerError = () =>
   new RoundhouseError('UNSUPPORTED_RELEASE', { what: `the caller runs a release before ${peerVersionMin}` })
 
+/** The TypeScript client before 0.15.0 would let a write pass an earlier one of the same key when the shards double. */
+export const isOldClient = (userAgent = ''): boolean =>
+  /roundhouse-client\/0\.(?:\d|1[0-4])\./.test(userAgent)
+
+export const oldClientText =
+  'this TypeScript client is older than 0.15.0, and could reorder writes when the shards double: upgrade the client'
+
 export class OldReleases {
   private readonly log: Pick<Logger, 'error'>
   /** By address. */

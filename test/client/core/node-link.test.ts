@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { describe, it, type TestContext } from 'node:test'
-import { Client, experimental, status } from '@grpc/grpc-js'
+import { Client, experimental, type ServiceError, status } from '@grpc/grpc-js'
 import { engineDefaults } from '../../../src/client/core/engine-options.ts'
 import { NodeConnection } from '../../../src/client/core/node-connection.ts'
 import { NodeLink } from '../../../src/client/core/node-link.ts'
@@ -29,6 +29,33 @@ async function start(t: TestContext) {
   t.after(() => Promise.all([link.close(), node!.close()]))
   return { node: node!, link, dials }
 }
+
+describe('the release of a client', () => {
+  const mapFor = async (t: TestContext, userAgent: string) => {
+    const [node] = (await FakeNodes.start(1)).nodes
+    const client = new Client(node!.address, securityOf(false).credentials, {
+      'grpc.primary_user_agent': userAgent,
+    })
+    t.after(() => Promise.all([client.close(), node!.close()]))
+    return await new Promise<ServiceError | null>(resolve =>
+      client.makeUnaryRequest('/roundhouse.v1.Shards/Map', same, same, Buffer.alloc(0), resolve),
+    )
+  }
+
+  for (const userAgent of ['shop roundhouse-client/0.14.0', 'roundhouse-client/0.9.1'])
+    it(`is rejected if it could reorder writes: ${userAgent}`, async t => {
+      const error = await mapFor(t, userAgent)
+      assert.equal(error?.code, status.FAILED_PRECONDITION)
+      assert.match(error.details, /upgrade the client/)
+    })
+
+  for (const userAgent of [
+    'roundhouse-client/0.15.0 (doubling)',
+    'roundhouse-client/0.100.0',
+    'roundhouse-cli/0.14.0',
+  ])
+    it(`is accepted: ${userAgent}`, async t => assert.equal(await mapFor(t, userAgent), null))
+})
 
 describe('a link to a node that was down', { timeout: 6 * waitMsMax }, () => {
   it('connects when a call needs it', async t => {
