@@ -28,7 +28,7 @@ import { credentialsOfRequest } from '../auth/credentials.ts'
 import { peerHeader } from '../auth/peer-proof.ts'
 import type { Need, Principal } from '../auth/principal.ts'
 import { addresseeHeader, isForNamesake, reachedHeader, reachedInstead } from '../peer/addressee.ts'
-import { isOldClient, oldCallerError, oldClientText } from '../peer/old-releases.ts'
+import { isOldClient, oldCallerError, oldClientError } from '../peer/old-releases.ts'
 import { peerMethods } from '../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import { creditOf, type RequestService } from '../shared/http2.ts'
@@ -200,8 +200,7 @@ export class GrpcCalls implements RequestService {
     if (deadlineMs === null)
       return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
     const userAgent = headerOf(headers, 'user-agent')
-    if (isOldClient(userAgent))
-      return reject(stream, memory, statusWith(status.FAILED_PRECONDITION, oldClientText))
+    if (isOldClient(userAgent)) return reject(stream, memory, statusOf(oldClientError()))
     // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
     const addressee = headerOf(headers, addresseeHeader)
     const reached = addressee && this.identity && reachedInstead(addressee, this.identity())

@@ -6,7 +6,7 @@
  *             too. The frames of later releases are understood, but get no response, so this node is in none of its quorums.
  *   to it     Once it has responded to a heartbeat with its version, it gets nothing but further heartbeats.
  */
-import { RoundhouseError } from '../../base/errors.ts'
+import { invalid, RoundhouseError } from '../../base/errors.ts'
 import type { Logger } from '../../base/lib/logger.ts'
 import type { MemberRecord } from '../../core/gossip/member.ts'
 import { framesPath, heartbeatPath } from './addressee.ts'
@@ -34,8 +34,12 @@ const callerError = () =>
 export const isOldClient = (userAgent = ''): boolean =>
   /roundhouse-client\/0\.(?:\d|1[0-4])\./.test(userAgent)
 
-export const oldClientText =
-  'this TypeScript client is older than 0.15.0, and could reorder writes when the shards double: upgrade the client'
+/** Those clients know this code, and report it at once as a definite failure. */
+export const oldClientError = (): RoundhouseError =>
+  invalid(
+    'TypeScript client',
+    'release 0.15.0 or later, because older ones can reorder writes: upgrade the client',
+  )
 
 export class OldReleases {
   private readonly log: Pick<Logger, 'error'>

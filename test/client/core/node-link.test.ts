@@ -45,7 +45,7 @@ describe('the release of a client', () => {
   for (const userAgent of ['shop roundhouse-client/0.14.0', 'roundhouse-client/0.9.1'])
     it(`is rejected if it could reorder writes: ${userAgent}`, async t => {
       const error = await mapFor(t, userAgent)
-      assert.equal(error?.code, status.FAILED_PRECONDITION)
+      assert.equal(error?.code, status.INVALID_ARGUMENT)
       assert.match(error.details, /upgrade the client/)
     })
 
