@@ -62,8 +62,13 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
     throw new RangeError(`nodes: expected a positive integer, got ${nodes}`)
   const cluster = new Cluster(await mkdtemp(join(tmpdir(), 'roundhouse-testing-')), options)
   try {
-    for (let count = 0; count < nodes; count++) await cluster.add()
+    await cluster.add()
+    // A node that finds its seed still starting pauses before it tries again.
+    const startMs = performance.now()
     await cluster.settled(timeout)
+    const leftMs = Math.max(0, Math.round(timeout - (performance.now() - startMs)))
+    for (let count = 1; count < nodes; count++) await cluster.add()
+    await cluster.settled(leftMs)
     return cluster
   } catch (error) {
     await cluster.stop()
