@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { movingReplicasReason } from '../../src/base/api/cluster-readiness.ts'
+import { unsettledReason } from '../../src/base/api/cluster-readiness.ts'
 import { StatusResponse } from '../../src/base/gen/roundhouse/v1/admin.ts'
 import { silentLogger } from '../../src/base/lib/logger.ts'
 import { framePrefixBytes } from '../../src/base/net/grpc/frame.ts'
@@ -122,7 +122,7 @@ async function settle(): Promise<void> {
     await elapse(pollMs)
     const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
     const status = StatusResponse.decode(response.subarray(framePrefixBytes))
-    const reason = movingReplicasReason(status, ports.map(idOf)) ?? unevenLeadersReason(status)
+    const reason = unsettledReason(status, ports.map(idOf))
     if (reason === null) return untilNoWorkerIsBusy()
     if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }
@@ -140,9 +140,4 @@ async function fillFirstSegment(): Promise<void> {
 async function untilNoWorkerIsBusy(): Promise<void> {
   for (let before = -1; before !== threadCounters.workerRequests; await elapse(pollMs))
     before = threadCounters.workerRequests
-}
-
-function unevenLeadersReason({ shards }: StatusResponse): string | null {
-  const counts = ports.map(idOf).map(id => shards.filter(({ leader }) => leader === id).length)
-  return Math.max(...counts) - Math.min(...counts) > 4 ? `the nodes lead ${counts.join(', ')} shards` : null
 }
