@@ -31,9 +31,12 @@ const slowFiles = /\b(fuzz|operations|lmdb-state)\.integration\.test\.ts$/
 /** See support/simulated-time.ts. */
 export const isSimulated = source => /^import '.*\/simulated-time\.ts'$/m.test(readFileSync(source, 'utf8'))
 
+/** The options that a file passes to support/shared-cluster.ts, if it does. */
+const clusterOf = source => /\bsharedCluster\((.*)\)/.exec(readFileSync(source, 'utf8'))?.[1]
+
 /** Top-level hooks and changes to the process would affect the other files of a batch. */
 function needsOwnProcess(source) {
-  if (familyOf(source) === undefined || isSimulated(source)) return true
+  if ((familyOf(source) ?? clusterOf(source)) === undefined || isSimulated(source)) return true
   const text = readFileSync(source, 'utf8')
   // Forced collections take much longer in the heap that other clusters have left.
   if (tierOf(source) === 'integration' && text.includes('--expose-gc')) return true
@@ -56,10 +59,14 @@ export function writeBatches(compiled) {
   const alone = files
     .filter(({ source }) => needsOwnProcess(source))
     .sort((a, b) => weightOf(b) - weightOf(a))
-  const groups = []
+  const others = files.filter(file => !alone.includes(file))
+  const clusters = new Set(others.flatMap(({ source }) => clusterOf(source) ?? []))
+  const groups = [...clusters].map(options => others.filter(({ source }) => clusterOf(source) === options))
   for (const family of families) {
     const countMax = family.filesPerBatchMax
-    const shared = files.filter(file => !alone.includes(file) && familyOf(file.source) === family)
+    const shared = others.filter(
+      ({ source }) => clusterOf(source) === undefined && familyOf(source) === family,
+    )
     for (let i = 0; i < shared.length; i += countMax) groups.push(shared.slice(i, i + countMax))
   }
 

@@ -4,20 +4,19 @@ import { credentials } from '@grpc/grpc-js'
 import { CommandClient } from '../../../src/base/api/command-service.ts'
 import { AtomicRequest, ClusterNodeClient, CommandRequest } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 
 type Words = readonly [command: string, key: string, ...args: string[]]
 
 describe("GOKV's forms of commands", () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   let client: Client
   before(async () => {
-    cluster = await startCluster({ nodes: 1 })
+    cluster = await sharedCluster({ nodes: 1 })
     client = await connect(cluster.addresses[0]!)
   })
   after(async () => {
     await client?.close()
-    await cluster?.stop()
   })
   beforeEach(async () => {
     await client.del('hash', 'list')

@@ -18,23 +18,22 @@ import {
 } from '../../../src/base/gen/log/v1/log.ts'
 import { errorInfoOf } from '../../../src/base/net/grpc/error-info.ts'
 import { connect } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 
 const bytes = (text: string) => Buffer.from(text)
 
 describe('Atomic on a node', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   let node: ClusterNodeClient
   let log: LogClient
   before(async () => {
-    cluster = await startCluster({ nodes: 1 })
+    cluster = await sharedCluster({ nodes: 1 })
     node = new ClusterNodeClient(cluster.addresses[0]!, credentials.createInsecure())
     log = new LogClient(cluster.addresses[0]!, credentials.createInsecure())
   })
-  after(async () => {
+  after(() => {
     node?.close()
     log?.close()
-    await cluster?.stop()
   })
 
   const command = (name: string, key: string, ...args: string[]): Operation => ({

@@ -5,18 +5,17 @@ import { CommandClient } from '../../../src/base/api/command-service.ts'
 import { RemoteError } from '../../../src/base/errors.ts'
 import { CommandRequest, type CommandResponse, type Nested } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { statusOf } from '../../../src/base/net/grpc/status.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 
 describe('a gRPC client with the default limit of 4 MiB', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   let node: InstanceType<typeof CommandClient>
   before(async () => {
-    cluster = await startCluster({ nodes: 1 })
+    cluster = await sharedCluster({ nodes: 1 })
     node = new CommandClient(cluster.addresses[0]!, credentials.createInsecure())
   })
-  after(async () => {
+  after(() => {
     node?.close()
-    await cluster?.stop()
   })
 
   const run = (command: string, key: string | Buffer, ...words: (string | number | Buffer)[]) =>

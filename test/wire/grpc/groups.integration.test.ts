@@ -10,14 +10,14 @@ import {
   JoinGroupRequest,
 } from '../../../src/base/gen/roundhouse/v1/groups.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 
 describe('the gRPC service Groups', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   let client: Client
   let groups: GroupsClient
   before(async () => {
-    cluster = await startCluster({ nodes: 1, shardCount: 2 })
+    cluster = await sharedCluster({ nodes: 1 })
     client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
     groups = new GroupsClient(cluster.addresses[0]!, credentials.createInsecure())
     // A name can look like an ID.
@@ -27,7 +27,6 @@ describe('the gRPC service Groups', () => {
   after(async () => {
     groups.close()
     await client.destroy()
-    await cluster.stop()
   })
   const call = (method: 'join' | 'heartbeat' | 'commit' | 'leave', request: object) =>
     promisify(groups[method].bind(groups) as never as (request: object, done: () => void) => void)(

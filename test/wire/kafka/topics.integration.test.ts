@@ -10,7 +10,6 @@ import {
   StreamsClient,
 } from '../../../src/base/gen/roundhouse/v1/streams.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
 import { describeClusterSchema } from '../../../src/wire/kafka/cluster/describe-cluster.ts'
 import { describeLogDirsSchema } from '../../../src/wire/kafka/cluster/describe-log-dirs.ts'
@@ -28,6 +27,7 @@ import { createTopicsSchema } from '../../../src/wire/kafka/topics/create-topics
 import { deleteTopicsSchema } from '../../../src/wire/kafka/topics/delete-topics.ts'
 import { describeConfigsSchema, resourceTypes } from '../../../src/wire/kafka/topics/describe-configs.ts'
 import { metadataSchema } from '../../../src/wire/kafka/topics/metadata.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 import { until } from '../grpc/harness.ts'
 import { randomMessage } from './random-messages.ts'
 import { RawKafkaClient } from './raw-client.ts'
@@ -35,16 +35,20 @@ import { batchOf } from './records/batches.ts'
 import { fetchFrom, offsetAt, produce } from './records/calls.ts'
 
 const replicas = process.env.TEST_REMOTE_SHARDS === '1' ? 1 : 3
-let cluster: Cluster
+let cluster: SharedCluster
 let clients: RawKafkaClient[]
 let client: RawKafkaClient
 
-before(async () => {
-  cluster = await startCluster()
-  clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
-  client = clients[0]!
-})
-after(() => cluster.stop())
+function useCluster(): void {
+  before(async () => {
+    cluster = await sharedCluster({ nodes: 3 })
+    clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
+    client = clients[0]!
+  })
+  after(() => {
+    for (const each of clients) each.close()
+  })
+}
 
 type NewTopic = Partial<RequestOf<typeof createTopicsSchema>['topics'][number]>
 
@@ -83,6 +87,8 @@ async function edit(resourceName: string, edits: readonly string[], through = cl
 }
 
 describe('Kafka metadata', () => {
+  useCluster()
+
   it('names the same brokers on every node, in every version', async () => {
     const expected = cluster.addresses.map((address, i) => `${i + 1} ${address}`)
     for (let version = 0; version <= 13; version++) {
@@ -153,6 +159,8 @@ describe('Kafka metadata', () => {
 })
 
 describe('Kafka topic administration', () => {
+  useCluster()
+
   it('maps configs to retention and compaction, and returns them as they were set', async () => {
     const cases: readonly (readonly [Record<string, string>, string])[] = [
       [{ 'segment.bytes': '1000', 'local.retention.ms': '-2' }, 'null null null'],
@@ -304,6 +312,8 @@ describe('Kafka topic administration', () => {
 })
 
 describe('topic IDs', () => {
+  useCluster()
+
   it('name one topic on every node, and never its successor', async () => {
     const { topicId } = await create('identified')
     const findById = async (through: RawKafkaClient) =>
@@ -322,6 +332,8 @@ describe('topic IDs', () => {
 })
 
 describe('altering a topic', () => {
+  useCluster()
+
   it('replaces all configs with AlterConfigs', async () => {
     await create('replaced', configured({ 'cleanup.policy': 'compact', 'segment.ms': '100' }))
     const configs = [{ name: 'retention.ms', value: '5000' }]
@@ -378,6 +390,8 @@ describe('altering a topic', () => {
 })
 
 describe('the configs of a topic', () => {
+  useCluster()
+
   it('accept a large compressed record by default', async () => {
     await create('reports')
     const batch = batchOf(['x'.repeat(5_000_000)], { attributes: 1, compress: gzipSync })
@@ -463,6 +477,8 @@ describe('the configs of a topic', () => {
 })
 
 describe('the cluster', () => {
+  useCluster()
+
   it('is described with its brokers and the sizes of their partitions', async () => {
     const { clusterId, brokers } = await client.call(describeClusterSchema, {})
     assert.equal(clusterId, (await client.call(metadataSchema, { topics: [] })).clusterId)
@@ -485,6 +501,8 @@ describe('the cluster', () => {
 })
 
 describe('ListOffsets', () => {
+  useCluster()
+
   it('finds the highest timestamp, and has no tiered storage', async () => {
     await create('timed')
     assert.equal((await offsetAt(client, 'timed', specialTimes.maxTimestamp)).offset, -1)
@@ -507,6 +525,8 @@ describe('ListOffsets', () => {
 })
 
 describe('random Kafka requests', () => {
+  useCluster()
+
   it('get a response without an internal error, in every version of every API', async () => {
     const random = new Prng(48)
     await create('a', { numPartitions: 2 })

@@ -9,12 +9,12 @@ import {
   CommandRequest,
   CommandResponse,
 } from '../../../src/base/gen/clusterpb/cluster.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 import { until } from '../grpc/harness.ts'
 
 describe('a blocking pop', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   const connections: RedisConnection[] = []
   let other: RedisConnection
   const open = async () => {
@@ -35,12 +35,11 @@ describe('a blocking pop', () => {
     return { id, response }
   }
   before(async () => {
-    cluster = await startCluster({ nodes: 1 })
+    cluster = await sharedCluster({ nodes: 1 })
     other = await open()
   })
-  after(async () => {
+  after(() => {
     for (const connection of connections) connection.close()
-    await cluster.stop()
   })
 
   it('gets the first element that arrives, and clients are served in order', async () => {

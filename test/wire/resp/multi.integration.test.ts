@@ -3,14 +3,14 @@ import assert from 'node:assert/strict'
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { commandLimits } from '../../../src/core/keyspace/limits.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fittingArguments, heapLimits } from '../../../src/wire/resp/argument-limit.ts'
 import { keylessLimits } from '../../../src/wire/resp/multi/keyless.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 
 const defaults = { ...keylessLimits }
 const opened: RedisConnection[] = []
-let cluster: Cluster
+let cluster: SharedCluster
 let send: Awaited<ReturnType<typeof open>>
 let other: typeof send
 
@@ -25,20 +25,23 @@ const multi = async (lines: string) => (await send(`MULTI; ${lines}; EXEC`)).at(
 const sorted = (reply: unknown) => (Array.isArray(reply) ? reply.toSorted() : reply)
 const pairs = (count: number) => Array.from({ length: count }, (_, i) => `key:${i} ${i}`).join(' ')
 
-before(async () => {
-  cluster = await startCluster({ nodes: 2, shardCount: 4, settings: { message_timeout: '30s' } })
-  send = await open(0)
-  other = await open(1)
-})
-beforeEach(() => Promise.all([send('SELECT 0; FLUSHALL'), other('SELECT 0')]))
-afterEach(() => Object.assign(keylessLimits, defaults))
-after(async () => {
-  for (const each of opened) each.close()
-  await cluster.stop()
-})
+function useCluster(): void {
+  before(async () => {
+    cluster = await sharedCluster({ settings: { message_timeout: '30s' } })
+    send = await open(0)
+    other = await open(1)
+  })
+  beforeEach(() => Promise.all([send('SELECT 0; FLUSHALL'), other('SELECT 0')]))
+  afterEach(() => Object.assign(keylessLimits, defaults))
+  after(() => {
+    for (const each of opened.splice(0)) each.close()
+  })
+}
 
 for (const database of [1, 0])
   describe(`MULTI in database ${database}`, () => {
+    useCluster()
+
     beforeEach(() => Promise.all([send(`SELECT ${database}`), other(`SELECT ${database}`)]))
 
     it('runs each command at its position', async () => {
@@ -143,6 +146,8 @@ for (const database of [1, 0])
   })
 
 describe('MULTI with more keys in database 0 than it may lock', () => {
+  useCluster()
+
   beforeEach(async () => {
     keylessLimits.listedKeysMax = 2
     await send('MSET a 1 b 1 c 1')
@@ -172,6 +177,8 @@ describe('MULTI with more keys in database 0 than it may lock', () => {
 })
 
 describe('MULTI in several databases', () => {
+  useCluster()
+
   it('applies nothing, because it could be seen half applied', async () => {
     await send('SELECT 5; SET other 1')
     for (const [before, lines] of [
@@ -194,6 +201,8 @@ describe('MULTI in several databases', () => {
 })
 
 describe('more arguments than fit in the heap', () => {
+  useCluster()
+
   it('are rejected in a command and in a transaction', async t => {
     const { argumentsMax } = heapLimits
     t.after(() => Object.assign(heapLimits, { argumentsMax }))
@@ -211,6 +220,8 @@ describe('more arguments than fit in the heap', () => {
 })
 
 describe('a WATCH beyond the limit', () => {
+  useCluster()
+
   it('fails the EXEC behind it, and no later one', async () => {
     const keys = Array.from({ length: commandLimits.operationsMax + 1 }, (_, i) => `k${i}`).join(' ')
     const [watch, , , exec, value] = await send(`WATCH ${keys}; MULTI; SET k0 1; EXEC; GET k0`)

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { connect } from '../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { RedisConnection } from '../../core/commands/redis/real-redis.ts'
+import { type SharedCluster, sharedCluster } from '../../support/shared-cluster.ts'
 import { until } from '../grpc/harness.ts'
 
 const long = 'k'.repeat(3_000)
@@ -10,7 +10,7 @@ const call = (connection: RedisConnection, line: string) =>
   connection.call(line.split(' ').map(word => word.replace('LONG', long)))
 
 describe('a Redis client', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   const opened: RedisConnection[] = []
   let redis: RedisConnection
   const open = async () => {
@@ -20,13 +20,12 @@ describe('a Redis client', () => {
   const send = (line: string) => call(redis, line)
   const lineOf = async (id: unknown) => String(await send(`CLIENT LIST ID ${id}`))
   before(async () => {
-    cluster = await startCluster({ nodes: 1, shardCount: 4 })
+    cluster = await sharedCluster({ nodes: 1 })
     redis = await open()
     await until('scripts run', async () => (await redis.call(['EVAL', 'return 1', '0'])) === 1)
   })
-  after(async () => {
+  after(() => {
     for (const connection of opened) connection.close()
-    await cluster.stop()
   })
 
   it('finds a key that is too long missing, and cannot create it', async () => {

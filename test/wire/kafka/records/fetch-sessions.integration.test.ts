@@ -9,7 +9,7 @@ import { gzipSync } from 'node:zlib'
 import { runToEnd } from '../../../../src/base/lib/pausable.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { connect } from '../../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { startCluster } from '../../../../src/testing.ts'
 import type { Encodable } from '../../../../src/wire/kafka/codec/schema.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { decodeBatch } from '../../../../src/wire/kafka/records/decode-batch.ts'
@@ -18,25 +18,28 @@ import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
 import { noTopicId } from '../../../../src/wire/kafka/topics/lookup.ts'
 import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
 import { scale } from '../../../support/scale.ts'
+import { type SharedCluster, sharedCluster } from '../../../support/shared-cluster.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
 import { batchOf, recordsOf } from './batches.ts'
 import { fetchFrom, offsetAt, produce } from './calls.ts'
 
-let cluster: Cluster
+let cluster: SharedCluster
 let clients: RawKafkaClient[]
 let own: Awaited<ReturnType<typeof open>>
 const open = () => connect({ addresses: cluster.addresses })
 
-before(async () => {
-  cluster = await startCluster()
-  clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
-  own = await open()
-})
-after(async () => {
-  await own.close()
-  await cluster.stop()
-})
+function useCluster(): void {
+  before(async () => {
+    cluster = await sharedCluster({ nodes: 3 })
+    clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
+    own = await open()
+  })
+  after(async () => {
+    for (const each of clients) each.close()
+    await own.close()
+  })
+}
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 const topicIdOf = async (name: string) =>
@@ -90,6 +93,8 @@ class Session {
 }
 
 describe('a fetch session', () => {
+  useCluster()
+
   for (const version of [7, 12, 17])
     it(`reports only what has changed, and all that was acknowledged, in version ${version}`, async () => {
       const name = `session${version}`
@@ -226,6 +231,8 @@ describe('a fetch session', () => {
 })
 
 describe('a topic ID', () => {
+  useCluster()
+
   it('names the topic in every version that has one, and never its successor', async () => {
     await own.streams.create('ids')
     const topicId = await topicIdOf('ids')
@@ -248,6 +255,8 @@ describe('a topic ID', () => {
 })
 
 describe('a compressed batch', () => {
+  useCluster()
+
   const records = range(100).map(i => ({ key: `k${i}`, value: `${i} `.repeat(200), timestampMs: 5_000 + i }))
   const batch = batchOf(records, { attributes: 1, compress: gzipSync })
   const rawFetch = async (client: RawKafkaClient, name: string, fetchOffset: number) => {

@@ -4,39 +4,43 @@ import { after, before, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import { murmur2 } from '../../../../src/base/api/streams/partitioner.ts'
 import { connect } from '../../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { deleteRecordsSchema } from '../../../../src/wire/kafka/records/delete-records.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
 import { listOffsetsSchema } from '../../../../src/wire/kafka/records/list-offsets.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
+import { type SharedCluster, sharedCluster } from '../../../support/shared-cluster.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
 import { batchOf, kafkaRecord, recordsOf } from './batches.ts'
 import { fetchFrom, newProducer, offsetAt, produce, produceRequest } from './calls.ts'
 
-let cluster: Cluster
+let cluster: SharedCluster
 let clients: RawKafkaClient[]
 let client: RawKafkaClient
 let own: Awaited<ReturnType<typeof open>>
 const open = () => connect({ addresses: cluster.addresses })
 
-before(async () => {
-  // A node forwards a connection's batches one at a time, and their timeouts run meanwhile.
-  cluster = await startCluster({ settings: { message_timeout: '30s' } })
-  clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
-  client = clients[0]!
-  own = await open()
-})
-after(async () => {
-  await own.close()
-  await cluster.stop()
-})
+function useCluster(): void {
+  before(async () => {
+    // A node forwards a connection's batches one at a time, and their timeouts run meanwhile.
+    cluster = await sharedCluster({ settings: { message_timeout: '30s' } })
+    clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
+    client = clients[0]!
+    own = await open()
+  })
+  after(async () => {
+    for (const each of clients) each.close()
+    await own.close()
+  })
+}
 
 const valuesOf = async (name: string) => (await fetchFrom(client, name, 0)).records.map(({ value }) => value)
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 
 describe('Produce and Fetch', () => {
+  useCluster()
+
   it('work in every version, and every node returns what another has acknowledged', async () => {
     await own.streams.create('versions')
     for (let version = 4; version <= 12; version++) {
@@ -144,6 +148,8 @@ describe('Produce and Fetch', () => {
 })
 
 describe('ListOffsets and DeleteRecords', () => {
+  useCluster()
+
   it('reject a search in a partition that the request repeats', async () => {
     await own.streams.create('repeated', { partitions: 2 })
     const topicOf = (...partitions: number[]) => ({
@@ -183,6 +189,8 @@ describe('ListOffsets and DeleteRecords', () => {
 })
 
 describe('an idempotent Kafka producer', () => {
+  useCluster()
+
   it('has an ID of its own', async () => {
     const ids = await Promise.all(range(12).map(i => newProducer(clients[i % 3]!)))
     assert.equal(new Set(ids.filter(id => id > 0)).size, 12)
@@ -224,6 +232,8 @@ describe('an idempotent Kafka producer', () => {
 })
 
 describe('the other protocols', () => {
+  useCluster()
+
   const records = [
     kafkaRecord({ key: '', value: '', timestampMs: 0 }),
     kafkaRecord({
