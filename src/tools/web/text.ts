@@ -56,8 +56,3 @@ export function readable(text: string): string {
     return token.startsWith('"') ? token : token.replace(/\s/g, '')
   })
 }
-
-/** The SCAN pattern that matches a literal prefix. */
-export function patternOf(prefix: string): string {
-  return `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`
-}

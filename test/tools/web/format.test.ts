@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { listText } from '../../../src/base/lib/plural.ts'
 import { commandLine } from '../../../src/tools/web/command-line.ts'
 import { bytesText, countText, durationText, latencyText, rangesText } from '../../../src/tools/web/format.ts'
-import { patternOf, readable } from '../../../src/tools/web/text.ts'
+import { readable } from '../../../src/tools/web/text.ts'
 
 describe('formatted numbers', () => {
   it('join consecutive partitions into ranges', () => {
@@ -43,11 +43,5 @@ describe('a JSON value', () => {
   it('keeps large numbers exact, and other text unchanged', () => {
     assert.equal(readable('[12345678901234567890,1.0]'), '[\n  12345678901234567890,\n  1.0\n]')
     assert.equal(readable('{not json, really}'), '{not json, really}')
-  })
-})
-
-describe('a key search', () => {
-  it('treats the input as literal text', () => {
-    assert.equal(patternOf('a*[b]?\\'), 'a\\*\\[b\\]\\?\\\\*')
   })
 })

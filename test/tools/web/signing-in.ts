@@ -14,7 +14,7 @@ import { CertificateDirectory, emptyDirectory } from '../../base/net/tls/certifi
 import { startNginx } from '../../deploy/proxies.ts'
 import { eventually, fastFlags } from '../../support/cluster-harness.ts'
 import { freePort, NodeProcess } from '../../support/cluster-node.ts'
-import { type Browsing, button, field, otherClient, request } from './browser.ts'
+import { type Browsing, button, field, otherClient, request, respond } from './browser.ts'
 import { saveValue, show, submit } from './key-view.ts'
 
 const noNginx = spawnSync('nginx', ['-v']).error !== undefined && 'there is no nginx on PATH'
@@ -161,7 +161,7 @@ export function describeSigningIn({ open, end }: Browsing): void {
       await button(page, 'Save').click()
       await denial.waitFor()
       assert.equal(await field(page, 'Value').inputValue(), 'changed')
-      await button(page, 'Reload').click()
+      await respond(page, 'accept', () => button(page, 'Reload').click())
       await button(page, 'Save').and(page.locator(':disabled')).waitFor()
       assert.equal(await field(page, 'Value').inputValue(), 'stored')
 

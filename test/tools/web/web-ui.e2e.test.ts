@@ -191,7 +191,14 @@ describe('the web UI in a browser', { skip }, () => {
       await run(`MSET ${Array.from({ length: 1_100 }, (_, i) => `{many}${i} 1`).join(' ')}`)
       const prefix = page.getByRole('searchbox', { name: 'Key prefix' })
       await prefix.fill('{many}')
-      await page.getByText(/^An unsorted sample of [\d,]+ keys/).waitFor()
+      await page.getByText('The first 200 keys').waitFor()
+      await page.getByRole('button', { name: 'More keys' }).click()
+      await page.getByText('The first 400 keys').waitFor()
+      const names = Array.from({ length: 1_100 }, (_, i) => `{many}${i}`).sort()
+      assert.deepEqual(await page.locator('.list li a').allTextContents(), names.slice(0, 400))
+      await prefix.fill('{many}1')
+      await page.getByText('The first 200 keys').waitFor()
+      assert.equal(await page.locator('.list li a').first().textContent(), '{many}1')
       await prefix.fill('{many}99')
       await page.getByText('11 keys', { exact: true }).waitFor()
       await prefix.fill('')
@@ -212,6 +219,7 @@ describe('the web UI in a browser', { skip }, () => {
     'fits a phone screen and works with a keyboard',
     shared(async ({ nodes }) => {
       const { address } = nodes[1]!
+      await otherClient(address)('SET', hostileKey, 'v')
       await fetch(`http://${address}/streams/orders?partitions=4`, { method: 'PUT' })
       await fetch(`http://${address}/streams/orders/records?key=u1`, { method: 'POST', body: hostileKey })
       const phone = { viewport: { width: 390, height: 844 }, reducedMotion: 'reduce' } as const

@@ -135,21 +135,6 @@ describe('the web UI', () => {
     assert.deepEqual([view.records, view.parts[0]!.records], [2, 2])
   })
 
-  it('reports the type and expiry of each key that can be read', async () => {
-    await h.call('PUT', '/kv/plain', {}, 'v')
-    await h.call('PUT', '/kv/%FF?ex=100', {}, 'v')
-    const factsOf = (keys: unknown) => h.call('POST', '/page/keys', {}, JSON.stringify(keys))
-    const [plain, binary, missing, empty] = JSON.parse(
-      (await factsOf(['plain', { base64: '/w==' }, 'missing', ''])).text,
-    )
-    assert.deepEqual(
-      [plain, missing, empty],
-      [{ type: 'string', ttlMs: -1 }, { type: 'none', ttlMs: -2 }, null],
-    )
-    assert.ok(binary.ttlMs > 0 && binary.ttlMs <= 100_000)
-    for (const invalid of [{}, [7], Array(201).fill('k')]) assert.equal((await factsOf(invalid)).status, 400)
-  })
-
   it('applies an edit only to the revision that the user saw', async () => {
     const edit = async (revision: unknown, ...commands: string[][]) => {
       const { status, text } = await h.call(

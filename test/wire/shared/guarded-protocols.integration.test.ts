@@ -288,12 +288,6 @@ describe('access rules', () => {
     assert.equal(await http('/kv/a1', 'rita', 'PUT', 'v'), 403)
     assert.equal(await http('/command', 'rita', 'POST', '{"command":"SET a1 v"}'), 403)
     assert.equal(await http('/watch?key=b1', 'rita'), 403)
-    harness.service.calls.length = 0
-    assert.equal(await http('/page/keys', 'rita', 'POST', '["a1", "b1"]'), 200)
-    assert.deepEqual(
-      harness.service.calls.map(({ command, args }) => `${command} ${Buffer.from(args[0]!)}`),
-      ['TYPE a1', 'PTTL a1'],
-    )
     for (const path of [
       '/metrics',
       '/status',

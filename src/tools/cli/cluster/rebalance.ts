@@ -178,7 +178,7 @@ async function follow(
       if (movesTotal === 0) progress.finish()
       if (doubling?.shardCount !== doubledFrom) {
         if (status.shards.length === doubledFrom) doubled.stop()
-        else doubled.finish()
+        else doubled.finish(`doubled to ${status.shards.length}`)
       }
       doubledFrom = doubling?.shardCount
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && movesTotal === 0 && !doubling)

@@ -79,8 +79,8 @@ export class ProgressBar {
   }
 
   /** Work can end between two steps, and its bar must not stay short of the end. */
-  finish(): void {
-    if (this.hasTotal) this.bar?.update(this.bar.getTotal(), { detail: '' })
+  finish(detail = ''): void {
+    if (this.hasTotal) this.bar?.update(this.bar.getTotal(), { detail })
     this.stop()
   }
 

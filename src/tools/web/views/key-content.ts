@@ -1,6 +1,5 @@
 /** Loads a key with its revision. */
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
-import type { KeyFacts } from '../../../base/api/json/key-facts.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { run } from '../api.ts'
 import { durationText } from '../format.ts'
@@ -10,7 +9,11 @@ import { loadCollection, type Table } from './collection.tsx'
 /** Longer strings are read-only, and are loaded completely only on request. */
 export const editableBytes = 64 * 1024
 
-export interface Content extends KeyFacts {
+export interface Content {
+  /** As TYPE returns it. */
+  readonly type: string
+  /** Negative if the key does not expire. */
+  readonly ttlMs: number
   readonly size: number
   /** Null unless the key is a string. */
   readonly value: JsonBytes | null

@@ -3,7 +3,6 @@
 import { useEffect, useState } from 'preact/hooks'
 import { shardOfDatabase } from '../../../base/api/databases.ts'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
-import type { KeyFacts } from '../../../base/api/json/key-facts.ts'
 import { slotOf } from '../../../base/api/slot.ts'
 import { Button } from '../action.tsx'
 import { selectedDatabase } from '../api.ts'
@@ -24,7 +23,7 @@ const tickMs = 1_000
 interface Props {
   readonly name: JsonBytes
   readonly onDelete: () => void
-  readonly onLoad: (facts: KeyFacts) => void
+  readonly onLoad: (content: Content) => void
 }
 
 export function KeyView({ name, onLoad, onDelete }: Props) {

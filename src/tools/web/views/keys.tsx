@@ -1,47 +1,58 @@
-/** A list of keys filtered by prefix, next to the selected key. */
+/** A sorted list of keys filtered by prefix, next to the selected key. */
 
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { databaseCount } from '../../../base/api/databases.ts'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { type Problem, problemOf, run, selectedDatabase } from '../api.ts'
+import { durationText } from '../format.ts'
 import { Bytes, ErrorMessage } from '../parts.tsx'
-import { keyAddress, patternOf, textOf } from '../text.ts'
+import { keyAddress } from '../text.ts'
 import { KeyView } from './key.tsx'
 import { NewKey } from './key-actions.tsx'
-import { factsText, useKeyFacts } from './key-facts.ts'
+import type { Content } from './key-content.ts'
 
 const pageKeys = 200
 const typingMs = 200
 const storageKey = 'roundhouse-prefix'
 
+/** A key as KEY.LIST returns it. */
+interface Listed {
+  readonly key: JsonBytes
+  readonly type: string
+  readonly expires_at_ms?: number | string | undefined
+}
+
 interface Found {
-  readonly keys: readonly JsonBytes[]
-  /** Null when the scan is complete. */
-  readonly cursor: string | null
+  /** In byte order, so a key whose name is the whole prefix comes first. */
+  readonly keys: readonly Listed[]
+  /** Null when the list is complete. */
+  readonly cursor: JsonBytes | null
 }
 
 const nothing: Found = { keys: [], cursor: '0' }
 
-/** Scans shard by shard until a page is full. Sorts the keys once it has all of them. */
+/** Adds `pageKeys` keys. A page of the command can be short, or even empty. */
 async function search(prefix: string, { keys, cursor }: Found, signal: AbortSignal): Promise<Found> {
   const found = [...keys]
   let at = cursor
   while (at !== null && found.length < keys.length + pageKeys) {
-    const result = await run(['SCAN', at, 'MATCH', patternOf(prefix), 'COUNT', '1000'], signal)
-    for (const { key } of result.reply as { key: JsonBytes }[]) found.push(key)
-    const next = textOf(result.cursor ?? '0')
-    at = next === '0' ? null : next
+    const limit = String(keys.length + pageKeys - found.length)
+    const page = await run(['KEY.LIST', 'PREFIX', prefix, 'NOVALUES', 'LIMIT', limit, 'CURSOR', at], signal)
+    found.push(...(page.reply as Listed[]))
+    at = page.cursor === '0' ? null : (page.cursor ?? null)
   }
-  // A sorted sample would suggest that the keys between its entries do not exist.
-  if (at === null) found.sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1))
   return { keys: found, cursor: at }
 }
 
 function countOf({ keys, cursor }: Found): string {
-  const count = amount(keys.length, 'key')
-  if (cursor === null) return count
-  return `An unsorted sample of ${count}. To find a key, type its prefix.`
+  return `${cursor === null ? '' : 'The first '}${amount(keys.length, 'key')}`
+}
+
+function factsText({ type, expires_at_ms: expiresAtMs }: Listed): string {
+  if (expiresAtMs === undefined) return type
+  const leftMs = Number(expiresAtMs) - Date.now()
+  return `${type}, ${leftMs > 0 ? `expires in ${durationText(leftMs)}` : 'expiry due'}`
 }
 
 export function KeysView({ selected }: { readonly selected: JsonBytes }) {
@@ -50,7 +61,6 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
   const [isSearching, setSearching] = useState(true)
   const [problem, setProblem] = useState<Problem | null>(null)
   const [round, setRound] = useState(0)
-  const [facts, learn] = useKeyFacts(found.keys)
   /** It is aborted when the search changes, which also ends the loading of more keys. */
   const searching = useRef(new AbortController())
   const load = async (from: Found) => {
@@ -80,6 +90,13 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
     searching.current.abort()
     setSearching(true)
     setRound(before => before + 1)
+  }
+  /** The open key's view is newer than the list. */
+  const onLoad = ({ type, ttlMs }: Content) => {
+    if (type === 'none') return searchAgain()
+    const loaded = { key: selected, type, expires_at_ms: ttlMs < 0 ? undefined : Date.now() + ttlMs }
+    const update = (each: Listed) => (keyAddress(each.key) === keyAddress(selected) ? loaded : each)
+    setFound(({ keys, cursor }) => ({ keys: keys.map(update), cursor }))
   }
   const isSelected = selected !== ''
   return (
@@ -117,10 +134,10 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
         />
         {problem !== null && <ErrorMessage problem={problem} />}
         <p class="caption" role="status">
-          {isSearching ? 'Searching…' : countOf(found)}
+          {isSearching ? 'Searching…' : problem === null && countOf(found)}
         </p>
         <ul>
-          {found.keys.map(key => (
+          {found.keys.map(({ key }, i) => (
             <li key={keyAddress(key)}>
               <a
                 href={keyAddress(key)}
@@ -128,27 +145,19 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
               >
                 <Bytes bytes={key} />
               </a>
-              <small>{factsText(facts.get(keyAddress(key)))}</small>
+              <small>{factsText(found.keys[i]!)}</small>
             </li>
           ))}
         </ul>
         {found.cursor !== null && !isSearching && (
           <button type="button" onClick={() => void load(found)}>
-            More keys
+            {problem === null ? 'More keys' : 'Try again'}
           </button>
         )}
       </section>
       <section class="selected">
         {isSelected ? (
-          <KeyView
-            key={keyAddress(selected)}
-            name={selected}
-            onDelete={searchAgain}
-            onLoad={loaded => {
-              learn([selected], [loaded])
-              if (loaded.type === 'none') searchAgain()
-            }}
-          />
+          <KeyView key={keyAddress(selected)} name={selected} onDelete={searchAgain} onLoad={onLoad} />
         ) : (
           <NewKey suggested={prefix} onChange={searchAgain} />
         )}

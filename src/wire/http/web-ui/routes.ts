@@ -7,7 +7,6 @@ import type { Route } from '../service.ts'
 import { editRoute } from './edit.ts'
 import { Feed } from './feed.ts'
 import { assetResponse } from './files.ts'
-import { keyFactsRoute } from './keys.ts'
 import { streamUiRoutes } from './streams.ts'
 
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
@@ -46,7 +45,6 @@ export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): r
       passesHold: true,
       serve: (request, [name]) => assetResponse(request, name!),
     },
-    keyFactsRoute(options),
     editRoute(options),
     ...streamUiRoutes(options),
   ]
