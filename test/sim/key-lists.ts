@@ -152,7 +152,8 @@ export class KeyLists {
       if (update.kind === 'changes' && !update.isInitial && this.loadingSince !== null)
         cluster.coverage.see('changeDuringLoad')
       this.cursor = watch.cursor
-      if (random.next() < 0.3) await pause(cluster, random.below(100))
+      // Writes must fall between the pages of a load, and between the start of the watch and its first page.
+      if (this.loadingSince !== null || random.next() < 0.3) await pause(cluster, random.below(100))
     }
     watch.close()
   }

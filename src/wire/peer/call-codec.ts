@@ -24,6 +24,7 @@ import { nestedKinds } from '../../core/commands/redis/nested.ts'
 import type { RedisValue } from '../../core/commands/redis/value.ts'
 import { ByteSink } from './byte-sink.ts'
 import { lengthDelimited, varint } from './byte-source.ts'
+import { encodeKeyPage } from './key-page.ts'
 import { decodePlainRequest } from './plain-request.ts'
 
 type Reply = CallResult['reply']
@@ -178,6 +179,10 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
 export function encodeResponse(result: CallResult, id: bigint): Buffer {
   const { reply, revision } = result
   const callId = Number(id)
+  if (reply.kind === 'list' && reply.cursor !== undefined && reply.items[0]?.facts !== undefined) {
+    const rest = { ...writeResponse({ ...result, reply: { ...reply, items: [] } }, id), response: undefined }
+    return encodeKeyPage(reply.items, encodeMessage(CommandResponse, rest))
+  }
   const scalar = scalarOf(reply)
   if (scalar === null || result.stampMs !== undefined || !Number.isSafeInteger(callId))
     return encodeMessage(CommandResponse, writeResponse(result, id))

@@ -278,6 +278,21 @@ describe('a lock that is not released', () => {
       assert.equal(reply.kind === 'list' && reply.items.length, 1)
   })
 
+  it('hides none from a list either, even on a follower that learns of the locks only during the call', async () => {
+    const { cluster, first, strand, call, finished, leader } = await startStuck()
+    const { world, network, machines } = cluster
+    const leading = machines.find(({ node }) => node!.host.group(0) === leader())!
+    const behind = machines.findLast(each => each !== leading && !each.node!.host.group(1)!.isLeader)!
+    network.clog(leading.address, behind.address, 40)
+    const resume = await strand('committed', () => call(first, 'MSET', free, 'new', other, 'new'))
+    assert.equal(behind.node!.host.group(0)!.locks.size, 0)
+    const lists = Promise.all(machines.map(({ node }) => call(node!, 'KEY.LIST', 'PREFIX', free)))
+    await world.run(world.nowMs + 300)
+    resume()
+    for (const { reply } of await finished(lists))
+      assert.equal(reply.kind === 'list' && reply.items.length, 1)
+  })
+
   it('lets sweeps remove other keys and garbage, and then causes no further sweeps', async () => {
     const { cluster, first, strand, call, finished, leader } = await startStuck()
     const { world } = cluster

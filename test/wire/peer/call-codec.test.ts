@@ -12,6 +12,12 @@ type Reply = CallResult['reply']
 
 const bytes = fc.uint8Array({ maxLength: 300 })
 const safe = fc.oneof(fc.nat(), fc.maxSafeNat(), fc.constantFrom(0, 1, 127, 128, 2 ** 32, 2 ** 53 - 1))
+const facts = fc.record({
+  type: fc.constantFrom('string', 'zset'),
+  revision: safe,
+  expiresAtMs: fc.option(safe),
+})
+const key = fc.oneof(bytes, fc.string({ unit: 'grapheme' }).map(fromUtf8)).filter(each => each.length > 0)
 const reply: fc.Arbitrary<Reply> = fc.oneof(
   fc.constant<Reply>({ kind: 'nil' }),
   bytes.map((value): Reply => ({ kind: 'value', value })),
@@ -20,6 +26,9 @@ const reply: fc.Arbitrary<Reply> = fc.oneof(
   safe.map((count): Reply => ({ kind: 'count', count })),
   fc.maxSafeInteger().map((count): Reply => ({ kind: 'count', count })),
   fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n).map((count): Reply => ({ kind: 'count', count })),
+  fc
+    .array(fc.record({ key, value: bytes, facts }, { requiredKeys: ['key', 'facts'] }), { maxLength: 3 })
+    .map((items): Reply => ({ kind: 'list', items, cursor: fromUtf8('0') })),
   fc.array(bytes, { maxLength: 4 }).map(
     (items): Reply => ({
       kind: 'list',

@@ -13,6 +13,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import { isBatchStep } from '../../shard/writes/brief-steps.ts'
 import type { ReadClaim, Settled, Write } from '../../shard/writes/proposal.ts'
 import type { CallResult } from '../ports.ts'
+import { awaitedBy, isOnAllKeys } from '../transactions/all-keys.ts'
 import type { LockGate } from '../transactions/lock-gate.ts'
 import { bundleLimits, isBundle, isComputed } from './bundle.ts'
 import { applied, type CallOutcome, failureOf, notSent } from './call-outcome.ts'
@@ -126,6 +127,11 @@ export class ReplicaCalls {
         args,
         database,
         mayFollow: isAtFollower,
+        // An acknowledged transaction has been prepared in every shard, so a confirmed read finds its locks on a follower too.
+        mustWaitAtLeader:
+          isAtFollower && isOnAllKeys(command)
+            ? () => awaitedBy(located, replica.locks).length > 0
+            : undefined,
         client: call.order,
         claim,
         caller: call,

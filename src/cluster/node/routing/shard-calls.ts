@@ -1,5 +1,6 @@
 import { hasCode, invalid, isError, notReady, RoundhouseError } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import { keyList } from '../../../core/commands/keys/list.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
 import { levelOf } from '../../../core/commands/machine/release.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
@@ -178,9 +179,10 @@ export class ShardCalls {
   private readsAtFollower({ shard, command, args, call }: LocatedCall): boolean {
     if (command.access !== 'read' || call.read !== 'linearizable' || !call.forward || call.hops > 0)
       return false
-    return (
-      this.options.host.readsAtFollower(shard) && !needsGate(command) && command.needsLeader?.(args) !== true
-    )
+    const { host } = this.options
+    if (!host.readsAtFollower(shard) || command.needsLeader?.(args) === true) return false
+    // Each page of a list reads every shard, so forwarding would be most of its cost.
+    return !needsGate(command) || (command.name === keyList.name && host.group(shard)!.locks.size === 0)
   }
 
   /** Waits for the call's predecessors, then runs it with retries. */

@@ -347,6 +347,8 @@ export class Reads {
 
   private run(read: Read, wallNowMs: number): ShortResult {
     const { command, args, database } = read
+    if (read.mustWaitAtLeader?.() === true)
+      return { kind: 'rejected', error: this.replica.notLeader(), revision: this.options.machine.revision }
     if (this.longOnDisk.has(read)) return outlasted
     const { work } = this.replica
     const steps = work.startRun()

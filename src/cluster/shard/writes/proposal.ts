@@ -80,6 +80,8 @@ export interface Read {
   readonly database?: number | undefined
   /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
   readonly mayFollow?: boolean
+  /** Called when the read is about to run. If it returns true, the read is rejected with NOT_LEADER too. */
+  readonly mustWaitAtLeader?: (() => boolean) | undefined
   /** The same object for all reads of one pipeline or stream. */
   readonly client?: object | undefined
   readonly claim?: ReadClaim | undefined
