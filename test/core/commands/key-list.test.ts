@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
+import { hasCode } from '../../../src/base/errors.ts'
 import { fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -171,6 +172,21 @@ describe('KEY.LIST', () => {
     threadCursors.reset()
     shards.cost.rows = 0
     assert.deepEqual([shards.page('CURSOR', pages[0]!.cursor).names, shards.cost.rows], [['z'], 2])
+  })
+
+  it('returns a page or a typed error for any words', () => {
+    const random = new Prng(2)
+    const shards = new Shards(2, numbered('k', 5))
+    const words =
+      `PREFIX FROM TO LIMIT BYTES CURSOR REV NOVALUES 0 1 -1 99999999999999999999 k \xff . .aw .a ~ .aw~${'0'.repeat(24)} `.split(
+        ' ',
+      )
+    for (let round = 0; round < 3_000; round++)
+      try {
+        shards.page(...Array.from({ length: random.below(5) }, () => words[random.below(words.length)]!))
+      } catch (error) {
+        assert.ok(hasCode(error, 'SYNTAX', 'NOT_INTEGER', 'INVALID_ARGUMENT'), String(error))
+      }
   })
 
   it('rejects malformed options', () => {
