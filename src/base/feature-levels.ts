@@ -201,4 +201,6 @@ export const featureLevels = {
   jointLeaves: 16,
   /** An event lists the shards that it concerns. */
   eventShards: 16,
+  /** The meta leader gathers the leaders of a small cluster on one node. */
+  gatheredLeaders: 16,
 } as const

@@ -23,6 +23,7 @@ import { isNoSpace } from '../storage/no-space.ts'
 import { statusMessage } from '../wire/admin/status-messages.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
 import { BacklogFile } from './backlog-file.ts'
+import { busyShareMeter } from './busy-share.ts'
 import { cgroupCpuPercent, cgroupMemoryBytes } from './cgroup.ts'
 import type { Settings } from './config/table.ts'
 import { MemoryGovernor } from './memory-governor.ts'
@@ -229,7 +230,7 @@ function nodeOptionsOf(
     clockMemory: new ClockFile(path),
     spareBytes: () => space.spareBytes + usage.reusableBytes(),
     ...(settings.balanceBySize && { sizedBytesMin }),
-    ...(settings.balanceByLoad && { busyLoadMin }),
+    ...(settings.balanceByLoad && { busyLoadMin, busyShare: busyShareMeter() }),
   }
 }
 

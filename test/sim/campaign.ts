@@ -32,6 +32,7 @@ import { runImages } from './images.ts'
 import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { LateCopies } from './late-copies.ts'
+import { unsettledLeaders } from './leaders.ts'
 import { drawMix, isDoublingSeed, type Mix, noMix, seedsPerDoubling, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
@@ -49,10 +50,12 @@ import {
   drawSwarm,
   type Fault,
   type FaultKind,
+  isGatheringSeed,
   isLoadSeed,
   isPlacementSeed,
   isTransactionSeed,
   type Swarm,
+  withGathering,
   withPlacementChanges,
   withSkewedLoad,
   withTransactions,
@@ -181,6 +184,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   let swarm = drawn
   if (isTransactionSeed(seed)) swarm = withTransactions(drawn, random)
   if (isPlacementSeed(seed)) swarm = withPlacementChanges(drawn, random, options.only ?? null)
+  if (isGatheringSeed(seed)) swarm = withGathering(swarm)
   if (isLoadSeed(seed)) swarm = withSkewedLoad(swarm)
   const mix = options.only === undefined ? drawMix(seed) : noMix
   swarm = withMix(swarm, mix, seed)
@@ -529,9 +533,16 @@ async function run(
   // Followers learn the last commit index from a heartbeat.
   await world.run(world.nowMs + 1_000)
   cluster.compareReplicas()
+  const wrongLeaders = isGatheringSeed(seed) ? await unsettledLeaders(cluster) : null
   const wrongEvents = await wrongEventLog(cluster)
   const wrongCut = archive === null || coordinators === null ? null : await archive.checkCuts(seed)
-  for (const wrong of [wrongEvents, wrongCut, await wrongOffers(cluster), leaves?.check() ?? null])
+  for (const wrong of [
+    wrongEvents,
+    wrongCut,
+    await wrongOffers(cluster),
+    leaves?.check() ?? null,
+    wrongLeaders,
+  ])
     if (wrong !== null) violations.push(wrong)
   return finish()
 }

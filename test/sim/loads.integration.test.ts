@@ -20,7 +20,7 @@ describe('a simulated cluster whose first node leads all busy shards', () => {
       'leaders settle',
     )
     const led = node.status().shards.filter(({ leader }) => leader === node.nodeId)
-    assert.ok(led.length === 5 || led.length === 6, `${led.length} leaders`)
+    assert.equal(led.length, shardCount)
     const hot = led.slice(0, 3).map(({ shardId }) => shardId)
     const leaders = () => hot.map(shard => node.status().shards[shard]!.leader)
     const failures: unknown[] = []
@@ -38,6 +38,7 @@ describe('a simulated cluster whose first node leads all busy shards', () => {
     assert.ok(leaderLoad > 4 * followerLoad, `a script costs ${leaderLoad} and ${followerLoad}`)
     const [first, second] = machines[1]!.node!.status().nodes.map(({ loadPercent }) => loadPercent!)
     assert.ok(first! > second! && second! > 0, `${first}, ${second}`)
+    machines[0]!.busyShare = 1
     await load(6_000)
     const spread = leaders()
     assert.equal(new Set(spread).size, 3)

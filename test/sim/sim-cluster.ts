@@ -69,7 +69,7 @@ export interface SimSettings {
   readonly rebalanceBytesPerSecond: number
   /** Null balances by count alone. */
   readonly sizedBytesMin: number | null
-  /** Balances any load, and surveys this many times as often as in production. Null balances no load. */
+  /** Balances any load, and surveys this many times as often as in production. Null balances no load, and never gathers leaders. */
   readonly surveySpeedup: number | null
   readonly heartbeatIntervalMs?: number
   /** The mean time to load data that is not in memory, and the number of pages that are. Null means that all data is. */
@@ -167,6 +167,8 @@ export class SimMachine {
   /** The clock faults of each future process. */
   readonly clockFaults: ClockFaults = { ...goodClock }
   /** The sync latency of the disk: a minimum, and the mean of the extra delay. */
+  /** How much of its processors the node believes that it uses. */
+  busyShare = 0
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
   /** How fast it verifies and installs snapshots. */
   diskBytesPerSecond = Number.POSITIVE_INFINITY
@@ -356,7 +358,11 @@ export class SimMachine {
       verifyIntervalMs: settings.verifyIntervalMs,
       rebalanceBytesPerSecond: settings.rebalanceBytesPerSecond,
       ...(settings.sizedBytesMin !== null && { sizedBytesMin: settings.sizedBytesMin }),
-      ...(settings.surveySpeedup !== null && { surveySpeedup: settings.surveySpeedup, busyLoadMin: 100 }),
+      ...(settings.surveySpeedup !== null && {
+        surveySpeedup: settings.surveySpeedup,
+        busyLoadMin: 100,
+        busyShare: () => this.busyShare,
+      }),
       ...(this.capacityBytes !== null && { spareBytes: () => this.capacityBytes! - this.checkpointedBytes }),
       ...(this.volume !== null && { disk: this.volume.open(journal) }),
       release: this.release,

@@ -280,6 +280,13 @@ export function withSkewedLoad(swarm: Swarm): Swarm {
   }
 }
 
+/** The seeds 10, 14, 18 and so on gather their leaders if the cluster is small, as a real one does by default. */
+export const isGatheringSeed = (seed: number) => seed >= 10 && seed % 4 === 2
+
+export function withGathering(swarm: Swarm): Swarm {
+  return { ...swarm, settings: { ...swarm.settings, surveySpeedup: 1 } }
+}
+
 /** In half of the runs, some logs are stuck for a while, which must not affect a node. */
 function drawLogFaults(
   random: Prng,

@@ -64,6 +64,11 @@ export function movingLeadersReason({ rebalance }: StatusResponse): string | nul
   return count === 0 ? null : `${amount(count, 'leader')} must still move`
 }
 
+/** Says why a cluster is balanced although one node has its leaders. */
+export function gatheredText(nodeId: string): string {
+  return `the leaders stay together on ${nodeId}, which is faster until that node is saturated`
+}
+
 /** Returns null if the cluster is ready, and all moves and leader transfers have ended. */
 export function unsettledReason(status: StatusResponse, running: readonly string[]): string | null {
   return movingReplicasReason(status, running) ?? movingLeadersReason(status)

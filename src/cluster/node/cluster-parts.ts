@@ -15,6 +15,7 @@ import type { Replica } from '../shard/replica/replica.ts'
 import { Archives } from './archive/archives.ts'
 import { ClusterClock } from './control/cluster-clock.ts'
 import { Controller } from './control/controller.ts'
+import { Gathering } from './control/gathering.ts'
 import { Heartbeats, type Usage } from './control/heartbeats.ts'
 import { LoadMeter, type LoadMeterOptions } from './control/load-meter.ts'
 import { Membership } from './control/membership.ts'
@@ -85,6 +86,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
     ...(options.version === undefined ? {} : { version: options.version }),
     ...(options.memoryBytes === undefined ? {} : { memoryBytes: options.memoryBytes }),
+    ...(options.busyLoadMin !== undefined && { startedMs: Math.max(0, Math.floor(clock.wall())) }),
     incarnation: options.startCount,
   }
   const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)
@@ -206,6 +208,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     pace,
     // The metadata is small, and the node serves nothing until it has arrived.
     isHurried: group => group === metaGroup || view.isHurried(group),
+    successorOrder: () => gathering.order(),
     hasMetadata: () => controller.metadata !== null,
     reportFailure(node, group, receiver) {
       callNode(shared, node, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(() => {
@@ -257,10 +260,23 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     limitPercent: options.cpuLimitPercent,
     speedup: options.surveySpeedup,
   })
-  const base = { phase, detector, nodes, reachability, clusterClock, pace, archives, loadMeter, leaderWaits }
+  const gathering: Gathering = new Gathering({ ...context, node: options, detector, loadMeter })
+  const base = {
+    gathering,
+    phase,
+    detector,
+    nodes,
+    reachability,
+    clusterClock,
+    pace,
+    archives,
+    loadMeter,
+    leaderWaits,
+  }
   const control = { ...context, ...hooks, ...base, node: options }
   const sizes: SizeSurvey = new SizeSurvey({
     ...control,
+    hosts: () => controller.hosts(),
     isSlowStart: () => controller.slowStart.isActive,
     record: (command, request) => controller.execute(command, request),
   })

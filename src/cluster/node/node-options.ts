@@ -92,6 +92,8 @@ export interface NodeOptions {
   readonly sizedBytesMin?: number
   /** Leaders and replicas also move for load once a node has this much. Absent: never. */
   readonly busyLoadMin?: number
+  /** Measures how much of its processors the node has used since the previous call, from 0 to 1. Absent: none. */
+  readonly busyShare?: () => number
   /** The simulator surveys and measures this many times as often. */
   readonly surveySpeedup?: number
   /** The node does not let the cluster's feature level rise above this. Absent: no limit. */

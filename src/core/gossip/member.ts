@@ -157,6 +157,12 @@ export interface MemberDetails {
   readonly pace?: PaceReport | null
   /** Null or absent on an idle node. */
   readonly work?: WorkReport | null
+  /** When its process started, in ms since 1970 by its own clock. */
+  readonly startedMs?: number
+  /** How much of its processors it has really used for a few seconds. Measured only where leaders gather (node/control/gathering.ts). */
+  readonly busyPercent?: number
+  /** What its disk and its distance would add to a write that it leads. 0 or absent if that is unknown. */
+  readonly writeDelayMs?: number
   /** Absent without `backup_dir`. */
   readonly backups?: BackupSettings
 }
@@ -231,6 +237,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     isCount(record.certificateExpiresMs ?? 0) &&
     isCount(record.memoryBytes ?? 0) &&
     isCount(record.releaseLevel ?? 0) &&
+    [record.startedMs, record.busyPercent, record.writeDelayMs].every(each => isCount(each ?? 0)) &&
     isCount(record.divergedReplicas ?? 0) &&
     (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.failedReloads ?? '').length <= textCharsMax &&
@@ -311,6 +318,9 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
     (a.memoryBytes ?? 0) - (b.memoryBytes ?? 0) ||
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
+    (a.startedMs ?? 0) - (b.startedMs ?? 0) ||
+    (a.busyPercent ?? 0) - (b.busyPercent ?? 0) ||
+    (a.writeDelayMs ?? 0) - (b.writeDelayMs ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
     (a.doublings ?? 0) - (b.doublings ?? 0) ||
     compareTexts(a.stuckGroups?.join() ?? '', b.stuckGroups?.join() ?? '') ||

@@ -52,7 +52,13 @@ export class View {
     self: Registration &
       Pick<
         MemberRecord,
-        'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version' | 'backups' | 'memoryBytes'
+        | 'incarnation'
+        | 'redisClusterPort'
+        | 'releaseLevel'
+        | 'version'
+        | 'backups'
+        | 'memoryBytes'
+        | 'startedMs'
       >,
   ) {
     this.own = { ...self, heartbeat: 0, state: 'joining', load: noLoad, leads: [] }

@@ -6,6 +6,9 @@
  * The shards of databases 1 to 15 can each be far busier than any other, so their leaders are also spread among
  * themselves, as far as the bounds allow. Balancing by load comes too late for them: a Sentinel client stays with the node
  * that led its database when it connected.
+ *
+ * While every node holds every shard, the leaders *gather* on one node instead, because each further leading node has a cost
+ * (`leadingCost` in loads.ts). They gather where most of them are, so a node that returns takes nothing back.
  */
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
@@ -22,6 +25,8 @@ export interface LeadersInput {
   readonly today: readonly number[]
   /** The node that must lead the shard. It is one of the shard's replicas. */
   readonly pinned: ReadonlyMap<number, number>
+  /** The nodes on one of which the leaders gather, best first. If there are none, the leaders are spread. */
+  readonly hosts?: readonly number[] | undefined
 }
 
 export interface LedShard {
@@ -56,7 +61,29 @@ class LeaderTable {
   }
 
   choose(): LedShard[] {
-    const { weights, replicas, voterCount } = this.input
+    const { replicas, voterCount, hosts = [] } = this.input
+    if (hosts.length > 0) this.gather(hosts)
+    else this.spread()
+    return replicas.map((each, shard) => ({
+      replicas: withVoter(each, this.leader[shard]!, voterCount),
+      leader: this.leader[shard]!,
+    }))
+  }
+
+  private gather(hosts: readonly number[]): void {
+    const { today, pinned } = this.input
+    const ledBy = (node: number) =>
+      today.filter((leader, shard) => leader === node && !pinned.has(shard)).length
+    // Each transfer adds to the lead of this node, so the choice holds until all have happened.
+    const host = hosts.reduce((best, node) => (ledBy(node) > ledBy(best) ? node : best))
+    for (const [shard, leader] of today.entries()) {
+      const able = [host, leader].find(node => this.canLead(shard, node))
+      this.appoint(shard, able ?? this.candidatesOf(shard)[0]!)
+    }
+  }
+
+  private spread(): void {
+    const { weights, replicas } = this.input
     const shardCount = replicas.length
     const pinCounts = new Int32Array(this.nodeCount)
     for (const node of this.input.pinned.values()) pinCounts[node]! += 1
@@ -103,10 +130,6 @@ class LeaderTable {
       }
     }
     while (nodes.some(node => this.shedDatabase(node, bounds)));
-    return replicas.map((each, shard) => ({
-      replicas: withVoter(each, this.leader[shard]!, voterCount),
-      leader: this.leader[shard]!,
-    }))
   }
 
   /**

@@ -19,6 +19,15 @@ export function loadPercent(load: number): number {
   return Math.round((load * overheadFactor(load)) / 1_000) / 10
 }
 
+/**
+ * What leading on several nodes costs each node, on top of the shards. Each leading node sends, acknowledges and syncs out of step
+ * with the others, whereas one message and one sync carry all shards of a single one. `leaderLoad` is that of all leaders together.
+ * With this share, spreading plain writes relieves a node only if their clients follow the leaders, as measurements show.
+ */
+export function leadingCost(leaderLoad: number, leadingNodes: number): number {
+  return 0.15 * leaderLoad * Math.max(0, leadingNodes - 1)
+}
+
 /** The load above which a node is worth relieving. A node with less than half the load of another never is. */
 export function ceilingOf(loads: readonly number[], timesMean: number): number {
   return Math.max((timesMean * sum(loads)) / loads.length, Math.max(...loads) / 2)

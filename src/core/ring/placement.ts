@@ -71,6 +71,8 @@ export interface PlacementInput {
   /** If absent, only the number of replicas is balanced. */
   readonly sizes?: PlacementSizes | undefined
   readonly loads?: PlacementLoads | undefined
+  /** The nodes on which the leaders may gather, best first (leaders.ts). They do if every node holds every shard and `loads` is absent. */
+  readonly hosts?: readonly string[]
   /** Skips the last three steps, for a placement that is known to be their result. */
   readonly isSettled?: boolean
   readonly hash64: Hash64
@@ -134,6 +136,7 @@ export function computePlacement(input: PlacementInput): Placement {
   if (input.isSettled !== true) table.settle()
 
   const chosenLeaders = new Map([...(nodeLoads?.leaders ?? []), ...pinned.leaders])
+  const gathers = replicas === nodes.length && nodeLoads === null
   const shards = chooseLeaders({
     weights: nodes.map(node => node.weight),
     replicas: table.replicas,
@@ -141,6 +144,7 @@ export function computePlacement(input: PlacementInput): Placement {
     doublings: input.doublings,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
     pinned: chosenLeaders,
+    hosts: gathers ? input.hosts?.flatMap(nodeId => indexOf.get(nodeId) ?? []) : [],
   })
   return {
     voterCount,

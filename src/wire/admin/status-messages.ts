@@ -137,6 +137,7 @@ export function rebalanceMessage(status: RebalanceStatus): ProtoRebalance {
     blockedBy: status.blockedBy ?? '',
     limitedBy: status.limitedBy,
     leadersToMove: status.leadersToMove ?? 0,
+    gatheredOn: status.gatheredOn,
     fullSpeed: status.isFullSpeed,
     doubling: status.doubling,
   }

@@ -6,6 +6,7 @@
  *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
  *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
  *    "memory":its memory in bytes, "quiet":true (while its clients send single calls),
+ *    "started":when it started, in ms since 1970, "busy":percent of its processors in use, "delay":ms of a write that it leads,
  *    "unloaded":the kinds of credential files that it could not reload, "failures":[work that keeps failing and why, …],
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
  *    "stuck":[group whose committed entries it does not apply, …],
@@ -255,6 +256,9 @@ const plainHints: readonly [hint: string, field: keyof Hints, isValid: (value: u
   ['memory', 'memoryBytes', isCount],
   // The last time that a Date can hold.
   ['expires', 'certificateExpiresMs', upTo(8.64e15)],
+  ['started', 'startedMs', upTo(8.64e15)],
+  ['busy', 'busyPercent', upTo(100)],
+  ['delay', 'writeDelayMs', upTo(2 ** 32 - 1)],
   ['unloaded', 'failedReloads', isText],
   ['duplicate', 'duplicateAddress', isText],
   ['diverged', 'divergedReplicas', upTo(2 ** 32 - 1)],

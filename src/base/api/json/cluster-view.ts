@@ -54,6 +54,7 @@ export interface ClusterPart {
     readonly etaSeconds: number | null
     readonly blockedBy: string | null
     readonly limitedBy?: string
+    readonly gatheredOn?: string
     readonly isFullSpeed?: boolean
     readonly doubling?: DoublingStatus
   }

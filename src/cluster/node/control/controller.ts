@@ -30,6 +30,7 @@ import type { NewEvent } from '../event-log/ports.ts'
 import { every, type Part, promptMs } from '../part.ts'
 import { callNode, callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Gathering } from './gathering.ts'
 import { nextStep } from './next-step.ts'
 import type { Once, QuarantineStore } from './ports.ts'
 import {
@@ -56,6 +57,7 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly isDiskUnusable: (node: string) => boolean
   /** Whether the node has announced that it is stopping. */
   readonly isStopping: (node: string) => boolean
+  readonly gathering: Gathering
   /** Whether moves must leave time for clients (move-pace.ts). */
   readonly yieldsToClients: () => boolean
   /** The nodes whose addresses are known. */
@@ -95,8 +97,8 @@ export class Controller implements Part {
     readonly usable: string
     readonly plan: RebalancePlan
   } | null = null
-  /** The placement of leaders depends on the metadata, the current leaders and which nodes are lost. */
-  private lastSpread: {
+  /** The placement of leaders depends on the metadata, the current leaders, which nodes are lost, and where leaders may gather. */
+  private lastLeaders: {
     readonly metadata: ClusterMetadata
     readonly facts: string
     readonly target: RebalancePlan['target']
@@ -195,6 +197,21 @@ export class Controller implements Part {
   private mayLead(node: string): boolean {
     const { isDown, isSilent, isDiskUnusable, isStopping } = this.options
     return !isDown(node) && !isSilent(node) && !isDiskUnusable(node) && !isStopping(node)
+  }
+
+  /** The nodes on which the leaders may gather now, best first. */
+  hosts(): readonly string[] {
+    return this.options.gathering.hosts(node => this.mayLead(node))
+  }
+
+  /** The node that leads all unpinned shards because the leaders gather, or null if there is none or no other node. */
+  gatheredOn({ settings, pins = [] }: ClusterMetadata): string | null {
+    const isFree = (shard: number) => !pins.some(pin => pin.shard === shard && pin.role === 'leader')
+    if (this.options.gathering.order().length < 2) return null
+    const [first = null, ...others] = [...Array(settings.shardCount).keys()]
+      .filter(isFree)
+      .map(this.options.leaderOf)
+    return others.length > 0 && others.every(leader => leader === first) ? first : null
   }
 
   // --- Every node ---------------------------------------------------------------------------------------------------
@@ -451,7 +468,7 @@ export class Controller implements Part {
       // Until the target is recorded, choosing the leaders would repeat the whole search for it.
       const { lastPlan } = this
       if (lastPlan?.metadata !== metadata || lastPlan.plan.target.unrecorded === undefined)
-        this.spreadLeaders(metadata)
+        this.moveLeaders(metadata)
       const due = automaticDoubling(metadata)
       if (due !== null)
         await this.execute('META.DOUBLING.START', { doublings: metadata.doublings ?? 0, cause: due.cause })
@@ -552,11 +569,16 @@ export class Controller implements Part {
     const transfers = new Map<number, { readonly from: string; readonly to: string }>()
     if (metadata.isPaused) return transfers
     const leaders = Array.from({ length: metadata.settings.shardCount }, (_, shard) => leaderOf(shard))
-    const facts = [...leaders, ...metadata.nodes.map(node => isLost(node.nodeId))].join()
-    if (this.lastSpread?.metadata !== metadata || this.lastSpread.facts !== facts)
-      this.lastSpread = { metadata, facts, target: targetPlacement(metadata, isLost, hash64, leaders) }
+    const hosts = this.hosts()
+    const facts = [...leaders, ...metadata.nodes.map(node => isLost(node.nodeId)), ...hosts].join()
+    if (this.lastLeaders?.metadata !== metadata || this.lastLeaders.facts !== facts)
+      this.lastLeaders = {
+        metadata,
+        facts,
+        target: targetPlacement(metadata, isLost, hash64, leaders, hosts),
+      }
     for (let shard = 0; shard < leaders.length; shard++) {
-      const to = this.lastSpread.target.shards[shard]!.leader
+      const to = this.lastLeaders.target.shards[shard]!.leader
       const from = leaders[shard] ?? null
       if (from === null || to === null || from === to || !this.mayLead(to)) continue
       const record = metadata.shards.get(shard)
@@ -567,7 +589,7 @@ export class Controller implements Part {
   }
 
   /** Starts a few of those transfers. */
-  private spreadLeaders(metadata: ClusterMetadata): void {
+  private moveLeaders(metadata: ClusterMetadata): void {
     const { clock, log, nodeId } = this.options
     if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
     this.lastTransferMs = clock.now()
@@ -616,6 +638,8 @@ export class Controller implements Part {
    */
   handOver(replicasMax = Number.POSITIVE_INFINITY): number {
     const { host } = this.options
+    // Gathered leaders move together. The controller repeats this call, and a host that has fallen silent is then no longer first.
+    const [firstHost] = this.hosts()
     let left = 0
     for (const [i, replica] of [...host.all()].entries()) {
       if (replica.configuration.confState.voters.length < 2) continue
@@ -623,11 +647,12 @@ export class Controller implements Part {
       const hasSuccessor = replica.isLeader && usable().length > 0
       if (hasSuccessor || replica.hasPendingRequests || host.elections.isReclaiming(replica)) left++
       if (i >= replicasMax) continue
-      host.transfers.request(
-        replica,
-        () => usable().filter(id => replica.isCaughtUp(id, lagEntriesMax)),
-        true,
-      )
+      const successors = () => {
+        const ready = usable().filter(id => replica.isCaughtUp(id, lagEntriesMax))
+        const first = ready.filter(id => replica.nodeOf(id) === firstHost)
+        return first.length > 0 ? first : ready
+      }
+      host.transfers.request(replica, successors, true)
     }
     return left
   }

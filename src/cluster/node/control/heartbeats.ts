@@ -19,6 +19,7 @@ import { ledReplicas } from '../require.ts'
 import type { LeaderWaits } from '../routing/leader-waits.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
+import type { Gathering } from './gathering.ts'
 import type { LoadMeter } from './load-meter.ts'
 import type { Membership } from './membership.ts'
 import { MoveMeter } from './move-meter.ts'
@@ -59,6 +60,7 @@ interface HeartbeatsOptions extends Usage {
   readonly leaderWaits: LeaderWaits
   readonly sizes: SizeSurvey
   readonly loadMeter: LoadMeter
+  readonly gathering: Gathering
 }
 
 /**
@@ -112,6 +114,7 @@ export class Heartbeats implements Part {
         moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         pace: this.options.pace.report(),
         work: this.options.loadMeter.summary(),
+        ...this.options.gathering.report(),
         ...tls,
         duplicateAddress: processGuard.duplicateAddress ?? '',
         failedReloads: node.failedReloads?.().join(', ') ?? '',
@@ -169,6 +172,7 @@ export class Heartbeats implements Part {
     const { node, detector, nodes, reachability } = this.options
     // Missed heartbeats count against a quorum (status.ts), so one may take as long as Raft tolerates, however short the interval is.
     const timeoutMs = 2 * Math.max(node.heartbeatIntervalMs, node.raft.electionTicks * node.tickMs)
+    const sentMs = node.clock.now()
     return node.peers.heartbeat(address, this.heartbeat(), timeoutMs, nodeId).then(
       response => {
         this.receive(response)
@@ -177,6 +181,7 @@ export class Heartbeats implements Part {
         if (sender === undefined || sender.storeId !== detector.view.member(sender.nodeId)?.storeId)
           return null
         nodes.noteResponse(sender.nodeId, address)
+        this.options.gathering.noteRoundTrip(sender.nodeId, node.clock.now() - sentMs)
         if (nodes.addressOf(sender.nodeId) === address) reachability.responded(sender.nodeId)
         return sender.nodeId
       },

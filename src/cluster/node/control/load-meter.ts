@@ -161,6 +161,17 @@ export class LoadMeter implements Part {
     }
   }
 
+  /** Whether any sample has work for a shard. */
+  get hasCalls(): boolean {
+    return this.samples.some(({ shards }) => shards.length > 0)
+  }
+
+  /** The share of a core that script threads have used in the last sample. */
+  get threadShare(): number {
+    const { ms = 0, shards = [] } = this.samples.at(-1) ?? {}
+    return shards.reduce((sum, { work }) => sum + work.threadUs, 0) / Math.max(1, 1_000 * ms)
+  }
+
   private threadLoads(): Map<number, number> {
     const { seconds } = this
     const loads = new Map<number, number>()

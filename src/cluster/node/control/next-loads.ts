@@ -5,11 +5,15 @@
  *
  * Each plan doubles the shortest window that counts. That bounds the moves whatever the measurements are: for a hot spot that
  * keeps moving, and for a saturated node, whose shards show their demand only after they have moved.
+ *
+ * Where the leaders gather (gathering.ts), any record spreads them. The first one is made as soon as their node is saturated and
+ * spreading would relieve it. It is removed after minutes of calm, and each plan doubles that time too.
  */
 
 import type { PlacementLoads } from '../../../base/api/loads.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metadata.ts'
-import { ceilingOf, isRelief } from '../../../core/ring/loads.ts'
+import { ceilingOf, isRelief, leadingCost } from '../../../core/ring/loads.ts'
 import type { ShardPlacement } from '../../../core/ring/placement.ts'
 import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
 import { isEven, type LoadSample, meanOf, nodeLoads, recordOf, sampleOf } from './load-samples.ts'
@@ -34,6 +38,13 @@ const quarters = 4
 const windowCount = 13
 /** The shortest window grows to 2^5 minutes, and halves after each hour without a plan. */
 const backoff = { doublings: 5, calmSurveys: 3_600_000 / surveyIntervalMs }
+
+/** The share of its processors from which a node is saturated, and that below which it can take more work. */
+const busyShares = { saturated: 0.9, calm: 0.7 }
+/** Spread leaders gather after twice the shortest window of calm, which is at least four minutes after a plan. */
+const calmWindows = 2
+/** Spreads the leaders by count. */
+const evenLoads: PlacementLoads = { shards: [], fixed: [], mayCopy: false }
 
 /** The metadata as it is after META.LOADS. */
 export function withLoads(metadata: ClusterMetadata, loads: PlacementLoads | undefined): ClusterMetadata {
@@ -67,16 +78,29 @@ export class LoadHistory {
   /** How often each window has shown an overload since it last had none. */
   private overloads: number[] = []
   private shortest = 0
+  /** The surveys since spread leaders were last needed. */
+  private calmCount = 0
 
   /** Adds a survey, and returns the record that the metadata should have, which is usually the one that it has. */
   next(input: LoadsInput): PlacementLoads | undefined {
     const { metadata, survey } = input
     if (survey.loadMin === Number.POSITIVE_INFINITY) return undefined
     const nodes = memberIdsOf(metadata.nodes).filter(node => !input.isLost(node))
+    const isGathered = survey.gathering !== undefined && metadata.loads === undefined
     // A node that is down or has just restarted would look idle, and its shards are led elsewhere only for the moment.
-    const isComplete = nodes.every(node => survey.reports.get(node)?.load?.isComplete === true)
+    // Gathered leaders do not wait for a whole measurement, because their node has measured what matters.
+    const reports = nodes.map(node => survey.reports.get(node)?.load)
+    const isComplete = reports.every(load => load !== undefined && (load.isComplete || isGathered))
     if (!isComplete || metadata.isPaused || isUnsettled(input)) return metadata.loads
-    const renewed = this.add(sampleOf(metadata.settings.shardCount, survey.reports))
+    const sample = sampleOf(metadata.settings.shardCount, survey.reports)
+    const renewed = this.add(sample)
+    if (isGathered) {
+      const loads = spreadingLoads(input, nodes, sample)
+      return loads && this.plan(loads)
+    }
+    this.calmCount =
+      survey.gathering === undefined || needsSpread(input, nodes, sample) ? 0 : this.calmCount + 1
+    if (this.calmCount >= calmWindows * quarters * 2 ** Math.max(1, this.shortest)) return undefined
     for (let i = renewed - 1; i >= this.shortest; i--) {
       const window = this.windows[i]!
       if (window.length < quarters) continue
@@ -89,14 +113,18 @@ export class LoadHistory {
       // A search blocks the event loop, so one that keeps failing, as for a hot key, waits for a whole new window.
       if (!isOverloaded || (count > quarters && count % quarters !== 0)) continue
       const loads = relievingLoads(input, nodes, past, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
-      if (loads === metadata.loads) continue
-      this.windows = []
-      this.overloads = []
-      this.sampleCount = 0
-      this.shortest = Math.min(this.shortest + 1, backoff.doublings)
-      return loads
+      if (loads !== metadata.loads) return this.plan(loads)
     }
     return metadata.loads
+  }
+
+  private plan(loads: PlacementLoads | undefined): PlacementLoads | undefined {
+    this.windows = []
+    this.overloads = []
+    this.sampleCount = 0
+    this.calmCount = 0
+    this.shortest = Math.min(this.shortest + 1, backoff.doublings)
+    return loads
   }
 
   /** Stands in for a survey that was left out because no node is busy. */
@@ -114,6 +142,46 @@ export class LoadHistory {
     }
     return i
   }
+}
+
+/** The load of the busiest node, including what it costs that several nodes lead. */
+function peakLoad(sample: LoadSample, shards: readonly ShardPlacement[], nodes: readonly string[]): number {
+  const leading = new Set(shards.flatMap(({ leader }, shard) => (sample.leader[shard]! > 0 ? [leader] : [])))
+  return Math.max(...nodeLoads(sample, shards, nodes)) + leadingCost(sum(sample.leader), leading.size)
+}
+
+/** Whether one node is saturated while another has time to spare. */
+export function isLopsided(shares: readonly number[]): boolean {
+  return Math.max(...shares) >= busyShares.saturated && Math.min(...shares) <= busyShares.calm
+}
+
+/** The record that spreads gathered leaders, if the cluster is lopsided and spreading is a relief. */
+function spreadingLoads(
+  { metadata, survey, isLost, hash64 }: LoadsInput,
+  nodes: readonly string[],
+  sample: LoadSample,
+): PlacementLoads | undefined {
+  if (!isLopsided(nodes.map(node => survey.gathering!.busyShares.get(node) ?? 0))) return undefined
+  const today = currentPlacement(metadata, survey.leaders)
+  const loads = recordOf(sample, today, false) ?? evenLoads
+  const { shards } = targetPlacement(withLoads(metadata, loads), isLost, hash64, survey.leaders)
+  const before = peakLoad(sample, today, nodes)
+  return before >= Math.max(survey.loadMin, gainMin * peakLoad(sample, shards, nodes)) ? loads : undefined
+}
+
+/** Whether one node that led all shards would be busy, and busier than any node is now. */
+function needsSpread(
+  { metadata, survey }: LoadsInput,
+  nodes: readonly string[],
+  sample: LoadSample,
+): boolean {
+  const today = currentPlacement(metadata, survey.leaders)
+  const gatheredOn = (leader: string) => today.map(({ replicas }) => ({ replicas, leader }))
+  // The leaders gather where most of them are, which may be any node.
+  const after = Math.max(...nodes.map(node => peakLoad(sample, gatheredOn(node), nodes)))
+  const before = peakLoad(sample, today, nodes)
+  const busiestShare = Math.max(...survey.gathering!.busyShares.values())
+  return after > Math.max(survey.loadMin, before) && (busiestShare * after) / before > busyShares.calm
 }
 
 interface Quarter {
@@ -149,7 +217,7 @@ function relievingLoads(
   // A node can be overloaded throughout by its fixed load alone, and a burst must not decide the plan then.
   if (!isEven(mean) && window.some(isEven)) return metadata.loads
   for (const mayCopy of [true, false]) {
-    const loads = recordOf(mean, today, mayCopy)
+    const loads = recordOf(mean, today, mayCopy) ?? (survey.gathering && evenLoads)
     if (loads === metadata.loads) break
     const { shards } = targetPlacement(withLoads(metadata, loads), isLost, hash64, survey.leaders)
     const helps = past.every(({ sample, before, ceiling }) =>

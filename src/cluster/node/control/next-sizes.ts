@@ -20,6 +20,12 @@ export interface Survey {
   readonly loadMin: number
   /** By shard. */
   readonly leaders: readonly (string | null)[]
+  /** Present if the leaders gather whenever no loads are recorded (gathering.ts). */
+  readonly gathering?: {
+    readonly hosts: readonly string[]
+    /** By node: how much of its processors it really uses, from 0 to 1. */
+    readonly busyShares: ReadonlyMap<string, number>
+  }
 }
 
 type Members = Pick<RebalanceInput, 'metadata' | 'isDown' | 'isLost'>

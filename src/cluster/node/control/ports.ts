@@ -205,6 +205,8 @@ export interface StopBlocker {
 export interface RebalanceStatus {
   /** The leaders that are about to move. They are counted once no replica moves. */
   readonly leadersToMove?: number
+  /** The node on which the leaders have gathered. */
+  readonly gatheredOn?: string
   readonly state: 'idle' | 'running' | 'paused' | 'blocked'
   readonly movesDone: number
   readonly movesTotal: number

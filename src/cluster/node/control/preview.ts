@@ -75,7 +75,8 @@ function loadPercents(
   const sample = sampleOf(metadata.settings.shardCount, survey.reports)
   const nodes = changed.nodes.map(({ nodeId }) => nodeId)
   const before = nodeLoads(sample, currentPlacement(metadata, survey.leaders), nodes)
-  const after = nodeLoads(sample, targetPlacement(changed, isLost, hash64, survey.leaders).shards, nodes)
+  const { shards } = targetPlacement(changed, isLost, hash64, survey.leaders, survey.gathering?.hosts)
+  const after = nodeLoads(sample, shards, nodes)
   return new Map(
     changed.nodes.map(({ nodeId, state }, i) => [
       nodeId,

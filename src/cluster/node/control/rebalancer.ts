@@ -111,13 +111,14 @@ export function targetPlacement(
   isLost: (node: string) => boolean,
   hash64: Hash64,
   leaders: readonly (string | null)[] = [],
+  hosts: readonly string[] = [],
 ): Target {
   const { shardCount, replicationFactor, vNodeCount } = metadata.settings
   const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata, leaders)
   const { pins = [], sizes, loads } = metadata
   const { doublings } = metadata
-  const input = { members, shardCount, doublings, replicationFactor, today, pins, hash64, vNodeCount }
+  const input = { members, shardCount, doublings, replicationFactor, today, pins, hosts, hash64, vNodeCount }
   return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 

@@ -3,7 +3,7 @@
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
-import type { Load } from '../../../core/gossip/member.ts'
+import { isGone, type Load } from '../../../core/gossip/member.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { LoadsRequest, SizesRequest } from '../../../core/metadata/sizes.ts'
 import { loadPercent } from '../../../core/ring/loads.ts'
@@ -13,14 +13,18 @@ import type { NodeOptions } from '../node-options.ts'
 import { every, type Part } from '../part.ts'
 import type { SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { LoadMeter } from './load-meter.ts'
-import { LoadHistory, loadsForChange } from './next-loads.ts'
+import type { Gathering } from './gathering.ts'
+import { LoadMeter } from './load-meter.ts'
+import { isLopsided, LoadHistory, loadsForChange } from './next-loads.ts'
 import { nextSizes, type Survey, surveyIntervalMs } from './next-sizes.ts'
 
 export interface SizeSurveyOptions extends NodeContext {
   readonly node: NodeOptions
   readonly detector: Detector
   readonly loadMeter: LoadMeter
+  readonly gathering: Gathering
+  /** The nodes on which the leaders may gather now. */
+  readonly hosts: () => readonly string[]
   /** Whether moves are in their slow start, during which no operation may be open for a moment. */
   readonly isSlowStart: () => boolean
   readonly record: (command: string, request: SizesRequest | LoadsRequest) => Promise<unknown>
@@ -45,13 +49,18 @@ export class SizeSurvey implements Part {
   private readonly measured = new WeakMap<Replica, Measurement>()
   /** When the last measurement of all replicas started. */
   private measuredAtMs = Number.NEGATIVE_INFINITY
+  private wasSpreadDue = false
 
   constructor(options: SizeSurveyOptions) {
     this.options = options
   }
 
   get periodic() {
-    return [every(surveyIntervalMs / (this.options.node.surveySpeedup ?? 1), () => this.tick())]
+    const speedup = this.options.node.surveySpeedup ?? 1
+    return [
+      every(surveyIntervalMs / speedup, () => this.tick()),
+      every(LoadMeter.sampleMs / speedup, () => this.noticeSaturation()),
+    ]
   }
 
   /**
@@ -129,7 +138,23 @@ export class SizeSurvey implements Part {
       bytesMin: this.needsSizes ? (node.sizedBytesMin ?? never) : never,
       loadMin: node.busyLoadMin ?? never,
       leaders: Array.from({ length: metadata()?.settings.shardCount ?? 0 }, (_, shard) => leaderOf(shard)),
+      ...(this.options.gathering.isPossible && {
+        gathering: { hosts: this.options.hosts(), busyShares: this.busyShares() },
+      }),
     }
+  }
+
+  private busyShares(): Map<string, number> {
+    const records = this.options.detector.view.records().filter(({ state }) => !isGone(state))
+    return new Map(records.map(({ nodeId, busyPercent = 0 }) => [nodeId, busyPercent / 100]))
+  }
+
+  /** Gathered leaders that saturate their node do not wait for the next survey. */
+  private noticeSaturation(): void {
+    const isGathered = this.options.gathering.isPossible && this.options.metadata()!.loads === undefined
+    const isDue = isGathered && isLopsided([...this.busyShares().values()])
+    if (isDue && !this.wasSpreadDue) this.tick()
+    this.wasSpreadDue = isDue
   }
 
   tick(): void {

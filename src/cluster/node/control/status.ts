@@ -336,7 +336,14 @@ export class ClusterView {
         lagging.filter(({ state }) => state === 'absent' || state === 'waiting').map(({ shard }) => shard),
       )
       const leadersToMove = wanted.filter(shard => !stalled.has(shard) && this.hasQuorum(shard)).length
-      return { leadersToMove, ...idle, ...speed, state: metadata.isPaused ? 'paused' : 'idle' }
+      const gatheredOn = this.controller.gatheredOn(metadata)
+      return {
+        leadersToMove,
+        ...(gatheredOn !== null && { gatheredOn }),
+        ...idle,
+        ...speed,
+        state: metadata.isPaused ? 'paused' : 'idle',
+      }
     }
     const movesDone = metadata.movesDone - run.doneBefore
     const movesTotal = movesDone + plan.moves.length

@@ -1,4 +1,3 @@
-import type { Raft } from '../../../core/raft/raft.ts'
 import { type Message, type MessageKind, none } from '../../../core/raft/types.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { HostOptions, Loop } from './host-options.ts'
@@ -93,11 +92,26 @@ export class Elections {
     if (nodes.length === 0) return
     this.deadNodes = []
     for (const node of nodes)
-      for (const replica of this.replicas.all()) {
-        if (replica.isLeader || replica.leaderNode !== node) continue
-        replica.raft.forgetLeader()
-        this.attempt(replica, this.open(replica, 0, false))
-      }
+      for (const replica of this.replicas.all()) if (replica.leaderNode === node) this.replaceLeader(replica)
+  }
+
+  /**
+   * Called when the election timeout of `first` has passed. If its leader's node leads all shards, clients would wait for the longest
+   * of all their random timeouts, and get several successors. So every replica that has not heard from that node since `tick` follows.
+   */
+  followTimeout(first: Replica, tick: number): void {
+    const node = first.lastLeader
+    if (node === null || this.vacancies.has(first) || (this.options.successorOrder?.() ?? []).length === 0)
+      return
+    this.open(first, firstRetryTicks, false)
+    for (const replica of this.replicas.all())
+      if (replica.leaderNode === node && replica.lastLeaderTick <= tick) this.replaceLeader(replica)
+  }
+
+  private replaceLeader(replica: Replica): void {
+    if (replica.isLeader) return
+    replica.raft.forgetLeader()
+    this.attempt(replica, this.open(replica, 0, false))
   }
 
   private attempt(replica: Replica, vacancy: Vacancy): void {
@@ -115,7 +129,7 @@ export class Elections {
     if (request.from === raft.leader) raft.forgetLeader()
     const vacancy = this.vacancies.get(replica)
     if (vacancy === undefined || raft.leader !== none) return true
-    if (isBetter(request, raft)) {
+    if (isBetter(request, replica, this.options.successorOrder?.() ?? [])) {
       raft.withdraw()
       vacancy.hasYielded = true
       return true
@@ -158,8 +172,14 @@ export class Elections {
   }
 }
 
-/** Orders candidates by their logs (Raft §5.4.1), and then by a permutation of their IDs, which spreads leaders over the nodes. */
-function isBetter({ from, logTerm, index }: Message, { id, log }: Raft): boolean {
-  const scrambled = (replica: number) => Math.imul(replica, 0x9e3779b1)
-  return (logTerm - log.lastTerm() || index - log.lastIndex() || scrambled(from) - scrambled(id)) > 0
+/**
+ * Orders candidates by their logs (Raft §5.4.1), and then by `order`, so that gathered leaders get one successor. Without that order,
+ * a permutation of their IDs spreads the leaders over the nodes.
+ */
+function isBetter({ from, logTerm, index }: Message, replica: Replica, order: readonly string[]): boolean {
+  const { id, log } = replica.raft.raft
+  const rankOf = (each: number) => order.indexOf(replica.nodeOf(each) ?? '')
+  const scrambled = (each: number) => Math.imul(each, 0x9e3779b1)
+  const byLog = logTerm - log.lastTerm() || index - log.lastIndex()
+  return (byLog || rankOf(id) - rankOf(from) || scrambled(from) - scrambled(id)) > 0
 }

@@ -41,6 +41,8 @@ export interface HostOptions extends SharedOptions {
   readonly isHurried: (group: number) => boolean
   /** Whether the node has the cluster metadata, without which it serves no call. If absent, it has. */
   readonly hasMetadata?: () => boolean
+  /** While the leaders gather on one node: the nodes in the order in which they should win an election. Otherwise empty or absent. */
+  readonly successorOrder?: () => readonly string[]
   /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
   /** If absent, long writes run on the main thread too. */

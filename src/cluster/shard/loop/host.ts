@@ -636,6 +636,8 @@ export class Host implements Loop {
     // A follower's reads wait for a confirmation from the former leader.
     else replica.reads.failWaiting()
     if (isVacated) this.elections.campaign(replica)
+    else if (raft.raft.role === 'preCandidate')
+      this.elections.followTimeout(replica, this.ticks - this.options.raft.electionTicks)
     this.transfers.leaderChanged(replica, before)
     this.options.onLeader?.(replica)
   }

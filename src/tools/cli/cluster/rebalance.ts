@@ -1,4 +1,4 @@
-import { missingVoters, movingLeadersReason } from '../../../base/api/cluster-readiness.ts'
+import { gatheredText, missingVoters, movingLeadersReason } from '../../../base/api/cluster-readiness.ts'
 import { isDown, seesMajority } from '../../../base/api/health/availability.ts'
 import { verdictOf } from '../../../base/api/health/verdict.ts'
 import { nodeJson, rebalanceJson } from '../../../base/api/json/status.ts'
@@ -103,12 +103,15 @@ export async function watchRebalance(
   const blockedBy = status.rebalance?.state === 'blocked' ? status.rebalance.blockedBy : null
   shell.stdout.write(
     blockedBy === null
-      ? `balanced: nothing to move${paused}\n`
+      ? `balanced: nothing to move${paused}${gatheredNote(status)}\n`
       : `done; the remaining moves wait for another node: ${blockedBy}\n`,
   )
   if (verdict.state !== 'healthy') shell.stdout.write(`${verdictText(colors, verdict)}\n`)
   return exitCodes.done
 }
+
+const gatheredNote = ({ rebalance }: StatusResponse): string =>
+  rebalance?.gatheredOn ? `; ${gatheredText(rebalance.gatheredOn)}` : ''
 
 /** Waits for `nodeCount` nodes, follows the rebalancing, and prints a summary. */
 async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell: Shell): Promise<void> {
@@ -145,7 +148,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
       verdict,
       nodes: last.nodes.map(nodeJson),
     },
-    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
+    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}${gatheredNote(last)}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
   )
 }
 
@@ -248,7 +251,8 @@ function isMembershipStable(status: StatusResponse): boolean {
 /** Whether no node holds more than the placement allows for nodes of equal weight. */
 function isEven(status: StatusResponse): boolean {
   const members = status.nodes.filter(node => node.state !== 'left')
-  return (['replicas', 'leaders'] as const).every(kind => {
+  const kinds = status.rebalance?.gatheredOn ? (['replicas'] as const) : (['replicas', 'leaders'] as const)
+  return kinds.every(kind => {
     const mean = members.reduce((sum, node) => sum + node[kind], 0) / members.length
     return members.every(node => node[kind] <= Math.max(Math.ceil(mean), Math.floor(1.1 * mean)))
   })

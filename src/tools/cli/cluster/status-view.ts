@@ -1,4 +1,6 @@
 /** Formats the cluster status as text. */
+
+import { gatheredText } from '../../../base/api/cluster-readiness.ts'
 import { archiveText } from '../../../base/api/health/archives.ts'
 import {
   downNodes,
@@ -227,7 +229,11 @@ export const fullSpeedText = 'moves run at full speed until "roundhouse rebalanc
 /** One line: `running: 12 of 48 replicas moved, 3.1 of 12.0 MiB, 1.2 MiB/s, 8s left`. */
 export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): string {
   const { state, movesDone, movesTotal, doubling } = rebalance
-  if (state === 'idle') return `idle: nothing to move${rebalance.fullSpeed ? `; ${fullSpeedText}` : ''}`
+  if (state === 'idle') {
+    const { gatheredOn, fullSpeed } = rebalance
+    const notes = [gatheredOn && `balanced: ${gatheredText(gatheredOn)}`, fullSpeed && fullSpeedText]
+    return ['idle: nothing to move', ...notes.filter(Boolean)].join('; ')
+  }
   const moved =
     movesTotal > 0
       ? `${movesDone} of ${movesTotal} replicas moved`

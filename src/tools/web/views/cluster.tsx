@@ -2,6 +2,7 @@
 
 import { useState } from 'preact/hooks'
 import { byteProgressText } from '../../../base/api/byte-progress.ts'
+import { gatheredText } from '../../../base/api/cluster-readiness.ts'
 import { stateWord } from '../../../base/api/health/availability.ts'
 import { doublingText } from '../../../base/api/health/doubling.ts'
 import type { Action } from '../../../base/api/health/findings.ts'
@@ -223,7 +224,7 @@ function Lagging({ overview: { cluster } }: { readonly overview: Overview }) {
 function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
     cluster.rebalance
-  const { isFullSpeed, limitedBy, doubling } = cluster.rebalance
+  const { isFullSpeed, limitedBy, doubling, gatheredOn } = cluster.rebalance
   const isPaused = state === 'paused'
   const { start: turn, problem } = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
@@ -239,7 +240,7 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
     limitedBy !== undefined && `limited by ${limitedBy}`,
   ]
   const description = {
-    idle: 'No replicas are moving.',
+    idle: gatheredOn === undefined ? 'No replicas are moving.' : `Balanced: ${gatheredText(gatheredOn)}.`,
     running: `${progress.filter(Boolean).join(', ')}.`,
     paused:
       movesTotal > movesDone

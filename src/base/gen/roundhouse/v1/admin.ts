@@ -294,7 +294,11 @@ export interface RebalanceStatus {
     | number
     | undefined;
   /** Present while a doubling of the shards is due or in progress. The state is then not idle. */
-  doubling?: Doubling | undefined;
+  doubling?:
+    | Doubling
+    | undefined;
+  /** The node that leads all shards without a pin, if the cluster keeps its leaders together and none must move. */
+  gatheredOn?: string | undefined;
 }
 
 export interface Doubling {
@@ -2933,6 +2937,7 @@ function createBaseRebalanceStatus(): RebalanceStatus {
     fullSpeed: undefined,
     leadersToMove: undefined,
     doubling: undefined,
+    gatheredOn: undefined,
   };
 }
 
@@ -2982,6 +2987,9 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     }
     if (message.doubling !== undefined) {
       Doubling.encode(message.doubling, writer.uint32(106).fork()).join();
+    }
+    if (message.gatheredOn !== undefined) {
+      writer.uint32(114).string(message.gatheredOn);
     }
     return writer;
   },
@@ -3103,6 +3111,14 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
             message.doubling = Doubling.decode(reader, reader.uint32());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.gatheredOn = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3137,6 +3153,7 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     message.doubling = (object.doubling !== undefined && object.doubling !== null)
       ? Doubling.fromPartial(object.doubling)
       : undefined;
+    message.gatheredOn = object.gatheredOn ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,120 @@
+/**
+ * While every node holds every shard, the leaders *gather* on one node (core/ring/leaders.ts), until a record of loads spreads them
+ * (next-loads.ts). This part measures what those decisions need, and orders the nodes that could be that one.
+ */
+import { featureLevels } from '../../../base/feature-levels.ts'
+import type { Detector } from '../../../core/gossip/detector.ts'
+import type { MemberDetails, MemberRecord } from '../../../core/gossip/member.ts'
+import { levelIn } from '../../../core/metadata/feature-level.ts'
+import { memberIdsOf } from '../../../core/metadata/metadata.ts'
+import type { NodeOptions } from '../node-options.ts'
+import { every, type Part } from '../part.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { LoadMeter } from './load-meter.ts'
+
+export interface GatheringOptions extends Pick<NodeContext, 'host' | 'metadata' | 'isLost'> {
+  readonly node: NodeOptions
+  readonly detector: Detector
+  readonly loadMeter: LoadMeter
+}
+
+/** A node reports the lowest share of this many samples, so that a burst does not count. */
+const busySamples = 4
+/** The same for the duration of its syncs. */
+const syncSamples = 8
+/** On a busier node, a sync seems longer than it is, because the main thread notices its end late. */
+const calmShareMax = 0.7
+/** A node is slow if its delay exceeds the best one by this factor plus this margin. */
+const slow = { factor: 2, marginMs: 4 }
+
+export class Gathering implements Part {
+  private readonly options: GatheringOptions
+  private busyShares: number[] = [0]
+  private syncsMs: number[] = []
+  /** The shortest round trip to each peer, which is that of the network and not of a busy node. */
+  private readonly tripsMs = new Map<string, number>()
+
+  constructor(options: GatheringOptions) {
+    this.options = options
+  }
+
+  get periodic() {
+    return [every(LoadMeter.sampleMs / (this.options.node.surveySpeedup ?? 1), () => this.sample())]
+  }
+
+  /** The members, if all of them hold every shard and the cluster balances by load. Otherwise none. */
+  private get members(): readonly string[] {
+    const { node, isLost } = this.options
+    const metadata = this.options.metadata()
+    // A meta leader of the previous release would spread the leaders again.
+    if (node.busyLoadMin === undefined || levelIn(metadata) < featureLevels.gatheredLeaders) return []
+    const members = memberIdsOf(metadata!.nodes).filter(each => !isLost(each))
+    return members.length <= metadata!.settings.replicationFactor ? members : []
+  }
+
+  /** Whether the leaders gather whenever no loads are recorded. */
+  get isPossible(): boolean {
+    return this.members.length > 0
+  }
+
+  /**
+   * The members in the order in which they should take over all shards, or none if the leaders do not gather. Slow nodes come last.
+   * Otherwise the latest start comes first, because a rolling restart has already passed that node. The order rests only on facts
+   * that rarely change, so that the survivors of a crash agree on it.
+   */
+  order(): readonly string[] {
+    const records = this.records()
+    const isSlow = slowAmong(records)
+    const rank = (a: MemberRecord, b: MemberRecord) =>
+      Number(isSlow(a)) - Number(isSlow(b)) ||
+      (b.startedMs ?? 0) - (a.startedMs ?? 0) ||
+      (a.nodeId < b.nodeId ? -1 : 1)
+    return records.sort(rank).map(({ nodeId }) => nodeId)
+  }
+
+  /** The nodes of that order on which the leaders may stay: those that can lead, and are not slow compared with the others that can. */
+  hosts(mayLead: (node: string) => boolean): readonly string[] {
+    const able = this.records().filter(({ nodeId }) => mayLead(nodeId))
+    const isSlow = slowAmong(able)
+    return this.order().filter(node => able.some(each => each.nodeId === node && !isSlow(each)))
+  }
+
+  private records(): MemberRecord[] {
+    const { metadata, detector } = this.options
+    return metadata()?.loads === undefined
+      ? this.members.flatMap(node => detector.view.member(node) ?? [])
+      : []
+  }
+
+  noteRoundTrip(node: string, ms: number): void {
+    this.tripsMs.set(node, Math.min(ms, this.tripsMs.get(node) ?? ms))
+  }
+
+  /** For gossip. */
+  report(): Pick<MemberDetails, 'busyPercent' | 'writeDelayMs'> {
+    const peers = this.members.filter(each => each !== this.options.node.nodeId)
+    const tripsMs = peers.flatMap(each => this.tripsMs.get(each) ?? []).sort((a, b) => a - b)
+    // A leader waits for the nearest peers that complete its majority.
+    const tripMs = tripsMs[Math.ceil(peers.length / 2) - 1] ?? 0
+    const isKnown = this.syncsMs.length === syncSamples && tripsMs.length === peers.length
+    return {
+      busyPercent: Math.round(100 * Math.min(...this.busyShares)),
+      writeDelayMs: isKnown ? Math.ceil(tripMs + Math.min(...this.syncsMs)) : 0,
+    }
+  }
+
+  private sample(): void {
+    const { node, host, loadMeter } = this.options
+    const isMeasured = this.isPossible && loadMeter.hasCalls
+    const share = isMeasured ? Math.min(1, Math.max(node.busyShare?.() ?? 0, loadMeter.threadShare)) : 0
+    this.busyShares = [...this.busyShares, share].slice(-busySamples)
+    if (host.syncMs > 0 && share <= calmShareMax)
+      this.syncsMs = [...this.syncsMs, host.syncMs].slice(-syncSamples)
+  }
+}
+
+/** A node that has not measured its delay yet is neither slow nor the best. Otherwise every restarted node would take the leaders. */
+function slowAmong(records: readonly MemberRecord[]): (record: MemberRecord) => boolean {
+  const bestMs = Math.min(...records.map(({ writeDelayMs }) => writeDelayMs || Number.POSITIVE_INFINITY))
+  return ({ writeDelayMs = 0 }) => writeDelayMs > slow.factor * bestMs + slow.marginMs
+}
