@@ -374,7 +374,7 @@ export const table = {
     'balance_by_load',
     boolean,
     true,
-    'Moves leaders and replicas off nodes that are busier than the others. Give all nodes the same value.',
+    'Moves leaders and replicas off nodes that are busier than the others, and keeps the leaders of a small cluster together. Give all nodes the same value.',
     { isSafeByDefault: true },
   ),
   nodeDownAfterMs: setting(
