@@ -14,12 +14,12 @@ const timesPath = compiled => join(compiled.directory, 'times.jsonl')
 
 /** The files of a family run much the same code, which a shared process loads and optimizes once. */
 const families = [
-  { tier: 'unit', folders: /./, filesPerBatchMax: 48 },
+  { tier: 'unit', folders: /./, filesPerBatchMax: 120 },
   { tier: 'integration', folders: /\/test\/wire\/(?!auth|peer)/, filesPerBatchMax: 4 },
   // These tests run on simulated time.
   {
     tier: 'integration',
-    folders: /\/test\/(sim|core|cluster\/node\/control|cluster\/shard\/loop)\//,
+    folders: /\/test\/(sim|core|cluster\/node\/control|cluster\/shard\/(loop|reads|replica))\//,
     filesPerBatchMax: 12,
   },
 ]
