@@ -112,6 +112,13 @@ async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: 
   return (await promisify(execFile)('helm', args, { env })).stdout
 }
 
+/** The job of an upgrade from three replicas. */
+async function leaveJob(t: TestContext, replicas: number, ...flags: string[]) {
+  const existing = [credentials, read(render().get('StatefulSet store-roundhouse'))]
+  const objects = (await upgrade(t, existing, `--set=replicas=${replicas}`, ...flags)).split(/^---$/m)
+  return objects.map(each => parse(each)).find(each => each?.kind === 'Job')
+}
+
 /** Returns the paths in `written` that are missing or different in `retained`. */
 function lost(written: unknown, retained: unknown, path = ''): string[] {
   if (typeof written !== 'object' || written === null) return written === retained ? [] : [path]
@@ -170,11 +177,63 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.deepEqual([journalBudgetBytes, vNodeCount, afterLeave, zone], [2 ** 30, 256, 'exit', 'a'])
   })
 
-  it('gives each pod its own certificate from one secret', () => {
-    const objects = render('tls: { secretName: store-tls }')
-    const { TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH } = environmentOf(objects, 1)
-    const paths = ['/tls/store-roundhouse-1.crt', '/tls/store-roundhouse-1.key', '/tls/ca.crt']
-    assert.deepEqual([TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH], paths)
+  it('gives each node its own certificate from one secret, and the CLI beside it that of the admin', () => {
+    const env = environmentOf(render('tls: { secretName: store-tls }'), 1)
+    const own = ['/tls/store-roundhouse-1.crt', '/tls/store-roundhouse-1.key']
+    for (const role of ['SERVER', 'PEER'])
+      assert.deepEqual([env[`${role}_TLS_CERT_FILE`], env[`${role}_TLS_KEY_FILE`]], own)
+    assert.deepEqual(
+      [env.TLS_CERT_PATH, env.TLS_KEY_PATH, env.TLS_CA_PATH],
+      ['/tls/admin.crt', '/tls/admin.key', '/tls/ca.crt'],
+    )
+  })
+
+  it('removes a setting that is null', () => {
+    assert.deepEqual(render('settings: { JOURNAL_BUDGET: null, ZONE: null, AFTER_LEAVE: null }'), render())
+  })
+
+  it('drains nodes before any rollback, and before an upgrade that removes pods', async t => {
+    const hooksOf = async (replicas: number) =>
+      (await leaveJob(t, replicas)).metadata.annotations['helm.sh/hook']
+    assert.deepEqual([await hooksOf(3), await hooksOf(2)], ['pre-rollback', 'pre-rollback,pre-upgrade'])
+    assert.equal(render().has('Job store-roundhouse-leave'), false)
+  })
+
+  it('drains the members beyond its replicas together, and fails without a cluster only if their pods exist', async t => {
+    const [program, ...args] = (await leaveJob(t, 3)).spec.template.spec.containers[0].command as string[]
+    const bin = mkdtempSync(join(tmpdir(), 'roundhouse-chart-'))
+    t.after(() => rmSync(bin, { recursive: true }))
+    const cli = '#!/bin/sh\nif [ "$1" = nodes ]; then [ -n "$NODES" ] && echo "$NODES"; else echo "$@"; fi'
+    writeFileSync(join(bin, 'roundhouse'), cli, { mode: 0o755 })
+    const dns =
+      'require("dns").lookup = (_, done) => done(process.env.DNS ? { code: process.env.DNS } : null)'
+    writeFileSync(join(bin, 'dns.cjs'), dns)
+    const run = (pods: readonly number[], DNS = '') => {
+      const NODES = pods.map(pod => JSON.stringify({ node_id: `store-roundhouse-${pod}` })).join()
+      const env = { PATH: `${bin}:${process.env.PATH}`, NODE_OPTIONS: `-r ${bin}/dns.cjs`, NODES, DNS }
+      const { status, stdout } = spawnSync(program!, args, { env, encoding: 'utf8' })
+      return `${status} ${stdout}`.trim()
+    }
+    assert.equal(run([0, 1, 2, 3, 10]), '0 leave store-roundhouse-3 store-roundhouse-10')
+    assert.deepEqual(
+      [run([0, 1, 2]), run([], 'ENOTFOUND'), run([], 'EAI_AGAIN'), run([])],
+      ['0', '0', '1', '1'],
+    )
+  })
+
+  it('gives all its pods the resources, the selector and the tolerations', async t => {
+    const values = { nodeSelector: { pool: 'data' }, tolerations: [{ key: 'data', operator: 'Exists' }] }
+    const objects = render(stringify(values))
+    const flags = Object.entries(values).map(([key, value]) => `--set-json=${key}=${JSON.stringify(value)}`)
+    const { resources } = parse(readFileSync(join(chart, 'values.yaml'), 'utf8'))
+    for (const { nodeSelector, tolerations, containers, initContainers = [] } of [
+      parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec,
+      parse(objects.get('Pod store-roundhouse-test')!).spec,
+      (await leaveJob(t, 2, ...flags)).spec.template.spec,
+    ]) {
+      assert.deepEqual({ nodeSelector, tolerations }, values)
+      for (const each of [...containers, ...initContainers]) assert.deepEqual(each.resources, resources)
+    }
   })
 
   it('gives the nodes the password and the peer secret of its secret', async t => {

@@ -1,4 +1,5 @@
-# The number of nodes. Shards move to new nodes automatically. When `helm upgrade` lowers it, the last nodes are drained first.
+# The number of nodes. Shards move to new nodes automatically. When `helm upgrade` or `helm rollback` lowers it, the last nodes are
+# drained first.
 replicas: 3
 
 image:
@@ -49,7 +50,8 @@ rollout:
   # Lets `helm upgrade` proceed even though it would restart a ready pod while another pod is not ready.
   force: false
 
-# The memory limit also becomes the node's `--memory` setting, which must be at least 256Mi.
+# The memory limit also becomes the node's `--memory` setting, which must be at least 256Mi. The job that drains nodes and the
+# pod of `helm test` get the same resources, nodeSelector and tolerations.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 4Gi }

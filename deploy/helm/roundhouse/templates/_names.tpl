@@ -69,9 +69,58 @@ capabilities: { drop: [ALL] }
 {{- end }}
 {{- end }}
 
+{{- /* Where and as whom every pod of the chart runs. */}}
+{{- define "roundhouse.pod" -}}
+# Service variables, such as HTTP_PORT for a service named `http`, are no settings.
+enableServiceLinks: false
+automountServiceAccountToken: false
+securityContext: {{- include "roundhouse.user" . | nindent 2 }}
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- /* The variables with which the CLI logs in as an admin. */}}
+{{- define "roundhouse.adminPassword" -}}
+{{- with include "roundhouse.credentials" . }}
+- name: ROUNDHOUSE_USER
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: user, optional: true } }
+- name: ROUNDHOUSE_PASSWORD
+  valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password, optional: true } }
+{{- end }}
+{{- end }}
+
+{{- /* The specification of a pod that runs the CLI as an admin. The caller appends the container's command. */}}
+{{- define "roundhouse.cliPod" -}}
+restartPolicy: Never
+{{ include "roundhouse.pod" . }}
+volumes: {{- include "roundhouse.volumes" . | nindent 2 }}
+containers:
+  - name: cli
+    image: {{ include "roundhouse.image" . }}
+    imagePullPolicy: {{ .Values.image.pullPolicy }}
+    env:
+      - { name: ROUNDHOUSE_NODE, value: '{{ include "roundhouse.name" . }}:{{ .Values.service.port }}' }
+      {{- if .Values.tls.secretName }}
+      - { name: TLS_CERT_PATH, value: /tls/admin.crt }
+      - { name: TLS_KEY_PATH, value: /tls/admin.key }
+      - { name: TLS_CA_PATH, value: /tls/ca.crt }
+      {{- end }}
+      {{- include "roundhouse.adminPassword" . | nindent 6 }}
+    resources: {{- toYaml .Values.resources | nindent 6 }}
+    securityContext: {{- include "roundhouse.rights" . | nindent 6 }}
+    volumeMounts: {{- include "roundhouse.mounts" . | nindent 6 }}
+{{- end }}
+
 {{- /* Whether nodes must query Kubernetes for their machine's zone. From 1.35, pods have it as a label. */}}
 {{- define "roundhouse.asksForZone" -}}
-{{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (not (hasKey .Values.settings "ZONE")) }}true{{ end }}
+{{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (kindIs "invalid" .Values.settings.ZONE) }}true{{ end }}
 {{- end }}
 
 {{- define "roundhouse.hasAccount" -}}

@@ -1,59 +1,43 @@
-{{- /* Drains the nodes that an upgrade to fewer replicas will remove. */}}
+{{- /*
+Drains the nodes that an upgrade or a rollback to fewer replicas will remove. A rollback runs the job that was rendered for the
+revision that it returns to, so every revision has one, and it finds those nodes when it runs. Without a cluster, as in
+`helm template`, there is no job, because such output is applied without hooks.
+*/}}
+{{- if lookup "v1" "Pod" .Release.Namespace "" }}
 {{- $name := include "roundhouse.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- if $set }}
-{{- if gt (int $set.spec.replicas) (int .Values.replicas) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-leave
   labels: { app.kubernetes.io/instance: {{ .Release.Name | quote }} }
   annotations:
-    helm.sh/hook: pre-upgrade
+    helm.sh/hook: pre-rollback{{ if gt (int ($set.spec).replicas) (int .Values.replicas) }},pre-upgrade{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
   template:
     spec:
-      restartPolicy: Never
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      securityContext: {{- include "roundhouse.user" . | nindent 8 }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      containers:
-        - name: leave
-          # Uses the running image, because the upgrade may also change the image.
-          image: {{ (first $set.spec.template.spec.containers).image }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+      {{- include "roundhouse.cliPod" . | nindent 6 }}
           command:
             - sh
             - -c
             - |
-              for node; do
-                known=$(roundhouse nodes -o json) || exit 1
-                case $known in *"\"$node\""*) roundhouse leave "$node" || exit 1 ;; esac
+              name=$1 replicas=$2 peers=$3 surplus=
+              if ! known=$(roundhouse nodes -o json); then
+                echo "$known"
+                # A rollback must be able to repair a cluster that is down, as long as it removes no pod.
+                exec node --eval 'dns.lookup(process.argv[1], error => process.exit(error?.code === "ENOTFOUND" ? 0 : 1))' "$name-$replicas.$peers"
+              fi
+              # The schema allows 64 replicas.
+              pod=$replicas
+              while [ "$pod" -lt 64 ]; do
+                case $known in *"\"$name-$pod\""*) surplus="$surplus $name-$pod" ;; esac
+                pod=$((pod + 1))
               done
+              [ -z "$surplus" ] || roundhouse leave $surplus
             - leave
-            {{- range untilStep (sub (int $set.spec.replicas) 1 | int) (sub (int .Values.replicas) 1 | int) -1 }}
-            - {{ $name }}-{{ . }}
-            {{- end }}
-          env:
-            - { name: ROUNDHOUSE_NODE, value: '{{ $name }}:{{ .Values.service.port }}' }
-            {{- if .Values.tls.secretName }}
-            - { name: TLS_CERT_PATH, value: /tls/admin.crt }
-            - { name: TLS_KEY_PATH, value: /tls/admin.key }
-            - { name: TLS_CA_PATH, value: /tls/ca.crt }
-            {{- end }}
-            {{- with include "roundhouse.credentials" . }}
-            - name: ROUNDHOUSE_USER
-              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: user, optional: true } }
-            - name: ROUNDHOUSE_PASSWORD
-              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: password, optional: true } }
-            {{- end }}
-          securityContext: {{- include "roundhouse.rights" . | nindent 12 }}
-          volumeMounts: {{- include "roundhouse.mounts" . | nindent 12 }}
-      volumes: {{- include "roundhouse.volumes" . | nindent 8 }}
-{{- end }}
+            - {{ $name }}
+            - {{ quote .Values.replicas }}
+            - {{ include "roundhouse.peers" . }}
 {{- end }}

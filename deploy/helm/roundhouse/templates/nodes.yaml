@@ -49,6 +49,11 @@
 {{- fail (printf "pod %s is not ready, so a rolling update would take down a second pod; wait for it, or set rollout.force=true" .) }}
 {{- end }}
 {{- end }}
+{{- /* Helm passes on the null with which `--set settings.NAME=null` removes a setting. */}}
+{{- $given := dict }}
+{{- range $key, $value := .Values.settings }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $given $key $value }}{{ end }}
+{{- end }}
 {{- $settings := dict
   "PORT" "8080"
   "DATA_DIR" "/data/node"
@@ -72,7 +77,12 @@
 {{- $_ := set $settings "BACKUP_KEY_FILE" "/backup-key/backup.key" }}
 {{- end }}
 {{- if .Values.tls.secretName }}
-{{- $_ := merge $settings (dict "TLS_CERT_PATH" "/tls/$(NODE_ID).crt" "TLS_KEY_PATH" "/tls/$(NODE_ID).key" "TLS_CA_PATH" "/tls/ca.crt") }}
+{{- /* The CLI reads only TLS_*, and the node prefers the other variables. */}}
+{{- $_ := merge $settings (dict "TLS_CERT_PATH" "/tls/admin.crt" "TLS_KEY_PATH" "/tls/admin.key" "TLS_CA_PATH" "/tls/ca.crt") }}
+{{- range list "SERVER" "PEER" }}
+{{- $_ := set $settings (printf "%s_TLS_CERT_FILE" .) ($given.TLS_CERT_PATH | default "/tls/$(NODE_ID).crt") }}
+{{- $_ := set $settings (printf "%s_TLS_KEY_FILE" .) ($given.TLS_KEY_PATH | default "/tls/$(NODE_ID).key") }}
+{{- end }}
 {{- end }}
 {{- if .Values.access.secretName }}
 {{- $_ := merge $settings (dict "USERS_FILE" "/access/users" "ACL_POLICY_FILE" "/access/policy.csv" "PEER_SECRET_FILE" "/access/peer-secret") }}
@@ -111,24 +121,12 @@ spec:
         kubectl.kubernetes.io/default-container: roundhouse
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      # Service variables, such as HTTP_PORT for a service named `http`, would be read as settings.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
+      {{- include "roundhouse.pod" . | nindent 6 }}
       {{- if include "roundhouse.hasAccount" . }}
       serviceAccountName: {{ $name }}
       {{- end }}
       # The preStop hook's limit, plus time to transfer leadership.
       terminationGracePeriodSeconds: {{ add $waitSeconds 30 }}
-      securityContext: {{- include "roundhouse.user" . | nindent 8 }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
         - topologyKey: {{ . }}
@@ -206,16 +204,16 @@ spec:
           env:
             - name: NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            {{- if not (hasKey .Values.settings "ZONE") }}
+            {{- if not (hasKey $given "ZONE") }}
             # From Kubernetes 1.35, pods inherit this label from their machine. Before that, the zone is in CONFIG_FILE.
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
-            {{- if not (hasKey .Values.settings "MACHINE") }}
+            {{- if not (hasKey $given "MACHINE") }}
             - name: MACHINE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             {{- end }}
-            {{- if and (dig "limits" "memory" "" (.Values.resources | default dict)) (not (hasKey .Values.settings "MEMORY")) }}
+            {{- if and (dig "limits" "memory" "" (.Values.resources | default dict)) (not (hasKey $given "MEMORY")) }}
             - name: MEMORY
               valueFrom: { resourceFieldRef: { resource: limits.memory } }
             {{- end }}
@@ -227,13 +225,10 @@ spec:
             {{- end }}
             # The defaults for the CLI in this container.
             - { name: ROUNDHOUSE_NODE, value: '127.0.0.1:8080' }
-            {{- if $hasPassword }}
-            {{- range list "user" "password" }}
-            - name: ROUNDHOUSE_{{ upper . }}
-              valueFrom: { secretKeyRef: { name: {{ $credentials }}, key: {{ . }} } }
+            {{- if or $hasPassword .Values.access.secretName }}
+            {{- include "roundhouse.adminPassword" . | nindent 12 }}
             {{- end }}
-            {{- end }}
-            {{- range $key, $value := mergeOverwrite $settings .Values.settings }}
+            {{- range $key, $value := mergeOverwrite $settings $given }}
             - { name: {{ $key }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }} }
             {{- end }}
           # A long recovery must not cause a restart.
@@ -266,15 +261,16 @@ spec:
                     import { get } from 'node:{{ if .Values.tls.secretName }}https{{ else }}http{{ end }}'
                     import { text } from 'node:stream/consumers'
                     import { setTimeout as sleep } from 'node:timers/promises'
-                    // Keeps the node running while its shards need it for a majority in sync. A node that does not respond is not needed,
-                    // and neither is any node once this hook runs in all pods that are up.
+                    // Keeps the node running while its shards need it for a majority in sync, without the pods whose hooks have let them go.
+                    // A node that does not respond is not needed, and neither is any node once this hook runs in all pods that are up.
                     const isNeeded = () => new Promise((resolve, reject) => {
                       // The certificate does not name the loopback address, and nothing secret is sent.
                       const options = { host: '127.0.0.1', port: process.env.PORT, path: '/readyz?peers=terminating', rejectUnauthorized: false }
                       get({ ...options, signal: AbortSignal.timeout(10_000) }, resolve).on('error', reject)
                     }).then(text).then(body => body.includes('[-] peers'), () => false)
                     const deadlineMs = Date.now() + {{ $waitSeconds }} * 1000
-                    while (Date.now() < deadlineMs && (await isNeeded())) await sleep(1000)
+                    // The pause is random, because two pods that check at the same moment both fail.
+                    while (Date.now() < deadlineMs && (await isNeeded())) await sleep(500 + Math.random() * 1000)
                     // Lets the services remove this pod's endpoint first.
                     await sleep(5000)
           resources: {{- toYaml .Values.resources | nindent 12 }}
