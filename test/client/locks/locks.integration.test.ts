@@ -1,3 +1,4 @@
+import '../../support/simulated-time.ts'
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
