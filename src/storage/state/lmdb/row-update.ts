@@ -12,6 +12,13 @@ import {
 } from '../row-codec.ts'
 import type { Root } from './lmdb-env.ts'
 
+/**
+ * LMDB splits a full last page by moving its last row along with the new one. Large rows that arrive in key order, as in a doubling,
+ * would therefore leave their pages up to two thirds empty. Appending moves no row.
+ */
+const appendedBytesMin = 512
+const appending = { append: true }
+
 interface Block {
   readonly bytes: Bytes
   readonly view: DataView
@@ -106,7 +113,10 @@ export class RowUpdate {
         view.setUint32(keyEnd, checksum ^ salt, true)
         value.start = view.byteOffset + keyEnd
         value.end = view.byteOffset + end
-        void database.put(row, value)
+        // The declared result is void, but it says whether the row was written, which requires that it is the last one.
+        const isNewAndLarge = old === undefined && valueLength >= appendedBytesMin
+        if (!isNewAndLarge || (database.putSync(row, value, appending) as unknown) !== true)
+          void database.put(row, value)
         digest.add(checksum)
       }
       if (--block.unwrittenRows === 0) onWritten?.(block.bytes)
