@@ -203,4 +203,6 @@ export const featureLevels = {
   eventShards: 16,
   /** The meta leader gathers the leaders of a small cluster on one node. */
   gatheredLeaders: 16,
+  /** A fence has ranges of slots, which keep an object's events in one partition (metadata/fence-ranges.ts). */
+  fenceRanges: 16,
 } as const

@@ -20,6 +20,7 @@ export type {
   Placement,
   PlacementInfo,
   PlanOptions,
+  ShardCountOptions,
 } from './cluster/placement.ts'
 export type { SlowCall, SlowLog, SlowLogOptions } from './cluster/slow-log.ts'
 export type { Top, TopOptions, TopRates, TopRow } from './cluster/top.ts'

@@ -111,7 +111,7 @@ describe('a backup of 64 shards', () => {
     })
 
     await withCluster(256, async (client, cluster) => {
-      t.diagnostic(await timed(cluster, 'restore', backup))
+      t.diagnostic(await timed(cluster, 'restore', backup, '--reorder-events'))
       assert.equal(await client.run('DBSIZE'), count + 1)
       await eachBatch(async numbers =>
         assert.deepEqual(await client.mget(...numbers.map(keyAt)), numbers.map(valueAt)),

@@ -7,6 +7,7 @@ import { invalid } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
 import { isCount } from '../../base/lib/shape.ts'
 import { parseItem } from '../../core/keyspace/redis-streams/items.ts'
+import { isSlots } from '../../core/metadata/streams.ts'
 import { isTopicConfigs, type TopicConfigs } from '../../core/metadata/topic-configs.ts'
 
 /**
@@ -62,6 +63,8 @@ export interface StreamLine {
   readonly partitioner?: Partitioner
   /** Absent if there are none. */
   readonly kafka_configs?: TopicConfigs
+  /** The slot of each partition. Present only if fences depend on them. */
+  readonly slots?: readonly number[] | undefined
 }
 
 /** Precedes the records of a partition. */
@@ -189,6 +192,7 @@ const forms = {
     compact_after_ms: optional(count),
     partitioner: optional([isPartitioner, partitioners.join(' or ')]),
     kafka_configs: optional([isTopicConfigs, 'an object of strings']),
+    slots: optional([isSlots, 'a slot from 0 to 16383 for each partition']),
   },
   partition: {
     stream: name,

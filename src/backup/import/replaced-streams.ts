@@ -11,7 +11,7 @@ import type { Numbering } from '../../base/api/json/fields.ts'
 import { compressionField } from '../../base/api/streams/compression.ts'
 import { hasCode, invalid } from '../../base/errors.ts'
 import { compressionOf } from '../../core/metadata/topic-configs.ts'
-import { lineOf } from '../format/lines.ts'
+import { lineOf, type StreamLine } from '../format/lines.ts'
 import { kafkaConfigsField, type Manifest, type StreamEntry } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
 import { directoryStorage } from '../objects/storage.ts'
@@ -38,6 +38,8 @@ export class ReplacedStreams {
   /** The end offsets, by stream name and partition. */
   readonly ends = new Map<string, number>()
   readonly streams = new Map<string, StreamEntry>()
+  /** The lines that define them. */
+  readonly lines: StreamLine[] = []
   private readonly isReplaced: (name: string) => Promise<boolean>
   private directory: string | null = null
   /** Records without an offset can only be appended to the published stream. */
@@ -54,7 +56,8 @@ export class ReplacedStreams {
       number++
       // This only spares most other lines a second parse.
       const line = /stream|\\u/.test(text) ? lineOf(text, number, numbering) : null
-      if (line !== null && 'partitions' in line && (await this.isReplaced(line.stream)))
+      if (line !== null && 'partitions' in line && (await this.isReplaced(line.stream))) {
+        this.lines.push(line)
         this.streams.set(line.stream, {
           name: line.stream,
           id: this.streams.get(line.stream)?.id ?? this.streams.size + 1,
@@ -64,8 +67,10 @@ export class ReplacedStreams {
           compact_after_ms: line.compact_after_ms ?? null,
           ...compressionField(compressionOf({ configs: line.kafka_configs ?? {} })),
           ...(line.partitioner && { partitioner: line.partitioner }),
+          ...(line.slots && { slots: line.slots }),
           ...kafkaConfigsField(line.kafka_configs),
         })
+      }
       const stream = line !== null && 'stream' in line ? this.streams.get(line.stream) : undefined
       if (line !== null && stream !== undefined && !('partitions' in line)) {
         if ('partition' in line && line.partition! >= stream.partitions)

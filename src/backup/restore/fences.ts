@@ -1,8 +1,18 @@
 import { bytesOfJson } from '../../base/api/json/bytes.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
 import { prefixes, readCount, systemRows } from '../../core/keyspace/rows/rows.ts'
+import {
+  type CopiedStream,
+  hasRanges,
+  keepsPartitions,
+  markedSlots,
+  rangeCountOf,
+  reorderText,
+} from '../../core/metadata/fence-ranges.ts'
+import { type PlacedStream, slotsOfStream } from '../../core/metadata/partition-slots.ts'
 import { dump } from '../dump/dump.ts'
-import type { FenceLine } from '../format/lines.ts'
+import type { FenceLine, StreamLine } from '../format/lines.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { type RowRange, rangeOf, readRowsIn } from '../format/row-ranges.ts'
 import type { Skipped } from './report.ts'
@@ -32,6 +42,52 @@ export async function fencesIn(
     JSON.parse(line),
   )
 }
+
+/** The slots that a copy of the stream must have for the sake of fences (metadata/fence-ranges.ts), if any. */
+export function slotsToKeep(
+  stream: PlacedStream,
+  fences: readonly FenceLine[],
+  shardCount: number,
+): number[] | undefined {
+  const slots = slotsOfStream(stream)
+  if (fences.some(({ events }) => events === stream.name)) return markedSlots(slots, shardCount)
+  return hasRanges(slots) ? [...slots] : undefined
+}
+
+/** Returns why a restore into this cluster would change the order of a fence's events, or null. */
+export function reorderingIn(
+  { streams, shard_count }: { readonly streams: readonly PlacedStream[]; readonly shard_count: number },
+  fences: readonly FenceLine[],
+  cluster: Omit<CopiedStream, 'slots'>,
+): string | null {
+  for (const stream of streams) {
+    const fence = fences.find(({ events }) => events === stream.name)
+    if (fence === undefined) continue
+    const slots = markedSlots(slotsOfStream(stream), shard_count)
+    if (keepsPartitions(slots, { ...cluster, slots })) continue
+    const count = `${cluster.level < featureLevels.fenceRanges ? '' : 'at most '}${rangeCountOf(slots, 1)}`
+    return `${reorderTextOf(fence)}; use a cluster that was created with a --shard-count of ${count}, ${reorderAdvice}`
+  }
+  return null
+}
+
+/** The same for the streams that an export defines. Up to release 0.15.0, an export has no slots, which only one partition can do without. */
+export function reorderingOfLines(
+  lines: readonly StreamLine[],
+  fences: readonly FenceLine[],
+  cluster: Omit<CopiedStream, 'slots'>,
+): string | null {
+  const unplaced = new Set(lines.filter(each => each.partitions > 1 && !each.slots).map(each => each.stream))
+  const fence = fences.find(({ events }) => unplaced.has(events))
+  if (fence !== undefined)
+    return `${reorderTextOf(fence)}; export the data again with this release, ${reorderAdvice}`
+  const streams = lines.map(({ stream: name, partitions, slots = [] }) => ({ name, partitions, slots }))
+  return reorderingIn({ streams, shard_count: 1 }, fences, cluster)
+}
+
+export const reorderTextOf = ({ fence, events }: FenceLine): string =>
+  reorderText({ name: fence, stream: events })
+const reorderAdvice = 'or pass --reorder-events'
 
 /**
  * Runs after the geo objects are restored, so that a fence reports only later events. `onExisting` decides about an

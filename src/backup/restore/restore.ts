@@ -15,7 +15,7 @@ import { freeing, readRowBlocks } from '../format/snapshot-file.ts'
 import type { Storage } from '../objects/storage.ts'
 import { requireTemporarySpace } from '../temporary-directory.ts'
 import { databasesToSkip, EvictionGuard, type EvictionsOf } from './evictions.ts'
-import { fencesIn, restoreFences } from './fences.ts'
+import { fencesIn, reorderingIn, restoreFences, slotsToKeep } from './fences.ts'
 import { type Choice, Filter } from './filter.ts'
 import type { InstallTarget } from './image-upload.ts'
 import { KeptKeys } from './kept-keys.ts'
@@ -69,6 +69,8 @@ export interface RestoreOptions extends Pick<Run, 'onKeys' | 'onRows' | 'onParti
   readonly rule: Rule
   readonly isDryRun: boolean
   readonly skipsDamaged?: boolean
+  /** Accepts that a fence sends an object's later events to another partition. */
+  readonly mayReorderEvents?: boolean
   /** Gives each item the time to live that it had left at the moment of its shard. */
   readonly extendsTtl?: boolean
   readonly signal: AbortSignal
@@ -135,6 +137,19 @@ export async function restore(
   const conflict =
     isResumed || rule !== 'reject' ? null : await findConflict(manifest, target, filter, databases)
   if (conflict !== null) throw storage.rejection(`not restored because ${conflict}`)
+
+  const requireOrder = async (fences: readonly FenceLine[]) => {
+    if (fences.length === 0 || options.mayReorderEvents === true) return
+    const why = reorderingIn(manifest, fences, {
+      level,
+      shardCount: (await target.images.describe()).shardCount,
+    })
+    if (why !== null) throw storage.rejection(`not restored because ${why}`)
+  }
+  // The fences of a backup in JSON lines are known only once it is converted.
+  const savedFences =
+    filter.isAll && isPhysical(manifest.format) ? await fencesIn({ storage, manifest }, options.signal) : []
+  await requireOrder(savedFences)
 
   const forgetKeys = () => {
     note.evictions = {}
@@ -220,11 +235,14 @@ export async function restore(
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision)) + seconds * entriesASecondMax
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   if (!isDryRun) await target.run('KEY.RAISE', [String(revision)])
-  if (isPhysical(manifest.format)) await restoreImages(run, target, { storage, manifest })
-  else
-    await withLinesAsRows(run, { compress: target.compress, level }, (source, fences) =>
-      restoreImages(run, target, source, fences),
-    )
+  const restoreFrom = async (source: StreamsSource, all: readonly FenceLine[]) => {
+    const fences = filter.isAll ? all : []
+    // The shards could still double until the note was saved.
+    await requireOrder(fences)
+    await restoreImages(run, target, source, isDryRun ? [] : fences)
+  }
+  if (isPhysical(manifest.format)) await restoreFrom({ storage, manifest }, savedFences)
+  else await withLinesAsRows(run, { compress: target.compress, level }, restoreFrom)
   await evictions.confirm().catch(async error => {
     if (!hasCode(error, 'EVICTING')) throw error
     // The next run must not skip the shards that have lost keys.
@@ -245,7 +263,7 @@ async function restoreImages(
   run: Run,
   target: RestoreTarget,
   source: StreamsSource,
-  givenFences?: readonly FenceLine[],
+  fences: readonly FenceLine[],
 ): Promise<void> {
   const { storage, manifest } = source
   const { filter, note, report, rule, isDryRun, signal } = run
@@ -290,14 +308,17 @@ async function restoreImages(
   const ofKeys = { ...run, sources, sourceCount: manifest.shard_count, overwrite, done, onDone, onProgress }
   if (filter.hasKeys) await restoreKeys(target, ofKeys).finally(() => target.images.close())
   await run.save()
-  const fences = filter.isAll && !isDryRun ? (givenFences ?? (await fencesIn(source, signal))) : []
   // A client may have created its fence again, which would keep the fence's stream from being replaced.
   for (const { namespace, fence, events } of fences)
     if (report.replacedStreams.includes(events))
       await target.run('GEO.FENCE.DELETE', [bytesOfJson(namespace)!, fence])
+  const streams = run.streams.map(({ entry, ...chosen }) => {
+    const slots = slotsToKeep(entry, fences, manifest.shard_count)
+    return { ...chosen, entry: slots === undefined ? entry : { ...entry, slots } }
+  })
   addToReport(
     report,
-    await restoreStreams(source, target.staged, { ...run, onProgress }, run.recordsByStream),
+    await restoreStreams(source, target.staged, { ...run, streams, onProgress }, run.recordsByStream),
   )
   if (!filter.isAll || isDryRun) return
   progress.areStreamsPublished = true

@@ -11,7 +11,14 @@ export type PinRole = (typeof pinRoles)[number]
  */
 export type PinState = 'placed' | 'pending' | 'ignored'
 
-export type PlacementRule = 'replication_factor' | 'disk_space' | 'zones' | 'pins' | 'nodes_up'
+export type PlacementRule =
+  | 'replication_factor'
+  | 'disk_space'
+  | 'zones'
+  | 'pins'
+  | 'nodes_up'
+  | 'memory'
+  | 'fence_order'
 
 export interface BrokenRule {
   readonly rule: PlacementRule

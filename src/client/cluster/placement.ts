@@ -29,6 +29,11 @@ export interface FactorOptions {
   readonly force?: boolean | undefined
 }
 
+export interface ShardCountOptions {
+  /** Proceeds even if a fence then sends an object's later events to another partition. */
+  readonly force?: boolean | undefined
+}
+
 export interface LeaveOptions {
   /** Proceeds even if fewer nodes remain than the replication factor. */
   readonly allowUnderReplicated?: boolean | undefined
@@ -134,10 +139,11 @@ export class Placement {
   }
 
   /** Doubles the shards until there are `count`. The current count cancels a doubling, and `auto` lets the cluster choose. */
-  async setShardCount(count: number | 'auto'): Promise<void> {
+  async setShardCount(count: number | 'auto', options?: ShardCountOptions): Promise<void> {
     const name = 'SHARD COUNT'
+    const { force } = optionsOf(options, { force: flag }, name)
     const shardCount = count === 'auto' ? undefined : argument(name, 'count', counts, count)
-    await this.admin(name).setShardCount({ shardCount, auto: count === 'auto' })
+    await this.admin(name).setShardCount({ shardCount, auto: count === 'auto', force })
   }
 
   /** Moves the replicas of one node or several to the others, and then removes those nodes from the cluster. */

@@ -150,6 +150,8 @@ export interface SizeReport {
   readonly load?: LoadReport
   /** The size of its replicas without their stream records. Absent before release 0.15. */
   readonly rowBytes?: number
+  /** See `NodeOptions`. Absent up to release 0.15.0. */
+  readonly memoryBytes?: number | undefined
   /** The numbers of its shards hold only under this many doublings. Absent: 0. */
   readonly doublings?: number
 }

@@ -46,6 +46,8 @@ export interface ShardCountRequest {
   /** The current count cancels a doubling. `auto` lets the cluster choose from now on. */
   readonly count: number | 'auto'
   readonly cause: string
+  /** See `DoublingRecord`. It must be absent below feature level 16. */
+  readonly isForced?: true | undefined
 }
 
 /** A step of the meta leader names the number of doublings that it has seen, so that a late one has no effect. */
@@ -73,18 +75,23 @@ export function checkShardCount(count: number, current: number): void {
 
 const setCount = define<ShardCountRequest>(
   'META.SHARD_COUNT',
-  { count: value => value === 'auto' || id(value), cause: text },
-  (keyspace, { count, cause }) => {
+  { count: value => value === 'auto' || id(value), cause: text, isForced: optional(value => value === true) },
+  (keyspace, { count, cause, isForced }) => {
     const { isShardCountAuto: _, ...cluster } = loadCluster(keyspace)
     const { doubling, settings } = cluster
     if (count !== 'auto') checkShardCount(count, settings.shardCount)
-    const obstacle = count === 'auto' ? null : fenceObstacle(keyspace, count)
+    const obstacle = count === 'auto' ? null : fenceObstacle(keyspace, count, isForced)
     if (obstacle !== null) throw rejection(`raise the shard count to ${count}`, obstacle)
     if (count === 'auto') storeCluster(keyspace, { ...cluster, isShardCountAuto: true })
     else if (doubling === undefined)
-      storeCluster(keyspace, count > settings.shardCount ? started(keyspace, cluster, count, cause) : cluster)
+      storeCluster(
+        keyspace,
+        count > settings.shardCount
+          ? started(keyspace, cluster, { targetCount: count, cause, isForced })
+          : cluster,
+      )
     else if (count > settings.shardCount || doubling.phase === 'splitting')
-      storeCluster(keyspace, { ...cluster, doubling: { ...doubling, targetCount: count } })
+      storeCluster(keyspace, { ...cluster, doubling: { ...doubling, targetCount: count, isForced } })
     else storeCluster(keyspace, withFixedCount(keyspace, cluster, cause))
     return json({ epoch: cluster.epoch + 1 })
   },
@@ -100,15 +107,20 @@ const start = define<DoublingStep & { cause: string }>(
     const isDue = cluster.isShardCountAuto === true && doublings === (cluster.doublings ?? 0)
     const isPossible = count <= shardCountMax && fenceObstacle(keyspace, count) === null
     if (isDue && cluster.doubling === undefined && isPossible)
-      storeCluster(keyspace, started(keyspace, cluster, count, cause))
+      storeCluster(keyspace, started(keyspace, cluster, { targetCount: count, cause }))
     return json({})
   },
 )
 
-function started(keyspace: Keyspace, cluster: ClusterRow, targetCount: number, cause: string): ClusterRow {
+function started(
+  keyspace: Keyspace,
+  cluster: ClusterRow,
+  { targetCount, cause, isForced }: Pick<DoublingRecord, 'targetCount' | 'cause' | 'isForced'>,
+): ClusterRow {
   const doubling: DoublingRecord = {
     targetCount,
     cause,
+    isForced,
     startedMs: keyspace.nowMs,
     phase: 'preparing',
     percent: 0,
@@ -157,7 +169,8 @@ const hold = define<DoublingStep>('META.DOUBLING.HOLD', { doublings: id }, (keys
     record.operation === null && membersOf(record).every(({ replica }) => replica in children)
   if (cluster.restore !== undefined || !loadShards(keyspace, cluster).every(isSettled))
     return json({ hold: 0 })
-  if (fenceObstacle(keyspace, 2 * cluster.settings.shardCount) !== null) return json({ hold: 0 })
+  if (fenceObstacle(keyspace, 2 * cluster.settings.shardCount, cluster.doubling.isForced) !== null)
+    return json({ hold: 0 })
   // A time, unlike a counter, also exceeds the numbers that a forced meta shard has lost.
   const lastHold = Math.max((cluster.lastHold ?? 0) + 1, keyspace.nowMs)
   const doubling: DoublingRecord = {
@@ -248,7 +261,7 @@ const finish = define<DoublingStep>('META.DOUBLING.FINISH', { doublings: id }, (
   const message = `the shards doubled from ${shardCount / 2} to ${shardCount} in ${took}`
   appendEvent(keyspace, { kind: 'doubling', message, cause })
   const cluster = ended(keyspace, before)
-  storeCluster(keyspace, targetCount > shardCount ? started(keyspace, cluster, targetCount, cause) : cluster)
+  storeCluster(keyspace, targetCount > shardCount ? started(keyspace, cluster, before.doubling) : cluster)
   return json({})
 })
 

@@ -1,7 +1,9 @@
-/** A fence's stream needs a partition in every shard, so a doubling adds partitions to it. */
+/** A fence's stream needs a partition in every shard, so a doubling beyond its ranges (fence-ranges.ts) adds partitions to it. */
 import { slotsOfShard } from '../../base/api/slot.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Fence } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { reorderedFence, reorderText } from './fence-ranges.ts'
 import { loadFences } from './fences.ts'
 import type { ClusterMetadata, StreamRecord } from './metadata.ts'
 import { eventsIn, shardsWithout } from './partition-slots.ts'
@@ -20,8 +22,13 @@ function missingSlots(keyspace: Keyspace, shardCount: number): [StreamRecord, nu
 }
 
 /** Says why the fences rule out this count, or returns null. */
-export function fenceObstacle(keyspace: Keyspace, shardCount: number): string | null {
+export function fenceObstacle(keyspace: Keyspace, shardCount: number, isForced = false): string | null {
   const { partitionsMax } = streamLimits
+  if (!isForced && keyspace.level >= featureLevels.fenceRanges) {
+    const current = loadCluster(keyspace).settings.shardCount
+    const fence = reorderedFence(loadFences(keyspace).fences, current, shardCount)
+    if (fence !== undefined) return reorderText(fence)
+  }
   for (const [{ name, partitions }, slots] of missingSlots(keyspace, shardCount))
     if (partitions + slots.length > partitionsMax)
       return `fences need a partition of stream ${name} in every shard, and it can have at most ${partitionsMax}`

@@ -1,13 +1,15 @@
 import { RoundhouseError } from '../../base/errors.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Command } from '../commands/command.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { withFixedCount } from './doubling-end.ts'
+import { rangeCountOf } from './fence-ranges.ts'
 import { defineGuarded } from './late-requests.ts'
 import { pastLostIds } from './lost-ids.ts'
 import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
-import { shardsWithout } from './partition-slots.ts'
+import { shardsWithout, slotsOfStream } from './partition-slots.ts'
 import {
   define,
   fencesKey,
@@ -78,14 +80,24 @@ const create = defineGuarded<CreateFenceRequest>(
     const { version, nextFence, fences } = loadFences(keyspace)
     const known = fences.find(each => each.namespace === namespace && each.name === name)
     if (known !== undefined) {
-      const { id, createdMs, ...rest } = known
-      if (sameFence(rest, request)) return json(known)
+      if (sameFence(known, request)) return json(known)
       throw new RoundhouseError('FENCE_EXISTS', { fence: name })
     }
     const { fencesMax, bytesMax } = fenceCatalogLimits
     if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
-    const fence: FenceRecord = { ...request, id: pastLostIds(keyspace, nextFence), createdMs: keyspace.nowMs }
+    const hasRanges = keyspace.level >= featureLevels.fenceRanges
+    const { shardCount } = cluster.settings
+    const rangeCount = rangeCountOf(slotsOfStream(events), shardCount)
+    // The hold has checked the ranges of the other fences, and the next one will check this fence's.
+    if (hasRanges && rangeCount === shardCount && cluster.doubling?.phase === 'holding')
+      throw new RoundhouseError('DOUBLING', {})
+    const fence: FenceRecord = {
+      ...request,
+      id: pastLostIds(keyspace, nextFence),
+      createdMs: keyspace.nowMs,
+      ...(hasRanges && { rangeCount }),
+    }
     const row = {
       version: pastLostIds(keyspace, version + 1),
       nextFence: fence.id + 1,
@@ -94,9 +106,9 @@ const create = defineGuarded<CreateFenceRequest>(
     if (JSON.stringify(row).length > bytesMax)
       throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
     store(keyspace, fencesKey, row)
-    // A doubling sends an object's later events to another partition, where a consumer could read them first. Only an operator may accept that.
+    const fixesCount = cluster.isShardCountAuto && !hasRanges
     const cause = `the creation of fence ${name}`
-    storeCluster(keyspace, cluster.isShardCountAuto ? withFixedCount(keyspace, cluster, cause) : cluster)
+    storeCluster(keyspace, fixesCount ? withFixedCount(keyspace, cluster, cause) : cluster)
     return json(fence)
   },
 )

@@ -196,6 +196,8 @@ export interface DoublingRecord {
   /** Further doublings follow until the cluster has this many shards. */
   readonly targetCount: number
   readonly cause: string
+  /** The operator has accepted that fences send an object's later events to another partition. */
+  readonly isForced?: true | undefined
   /** By the log clock of the meta shard. */
   readonly startedMs: number
   /** While it is `splitting`, the settings already have the new count. */
@@ -387,6 +389,8 @@ export interface FenceRecord extends FenceRequest {
   readonly streamId: number
   /** In ms since 1970, by the log clock of the meta shard. */
   readonly createdMs: number
+  /** See fence-ranges.ts. If it is absent, as below feature level 16, or lower than the shard count, the ranges are the shards. */
+  readonly rangeCount?: number
 }
 
 export interface FenceCatalog {

@@ -3,6 +3,7 @@ import type { Compression } from '../../base/api/streams/compression.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import type { Random } from '../../base/lib/prng.ts'
 import type { Fence } from '../keyspace/geo/fences.ts'
+import { partitionsOfRanges } from './fence-ranges.ts'
 import type { StreamRecord } from './metadata.ts'
 
 /**
@@ -25,33 +26,35 @@ function slotOfPartition({ name, slots }: StreamPlacement, partition: number): n
   return slots?.[partition] ?? slotOf(fromUtf8(`${name}/${partition}`))
 }
 
-/** The stream's first partition in the shard, to which the shard writes its own records. Null if there is none. */
-export function partitionIn(stream: StreamRecord, shard: number, shardCount: number): number | null {
-  for (let partition = 0; partition < stream.partitions; partition++)
-    if (shardOfSlot(slotOfPartition(stream, partition), shardCount) === shard) return partition
-  return null
-}
+export type PlacedStream = Pick<StreamRecord, 'name' | 'partitions' | 'slots'>
+
+export const slotsOfStream = ({ name, partitions, slots }: PlacedStream): readonly number[] =>
+  slots?.length ? slots : slotsByName(name, partitions)
 
 /** Where a shard's fences write their events to the stream. Null if the stream has no partition there. */
 export function eventsIn(stream: StreamRecord, shard: number, shardCount: number): Fence['events'] | null {
-  const partition = partitionIn(stream, shard, shardCount)
-  if (partition === null) return null
+  const partition = slotsOfStream(stream).findIndex(slot => shardOfSlot(slot, shardCount) === shard)
+  if (partition === -1) return null
   return { stream: stream.id, partition, key: toLatin1(partitionKey(stream, partition)) }
 }
 
-export function shardsWithout(stream: StreamRecord, shardCount: number): number[] {
-  const missing = new Set(Array(shardCount).keys())
-  for (let partition = 0; partition < stream.partitions; partition++)
-    missing.delete(shardOfSlot(slotOfPartition(stream, partition), shardCount))
-  return [...missing]
+/** The same if a fence has several ranges in the shard (fence-ranges.ts). */
+export function rangesIn(
+  stream: StreamRecord,
+  rangeCount: number,
+  shard: number,
+  shardCount: number,
+): Pick<Fence, 'ranges'> {
+  if (rangeCount <= shardCount) return {}
+  const [slots, width] = [slotsOfStream(stream), rangeCount / shardCount]
+  const partitions = partitionsOfRanges(slots, rangeCount).slice(shard * width, (shard + 1) * width)
+  return { ranges: partitions.map(partition => [partition, slots[partition]!]) }
 }
 
-/** Chooses one slot in each shard. */
-export function slotsInAllShards(shardCount: number, random: Random): number[] {
-  return Array.from({ length: shardCount }, (_, shard) => {
-    const { from, to } = slotsOfShard(shard, shardCount)
-    return from + random.below(to - from)
-  })
+export function shardsWithout(stream: StreamRecord, shardCount: number): number[] {
+  return partitionsOfRanges(slotsOfStream(stream), shardCount).flatMap((partition, shard) =>
+    partition === -1 ? [shard] : [],
+  )
 }
 
 export interface SlotChoiceInput {

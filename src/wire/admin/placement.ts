@@ -91,13 +91,14 @@ export const placementCalls = {
         parameters: {
           shardCount: count('count', 'A power of two. The current count cancels a doubling'),
           auto: flag('auto', 'true, in place of a count, lets the cluster double its shards as it grows'),
+          force: flag('force', 'true proceeds even if that breaks the rule on the order of fence events'),
         },
         json: (_, { shardCount = null, auto }) => ({ shard_count: shardCount, auto }),
       },
     ],
-    async run({ shardCount, auto }, { placement }, { session }) {
+    async run({ shardCount, auto, force }, { placement }, { session }) {
       if (auto === (shardCount !== undefined)) throw invalid('shard count', 'either a count or auto')
-      await placement.setShardCount(shardCount ?? 'auto', session)
+      await placement.setShardCount(shardCount ?? 'auto', session, force)
       return {}
     },
   },

@@ -170,7 +170,7 @@ describe('a restore', () => {
       (await linesOf(copied)).some(line => line.includes('"metadata":"of a Kafka client","leader_epoch":4')),
     )
     assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
-    assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
+    assert.equal((await target.streams.describe('yard')).parts.length, 64)
   })
 
   it('never reuses a revision or a stream ID', async () => {

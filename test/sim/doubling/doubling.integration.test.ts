@@ -181,6 +181,36 @@ describe('a doubling', () => {
     await assertIntact(cluster, cluster.machines[0]!)
   })
 
+  it('waits for the space that its plan names, and for no more', async () => {
+    const cluster = await boot(1)
+    const node = cluster.machines[0]!.node!
+    const plan = () =>
+      finish(cluster, node.placement.preview({ add: [], remove: [], replicationFactor: null, shardCount: 4 }))
+    const { doublingBytes } = (await plan()).nodes[0]!
+    let spareBytes = 0.95 * doublingBytes!
+    Object.assign(node.options, { spareBytes: () => spareBytes })
+    assert.deepEqual(
+      (await plan()).brokenRules.map(({ rule }) => rule),
+      ['disk_space'],
+    )
+    await requestShards(cluster, 4)
+    await wait(cluster, 5_000)
+    assert.match(node.controller.metadata!.doubling!.waitsFor!, /of disk space on /)
+    spareBytes = 1.05 * doublingBytes!
+    assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 4)))
+  })
+
+  it('is rejected, even if it is forced, if the shards would outgrow the memory', async () => {
+    const cluster = await boot(1)
+    const node = cluster.machines[0]!.node!
+    Object.assign(node.options, { memoryBytes: 256 * 1024 * 1024 })
+    await assert.rejects(
+      finish(cluster, node.placement.setShardCount(2_048, null, true)),
+      /would need 1.0 GiB of memory for 2048 replicas, but has 256 MiB \(rule memory\); raise --memory/,
+    )
+    assert.equal(node.controller.metadata!.doubling, undefined)
+  })
+
   it('leaves nothing behind if it is canceled', async () => {
     const cluster = await boot()
     const { node } = cluster.machines[0]!

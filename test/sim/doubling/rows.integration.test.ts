@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { shardOfSlot } from '../../../src/base/api/slot.ts'
+import { toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Keyspace } from '../../../src/core/keyspace/keyspace.ts'
 import { scaleOf } from '../../../src/core/keyspace/scale.ts'
+import { decodeStored } from '../../../src/core/keyspace/streams/record.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
-import { partitionIn } from '../../../src/core/metadata/partition-slots.ts'
 import { call, finish, wait } from '../by-hand.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { doubleShards, requestShards } from './double-shards.ts'
@@ -24,27 +26,47 @@ async function boot() {
 }
 
 describe('the children of a doubling', () => {
-  it('write every event of a fence to a partition of their own', async () => {
+  /** Objects enter a fence under 2 shards, and leave it under 8. */
+  async function crossFence(partitions: number | null, isForced?: true) {
     const { cluster, node, shards, run } = await boot()
     const objects = 40
     const moveAll = async (latitude: number) => {
       for (let i = 0; i < objects; i++) await run(`GEO.SAVE fleet truck${i} ${latitude} 1`)
     }
-    await run('GEO.FENCE.CREATE fleet depot events CIRCLE 1 1 300')
+    const settings = { name: 'events', retentionMs: null, retentionBytes: null, ifMissing: false }
+    if (partitions !== null) await finish(cluster, node.streams.create({ ...settings, partitions }))
+    await run('GEO.FENCE.CREATE fleet depot events CIRCLE 1 1 300 SPREAD')
     await moveAll(1)
-    await doubleShards(cluster, 8)
+    await doubleShards(cluster, 8, isForced)
     await moveAll(2)
     await wait(cluster, 1_000)
     const stream = node.controller.metadata!.streams.get('events')!
-    assert.equal(stream.partitions, 8)
-    let events = 0
-    for (const { group, state } of shards())
-      for (const { partition, end } of new Keyspace(state).partitions.all()) {
-        assert.equal(partition, partitionIn(stream, group, 8))
-        events += end
+    const byPartition: string[] = []
+    for (const { group, state } of shards()) {
+      const { partitions } = new Keyspace(state)
+      for (const each of partitions.all()) {
+        assert.equal(shardOfSlot(stream.slots![each.partition]!, 8), group)
+        for (let offset = 0; offset < each.end; offset++) {
+          const [record] = partitions.read(each, offset, 1, 1e6).records.views()
+          byPartition.push(`${each.partition} ${toUtf8(decodeStored(record!).key!)}`)
+        }
       }
-    assert.equal(events, 2 * objects)
-    await assert.rejects(requestShards(cluster, 2_048), /a partition of stream events in every shard/)
+    }
+    assert.equal(byPartition.length, 2 * objects)
+    return { cluster, stream, separated: new Set(byPartition).size - objects }
+  }
+
+  for (const partitions of [null, 1])
+    it(`keep an object's events in one partition of ${partitions ? 'a spread' : 'a new'} stream`, async () => {
+      const { cluster, separated } = await crossFence(partitions)
+      assert.equal(separated, 0)
+      await assert.rejects(requestShards(cluster, 128), /fence depot would send/)
+      await assert.rejects(requestShards(cluster, 2_048, true), /a partition of stream events in every shard/)
+    })
+
+  it('write every event to a partition of their own if they are forced to outnumber the ranges', async () => {
+    await assert.rejects(crossFence(2), /fence depot would send/)
+    assert.equal((await crossFence(2, true)).stream.partitions, 8)
   })
 
   it('start although the last partition of their parent has just been deleted', async () => {

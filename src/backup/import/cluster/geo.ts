@@ -22,7 +22,7 @@ import type { StreamsContext } from '../streams/context.ts'
 import type { Cluster, Sides } from '../streams/ports.ts'
 import { callsMax, run } from '../streams/reads.ts'
 import { Feed } from './feed.ts'
-import { fencesOf, idsOf, namespacesOf, objectsOf } from './reads.ts'
+import { fencesOf, idsOf, namespacesOf, objectsOf, reorderingOf } from './reads.ts'
 
 /** What the parts of one subscription share. */
 export type Context = Sides & StreamsContext
@@ -201,7 +201,13 @@ export class GeoCopy {
   }
 
   /** The fences that exist are those of clients. */
-  async createFences(fences: readonly FenceLine[], overwrites: boolean): Promise<void> {
+  async createFences(
+    fences: readonly FenceLine[],
+    {
+      overwrites,
+      mayReorderEvents = false,
+    }: { readonly overwrites: boolean; readonly mayReorderEvents?: boolean },
+  ): Promise<void> {
     const { target, ledger, failures } = this.context
     const existing = new Map(
       (overwrites ? [] : await fencesOf(target)).map(each => [`${fenceEntry(each)}`, each]),
@@ -211,6 +217,8 @@ export class GeoCopy {
         const here = existing.get(`${fenceEntry(each)}`)
         if (isDeepStrictEqual(here, each)) return
         if (here) throw new RemoteError('MIRROR', 'a client has created it here (--overwrite replaces it)')
+        const why = mayReorderEvents ? null : await reorderingOf(each, this.context)
+        if (why !== null) throw new RemoteError('MIRROR', why)
         await ledger.add('fences', [fenceEntry(each)])
         await restoreFences([each], { run: (command, args) => run(target, command, args) }, 'replace')
       })

@@ -4,10 +4,13 @@ import { hasCode, importError, nullIf } from '../../../base/errors.ts'
 import { AdminClient } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { areaWords } from '../../../client/geo/geo.ts'
+import { keepsPartitions, markedSlots } from '../../../core/metadata/fence-ranges.ts'
+import { slotsOfStream } from '../../../core/metadata/partition-slots.ts'
 import type { FenceLine } from '../../format/lines.ts'
+import { reorderingIn, reorderTextOf, slotsToKeep } from '../../restore/fences.ts'
 import { pagesOf } from '../follow/ledger.ts'
-import type { Cluster } from '../streams/ports.ts'
-import { callsMax, describe, type Pairs, run } from '../streams/reads.ts'
+import type { Cluster, Sides, StreamReader } from '../streams/ports.ts'
+import { callsMax, describe, type Pairs, readerOf, run } from '../streams/reads.ts'
 
 /** A cluster omits from its lists and watches what the user may not read. A request for `*` needs the right for all names. */
 export async function requireVisible(cluster: Cluster, databases: readonly number[]): Promise<void> {
@@ -65,4 +68,46 @@ export async function fencesOf(cluster: Cluster): Promise<FenceLine[]> {
     }),
   )
   return lists.flat()
+}
+
+async function layoutOf(cluster: Cluster): Promise<{ shardCount: number; level: number }> {
+  const { shards, featureLevel } = await cluster.call('read', AdminClient, admin => admin.status, {})
+  return { shardCount: shards.length, level: featureLevel }
+}
+
+/** Lists the streams of the present fences with the slots that their copies need. */
+export async function fenceAwareReader(cluster: Cluster): Promise<StreamReader> {
+  const [reader, fences] = [readerOf(cluster), await fencesOf(cluster)]
+  if (fences.length === 0) return reader
+  const { shardCount } = await layoutOf(cluster)
+  const list = async (name?: string) =>
+    (await reader.list(name)).map(each => ({
+      ...each,
+      slots: slotsToKeep(each, fences, shardCount) ?? each.slots,
+    }))
+  return { ...reader, list }
+}
+
+/** Rejects a destination in which the present fences could not keep the order of their events. */
+export async function requireEventOrder({ source, target }: Sides): Promise<void> {
+  const fences = await fencesOf(source)
+  if (fences.length === 0) return
+  const original = {
+    streams: await readerOf(source).list(),
+    shard_count: (await layoutOf(source)).shardCount,
+  }
+  const why = reorderingIn(original, fences, await layoutOf(target))
+  if (why !== null) throw importError(`${source.address}`, why)
+}
+
+/** Returns why a copy of the fence would change that order, or null. Either side may have changed since the import started. */
+export async function reorderingOf(fence: FenceLine, { source, target }: Sides): Promise<string | null> {
+  const [[original], [copy]] = await Promise.all([
+    readerOf(source).list(fence.events),
+    readerOf(target).list(fence.events),
+  ])
+  if (original === undefined || copy === undefined) return null
+  const slots = markedSlots(slotsOfStream(original), (await layoutOf(source)).shardCount)
+  if (keepsPartitions(slots, { ...(await layoutOf(target)), slots: slotsOfStream(copy) })) return null
+  return `${reorderTextOf(fence)}; to accept that, create it here with GEO.FENCE.CREATE and SPREAD`
 }

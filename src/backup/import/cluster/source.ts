@@ -23,11 +23,20 @@ import { differences } from './compare.ts'
 import { Feed, milestoneOf } from './feed.ts'
 import { type Context, fenceEntry, GeoCopy, missingObjects } from './geo.ts'
 import { divergedIn, isBehind, isContinued, type Position, parsePosition, positionText } from './position.ts'
-import { fencesOf, lastFlushOf, namespacesOf, requireVisible } from './reads.ts'
+import {
+  fenceAwareReader,
+  fencesOf,
+  lastFlushOf,
+  namespacesOf,
+  requireEventOrder,
+  requireVisible,
+} from './reads.ts'
 
 export interface ClusterSourceOptions extends Sides {
   readonly clusterId: string
   readonly overwrites: boolean
+  /** See `RestoreOptions`. */
+  readonly mayReorderEvents?: boolean
   readonly vanished: VanishedRule
   /** Yields the uptimes of the source's nodes that respond. */
   uptimesMs(): AsyncIterable<number>
@@ -138,7 +147,7 @@ export class ClusterSource implements Source {
     const { failures } = this
     const context: Context = {
       source,
-      from: readerOf(source),
+      from: filter.isAll ? await changes.retry(() => fenceAwareReader(source)) : readerOf(source),
       target,
       isCopied,
       signal,
@@ -150,6 +159,8 @@ export class ClusterSource implements Source {
     const now = await this.positionNow(signal)
     this.requireNoRollback(now, this.latest ?? position)
     if (!this.hasStarted) await checkRights(context, filter.isAll, this.options.log)
+    if (!this.hasStarted && filter.isAll && this.options.mayReorderEvents !== true)
+      await requireEventOrder(context)
     this.hasStarted = true
     this.latest = now
     // Nothing says how far the destination has followed.
@@ -204,7 +215,7 @@ export class ClusterSource implements Source {
       // The fences are read first, so that their streams are among those that are copied.
       const fences = filter.isAll ? await fencesOf(source) : []
       await streams.finish()
-      await geo?.createFences(fences, overwrites)
+      await geo?.createFences(fences, this.options)
       await this.noteAuditStream(auditStream)
     }
     // Failed work has consumed changes of geo objects, so it ends the subscription. The next one resumes at the position.

@@ -1,4 +1,5 @@
 /** The copy of one stream, for `mirror` and `import`. partition-mirror.ts explains why each record is copied exactly once. */
+
 import { compressionField } from '../../../base/api/streams/compression.ts'
 import { parsePartitioner } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
@@ -8,6 +9,7 @@ import {
   StreamsClient,
 } from '../../../base/gen/roundhouse/v1/streams.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
+import { hasRanges } from '../../../core/metadata/fence-ranges.ts'
 import {
   PartitionMirror,
   type PartitionOptions,
@@ -75,6 +77,7 @@ export class StreamMirror {
       compactAfterMs,
       ifMissing: true,
       firstPartitions: stream.firstPartitions,
+      ...(hasRanges(stream.slots) && { placement: { slots: stream.slots } }),
       kafkaConfigs: stream.kafkaConfigs,
       partitioner: parsePartitioner(stream.partitioner),
       ...compressionField(stream.compression),

@@ -7,7 +7,8 @@ import { hasCode, nullIf } from '../../../base/errors.ts'
 import { fromLatin1, quote } from '../../../base/lib/bytes.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { groupBy, partsOf, sum } from '../../../base/lib/lists.ts'
-import { partitionKey, slotsByName } from '../../../core/metadata/partition-slots.ts'
+import { hasRanges } from '../../../core/metadata/fence-ranges.ts'
+import { partitionKey, slotsOfStream } from '../../../core/metadata/partition-slots.ts'
 import {
   type StagedStream,
   type StreamToStage,
@@ -122,7 +123,6 @@ export async function restoreStreams(
 }
 
 const unstaged: StagedStream = { id: 0, slots: [], isPublished: false, replacedId: 0 }
-const slotsOf = ({ name, partitions, slots }: StreamEntry) => slots ?? slotsByName(name, partitions)
 
 /** Whether an earlier run of this restore has published the stream that has this name now. */
 export async function isOwnStream(
@@ -147,6 +147,7 @@ async function stage(
     signal.throwIfAborted()
     const request = some.map(({ entry, name, isReplacing }): StreamToStage => {
       const { partitions, partitioner, compression, kafka_configs: configs = {} } = entry
+      const keepsSlots = shardCount === manifest.shard_count || hasRanges(slotsOfStream(entry))
       return {
         name,
         partitions,
@@ -158,8 +159,8 @@ async function stage(
           compression === undefined || 'compression.type' in configs
             ? configs
             : withCompression({ configs }, compression),
-        // The stream of a fence needs its partition in every shard, and a new name may have another hash tag.
-        slots: name === entry.name && shardCount === manifest.shard_count ? slotsOf(entry) : [],
+        // A new name may have another hash tag.
+        slots: name === entry.name && keepsSlots ? slotsOfStream(entry) : [],
         isReplacing,
       }
     })
@@ -172,7 +173,7 @@ async function stage(
 
 /** The shard of the backup that has each partition. */
 export const shardsOf = (entry: StreamEntry, { shard_count }: Manifest) =>
-  slotsOf(entry).map(slot => shardOfSlot(slot, shard_count))
+  slotsOfStream(entry).map(slot => shardOfSlot(slot, shard_count))
 
 /** Returns the shards that can have partitions or offsets of the streams, and names the partitions of missing shards. */
 function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {

@@ -2,8 +2,9 @@
 
 import type { RebalancePlan } from '../../../base/api/placement.ts'
 import { notReady } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { pollUntil } from '../../../base/lib/clock.ts'
-import type { ShardCountRequest } from '../../../core/metadata/doubling.ts'
+import { checkShardCount, type ShardCountRequest } from '../../../core/metadata/doubling.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import {
   checkFactor,
@@ -14,6 +15,7 @@ import {
   pinsOf,
   rejection,
 } from '../../../core/metadata/placement.ts'
+import { rulesBrokenByCount } from '../doubling/needs.ts'
 import { previewDoubling } from '../doubling/preview.ts'
 import type { Session } from '../ports.ts'
 import { requireJoined, requireShard } from '../require.ts'
@@ -85,11 +87,26 @@ export class PlacementChanges {
       this.options.log.info('replication factor changed', { from, to: factor })
   }
 
-  /** A doubling that lacks space or nodes waits for them, so no placement rule rejects it. */
-  async setShardCount(count: number | 'auto', session: Session | null = null): Promise<void> {
+  /** `isForced` overrides the rule on the order of fence events. A doubling that lacks disk space or nodes waits for them. */
+  async setShardCount(
+    count: number | 'auto',
+    session: Session | null = null,
+    isForced = false,
+  ): Promise<void> {
     await this.change(session, async () => {
-      await this.current()
-      const request: ShardCountRequest = { count, cause: `an operator set the shard count to ${count}` }
+      const metadata = await this.current()
+      const { settings, level } = metadata
+      if (count !== 'auto' && count !== settings.shardCount) {
+        checkShardCount(count, settings.shardCount)
+        const broken = rulesBrokenByCount(metadata, await this.options.survey(), count)
+        const why = objection(broken, { fence_order: isForced })
+        if (why !== null) throw rejection(`raise the shard count to ${count}`, why)
+      }
+      const request: ShardCountRequest = {
+        count,
+        cause: `an operator set the shard count to ${count}`,
+        ...(isForced && level >= featureLevels.fenceRanges && { isForced }),
+      }
       return { command: 'META.SHARD_COUNT', request }
     })
   }

@@ -3,6 +3,7 @@ import type { BrokenRule, PlacementRule, RebalancePlan } from '../../../base/api
 import { machinesMin, votersFor } from '../../../base/api/voters.ts'
 import { amount, listText } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
+import { fenceRangesMin } from '../../../core/metadata/fence-ranges.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import { pinnedNodes, pinsOf } from '../../../core/metadata/placement.ts'
 import { useMax } from '../../../core/ring/sizes.ts'
@@ -18,7 +19,10 @@ export interface PlannedChange extends Pick<RebalanceInput, 'isDown' | 'isFull'>
   readonly nodes: readonly RebalancePlan['nodes'][number][]
 }
 
-const rules: Readonly<Record<PlacementRule, (change: PlannedChange) => string[]>> = {
+/** The others concern only the shard count (doubling/needs.ts). */
+type MoveRule = Exclude<PlacementRule, 'memory' | 'fence_order'>
+
+const rules: Readonly<Record<MoveRule, (change: PlannedChange) => string[]>> = {
   replication_factor: replicationFactor,
   disk_space: diskSpace,
   zones,
@@ -28,7 +32,7 @@ const rules: Readonly<Record<PlacementRule, (change: PlannedChange) => string[]>
 
 /** A rule that the cluster already breaks is reported only if the change makes that worse. */
 export function brokenRules(change: PlannedChange): BrokenRule[] {
-  return (Object.keys(rules) as PlacementRule[]).flatMap(rule =>
+  return (Object.keys(rules) as MoveRule[]).flatMap(rule =>
     rules[rule](change).map(message => ({ rule, message })),
   )
 }
@@ -39,6 +43,8 @@ const remedies: Readonly<Record<PlacementRule, string>> = {
   zones: 'add a node in another zone or on another machine first',
   pins: 'unpin it first',
   nodes_up: 'restart or remove it first',
+  memory: 'raise --memory or add nodes first',
+  fence_order: `create the fence again with a new stream, which keeps its order up to ${fenceRangesMin} shards`,
 }
 
 /** Whether a request waives a rule. A rule that it cannot waive is absent. */

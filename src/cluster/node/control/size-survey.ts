@@ -108,6 +108,7 @@ export class SizeSurvey implements Part {
       shards,
       load: this.options.loadMeter.report(),
       rowBytes: replicas.reduce((sum, { state }) => sum + state.storedBytes - state.recordBytes, 0),
+      memoryBytes: this.options.node.memoryBytes,
       doublings: this.options.doublings(),
       capacityBytes: spareBytes === null ? null : shards.reduce((sum, [, bytes]) => sum + bytes, spareBytes),
     }

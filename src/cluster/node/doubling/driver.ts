@@ -4,11 +4,13 @@
  */
 
 import { hasCode } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { fromUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { bytesText } from '../../../base/lib/units.ts'
 import { shardClose } from '../../../core/commands/doubling/steps.ts'
 import { type HoldStep, holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
+import { reorderedFence } from '../../../core/metadata/fence-ranges.ts'
 import {
   type ClusterMetadata,
   membersOf,
@@ -137,6 +139,11 @@ export class Driver implements Part {
     const { isDown, leaderOf } = this.options
     if (metadata.isPaused) return 'the rebalancing to be resumed'
     if (metadata.restore !== undefined) return 'a restore to finish'
+    const { fences, settings, doubling, level } = metadata
+    const fence = reorderedFence(fences?.fences, settings.shardCount, 2 * settings.shardCount)
+    // The fence is newer than the request. Below that level, the metadata does not say whether the request was forced.
+    if (fence !== undefined && doubling!.isForced !== true && level >= featureLevels.fenceRanges)
+      return `shard-count --force, because a fence would reorder its events`
     for (const [shard, record] of dataShards(metadata)) {
       const isUsable = ({ node, replica }: Member) => !isDown(node) && !record.unfit.includes(replica)
       if (!hasMajority(record, isUsable) || leaderOf(shard) === null) return `a quorum of shard ${shard}`

@@ -6,6 +6,7 @@
 import { shardCountMax } from '../../../base/api/slot.ts'
 import { amount } from '../../../base/lib/plural.ts'
 import { bytesText } from '../../../base/lib/units.ts'
+import { reorderedFence } from '../../../core/metadata/fence-ranges.ts'
 import { type ClusterMetadata, memberIdsOf, membersOf } from '../../../core/metadata/metadata.ts'
 
 export interface DueDoubling {
@@ -19,10 +20,10 @@ const shardsPerMemberMax = 32
 /** A move of this size takes about one minute without clients, and four under load (control/copy-time.ts). */
 const shardBytesMax = 2 * 1024 ** 3
 /**
- * The children need as much space again for their rows, so a disk that is half full can no longer double. This leaves a margin
+ * A node that uses over 28% of its capacity for rows has no space for the children (needs.ts). This leaves a margin
  * for the recorded sizes, which lag by up to a quarter.
  */
-const lastChanceFill = 0.3
+const lastChanceFill = 0.2
 
 /** Returns null if the cluster has enough shards. A doubling in progress is not considered. */
 export function dueDoubling(metadata: ClusterMetadata, shardsPerMemberMin = 2): DueDoubling | null {
@@ -61,7 +62,17 @@ function highestFill({ sizes, shards }: ClusterMetadata): number {
   return Math.max(0, ...capacities.map(({ nodeId, bytes }) => (held.get(nodeId) ?? 0) / Math.max(1, bytes)))
 }
 
+/** The part of the due doubling that keeps the events of every fence in their partitions. */
+export function allowedDoubling(metadata: ClusterMetadata): DueDoubling | null {
+  const { fences, settings } = metadata
+  const due = dueDoubling(metadata)
+  if (due === null) return null
+  let { shardCount } = due
+  while (reorderedFence(fences?.fences, settings.shardCount, shardCount) !== undefined) shardCount /= 2
+  return shardCount === settings.shardCount ? null : { ...due, shardCount }
+}
+
 /** The doubling that the meta leader must start now, if any. */
 export function automaticDoubling(metadata: ClusterMetadata): DueDoubling | null {
-  return metadata.isShardCountAuto && metadata.doubling === undefined ? dueDoubling(metadata) : null
+  return metadata.isShardCountAuto && metadata.doubling === undefined ? allowedDoubling(metadata) : null
 }

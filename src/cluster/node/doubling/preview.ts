@@ -7,7 +7,8 @@ import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata
 import type { ClusterChange } from '../control/ports.ts'
 import { type PreviewInput, previewChange, withChange } from '../control/preview.ts'
 import type { SizeReport } from '../peer-methods.ts'
-import { dueDoubling } from './due.ts'
+import { allowedDoubling } from './due.ts'
+import { doublingBytes, rulesBrokenByCount } from './needs.ts'
 
 export function previewDoubling(input: PreviewInput, change: ClusterChange): RebalancePlan {
   const { metadata, survey } = input
@@ -22,11 +23,12 @@ export function previewDoubling(input: PreviewInput, change: ClusterChange): Reb
   const extraBytesOf = (nodeId: string) => {
     const { shards = [], capacityBytes = null, rowBytes = 0 } = survey.reports.get(nodeId) ?? {}
     const spareBytes = (capacityBytes ?? Number.POSITIVE_INFINITY) - sum(shards.map(([, bytes]) => bytes))
-    if (rowBytes > Math.max(0, spareBytes))
+    const neededBytes = doublingBytes(rowBytes)
+    if (neededBytes > Math.max(0, spareBytes))
       lacking.push(
-        `${nodeId} needs ${bytesText(rowBytes)} for the doubling, but has space for ${bytesText(Math.max(0, spareBytes))}`,
+        `${nodeId} needs ${bytesText(neededBytes)} for the doubling, but has space for ${bytesText(Math.max(0, spareBytes))}`,
       )
-    return rowBytes
+    return neededBytes
   }
   return {
     ...spread,
@@ -38,7 +40,11 @@ export function previewDoubling(input: PreviewInput, change: ClusterChange): Reb
       doublingBytes: extraBytesOf(node.nodeId),
     })),
     // The rules name shards by their current numbers.
-    brokenRules: [...plan.brokenRules, ...lacking.map(message => ({ rule: 'disk_space' as const, message }))],
+    brokenRules: [
+      ...plan.brokenRules,
+      ...lacking.map(message => ({ rule: 'disk_space' as const, message })),
+      ...rulesBrokenByCount(metadata, survey, after),
+    ],
   }
 }
 
@@ -48,7 +54,7 @@ function countAfter(metadata: ClusterMetadata, change: ClusterChange): number {
     checkShardCount(change.shardCount, shardCount)
     return change.shardCount
   }
-  const due = metadata.isShardCountAuto ? dueDoubling(withChange(metadata, change)) : null
+  const due = metadata.isShardCountAuto ? allowedDoubling(withChange(metadata, change)) : null
   return Math.max(shardCount, metadata.doubling?.targetCount ?? 0, due?.shardCount ?? 0)
 }
 

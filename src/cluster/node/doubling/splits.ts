@@ -18,6 +18,7 @@ import type { Parent } from '../../shard/loop/replicas.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { every, type Part, promptMs } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
+import { doublingBytes } from './needs.ts'
 import type { DoublingReport } from './ports.ts'
 
 export interface SplitsOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'clock' | 'log' | 'metadata'> {
@@ -27,8 +28,6 @@ export interface SplitsOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'cl
   readonly onFatal: (error: Error) => void
 }
 
-/** Children take this many times the size of their rows, because pages are not full. */
-const spaceFactor = 1.5
 /** The delay before children that have failed are built again. */
 const retryMs = 2_000
 
@@ -162,8 +161,7 @@ export class Splits implements Part {
     const isPreparing = metadata.doubling?.phase === 'preparing'
     let neededBytes = 0
     for (const { id, state } of isPreparing ? wanted.keys() : [])
-      neededBytes +=
-        spaceFactor * (state.storedBytes - state.recordBytes) * (1 - (this.building.get(id)?.progress ?? 0))
+      neededBytes += doublingBytes(state.storedBytes - state.recordBytes, this.building.get(id)?.progress)
     this.lackingBytes =
       isPreparing && wanted.size > 0 ? Math.max(0, Math.floor(neededBytes - spareBytes()) + 1) : 0
     for (const children of this.building.values()) {

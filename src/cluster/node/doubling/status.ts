@@ -1,5 +1,6 @@
 /** Shows a doubling as a part of the rebalancing, so that everything that waits for moves also waits for it. */
 import type { DoublingStatus } from '../../../base/api/placement.ts'
+import { reorderedFence, reorderText } from '../../../core/metadata/fence-ranges.ts'
 import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metadata.ts'
 import type { RebalanceStatus } from '../control/ports.ts'
 import { automaticDoubling, type DueDoubling, dueDoubling } from './due.ts'
@@ -61,9 +62,9 @@ function doublingOf(metadata: ClusterMetadata): DoublingStatus | null {
 
 /** What an operator should request. While every node holds every shard, a small count is a valid choice for faster writes. */
 export function shardCountAdvice(metadata: ClusterMetadata | null): DueDoubling | undefined {
-  if (metadata === null || metadata.isShardCountAuto || metadata.doubling !== undefined) return undefined
+  if (metadata === null || doublingOf(metadata) !== null) return undefined
   const isSmall = memberIdsOf(metadata.nodes).length <= metadata.settings.replicationFactor
   const due = dueDoubling(metadata, isSmall ? 0 : undefined) ?? undefined
-  if (due === undefined || !metadata.fences?.fences.length) return due
-  return { ...due, cause: `${due.cause}; the consumers of fence events must catch up before a doubling` }
+  const fence = due && reorderedFence(metadata.fences?.fences, metadata.settings.shardCount, due.shardCount)
+  return fence ? { ...due, cause: `${due.cause}, but with more shards, ${reorderText(fence)}` } : due
 }

@@ -9,7 +9,7 @@ import type { Shape } from '../../../core/geometry/area.ts'
 import { checksumOf, type Fence, type FenceChanges } from '../../../core/keyspace/geo/fences.ts'
 import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../../core/metadata/fences.ts'
 import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
-import { eventsIn } from '../../../core/metadata/partition-slots.ts'
+import { eventsIn, rangesIn } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { every, type Part } from '../part.ts'
 import { type Call, type CallResult, countIn, plainCall, type Session } from '../ports.ts'
@@ -157,11 +157,15 @@ export class Fences implements Part {
   ): Promise<number> {
     const { shardCount } = requireJoined(this.options.metadata()).settings
     const byId = new Map(streams.map(each => [each.id, each]))
-    const own = (changes?.added ?? fences).flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
-      const stream = byId.get(streamId)
-      const events = stream === undefined ? null : eventsIn(stream, shard, shardCount)
-      return events === null ? [] : [{ ...fence, events }]
-    })
+    const own = (changes?.added ?? fences).flatMap(
+      ({ streamId, createdMs, rangeCount = 1, ...fence }): Fence[] => {
+        const stream = byId.get(streamId)
+        const events = stream === undefined ? null : eventsIn(stream, shard, shardCount)
+        return events === null
+          ? []
+          : [{ ...fence, events, ...rangesIn(stream!, rangeCount, shard, shardCount) }]
+      },
+    )
     const words = [
       version,
       JSON.stringify(own),

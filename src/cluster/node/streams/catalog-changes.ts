@@ -3,15 +3,17 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { awaitsRestore, restoreHold } from '../../../core/metadata/backups.ts'
+import { fenceRangesMin, rangeStarts } from '../../../core/metadata/fence-ranges.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import {
   chooseSlots,
-  partitionIn,
   partitionKey,
+  shardsWithout,
   slotsByName,
-  slotsInAllShards,
+  slotsOfStream,
 } from '../../../core/metadata/partition-slots.ts'
 import {
   type ChangeStreamRequest,
@@ -24,6 +26,7 @@ import {
   type ExtendStreamRequest,
   type PlaceStreamRequest,
   revisionOf,
+  streamLimits,
 } from '../../../core/metadata/streams.ts'
 import {
   checkConfigs,
@@ -91,32 +94,34 @@ export class CatalogChanges {
   }
 
   /**
-   * Returns a stream with a partition in every shard, for records that the shards write themselves. If an existing stream
+   * Returns a stream with a partition in every shard, for the events of a fence (metadata/fence-ranges.ts). If an existing stream
    * lacks some, it adds them with `maySpread` and throws INVALID_ARGUMENT otherwise.
    */
   async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
     checkStreamName(name)
     const { metadata, random, meta } = this.options
-    const { shardCount } = requireJoined(metadata()).settings
-    checkPartitions(shardCount)
+    const { settings, level, doubling } = requireJoined(metadata())
+    const { shardCount } = settings
+    const plannedCount = Math.min(doubling?.targetCount ?? 0, streamLimits.partitionsMax)
+    const starts = rangeStarts(
+      level < featureLevels.fenceRanges ? shardCount : Math.max(shardCount, plannedCount, fenceRangesMin),
+    )
+    checkPartitions(starts.length)
     const stream = await this.send(null, 'META.STREAM.PLACE', {
       name,
-      partitions: shardCount,
+      partitions: starts.length,
       retentionMs: null,
       retentionBytes: null,
       ifMissing: true,
       nonce: Math.floor(random.next() * 2 ** 48),
-      slots: slotsInAllShards(shardCount, random),
+      slots: starts,
       partitioner: defaultPartitioner,
     } satisfies PlaceStreamRequest)
-    const missing = [...Array(shardCount).keys()].filter(
-      shard => partitionIn(stream, shard, shardCount) === null,
-    )
-    if (missing.length === 0) return stream
+    if (shardsWithout(stream, shardCount).length === 0) return stream
     if (maySpread) {
-      const all = slotsInAllShards(shardCount, random)
       const { id, partitions } = stream
-      const slots = missing.map(shard => all[shard]!)
+      const taken = new Set(slotsOfStream(stream))
+      const slots = starts.filter(slot => !taken.has(slot))
       // A restore needs this for a compacted stream too. The keys of fence events do not choose their partition.
       await meta('META.STREAM.EXTEND', {
         name,
@@ -225,7 +230,7 @@ export class CatalogChanges {
     while (seen.partitions !== wanted) {
       this.checkExtension(seen, wanted)
       const { name, id, partitions } = seen
-      const existing = seen.slots ?? slotsByName(name, partitions)
+      const existing = slotsOfStream(seen)
       const slots = this.slotsFor(name, wanted, existing) ?? slotsByName(name, wanted).slice(partitions)
       const request: ExtendStreamRequest = { name, id, partitions, slots, force }
       seen = this.names.note(await this.options.meta('META.STREAM.EXTEND', request))

@@ -1,4 +1,6 @@
+import { slotCount } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
 import { isCount } from '../../../base/lib/shape.ts'
 import { tryJson } from '../../../base/lib/try-json.ts'
@@ -18,6 +20,8 @@ export const fenceSet = write({
   rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
   mayBeAtomic: false,
+  since: ([, json]) =>
+    json !== undefined && toUtf8(json).includes('"ranges":') ? featureLevels.fenceRanges : 1,
   check: args => void fencesOf(args),
   gather: parts =>
     count(Math.min(...parts.map(({ reply }) => (reply.kind === 'count' ? Number(reply.count) : 0)))),
@@ -57,7 +61,10 @@ const isPosition = (value: unknown) => {
 }
 
 function isFence(value: unknown): value is Fence {
-  const { id, namespace, name, shape, detect, isInitial, events } = (value ?? {}) as Record<string, unknown>
+  const { id, namespace, name, shape, detect, isInitial, events, ranges } = (value ?? {}) as Record<
+    string,
+    unknown
+  >
   const { stream, partition, key } = (events ?? {}) as Record<string, unknown>
   return (
     [id, stream, partition].every(isCount) &&
@@ -67,9 +74,13 @@ function isFence(value: unknown): value is Fence {
     typeof isInitial === 'boolean' &&
     Array.isArray(detect) &&
     detect.every(event => fenceEvents.includes(event)) &&
-    isShape(shape)
+    isShape(shape) &&
+    (ranges === undefined || (Array.isArray(ranges) && ranges.length > 0 && ranges.every(isRange)))
   )
 }
+
+const isRange = (value: unknown) =>
+  Array.isArray(value) && value.length === 2 && value.every(isCount) && value[1] < slotCount
 
 function isShape(value: unknown): boolean {
   const { kind, latitudes, west, east, meters, corners } = (value ?? {}) as Record<string, unknown>

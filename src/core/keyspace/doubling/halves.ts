@@ -115,12 +115,7 @@ export class Halves {
     for (const [child, rows] of this.children.entries()) {
       const side = 1 << child
       this.totals[child]!.finish(parent, each => divider.ofDatabase(each) === side, !this.owners.hasShared)
-      const own = new Map(
-        added.filter(({ key }) => divider.ofName(key) === side).map(each => [each.stream, each]),
-      )
-      redirectFences(rows, ({ events }) =>
-        divider.ofName(events.key) === side ? events : own.get(events.stream),
-      )
+      redirectFences(rows, key => divider.ofName(key) === side, added)
     }
   }
 

@@ -1,3 +1,4 @@
+import { slotOf, tagOfSlot } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../../base/lib/bytes.ts'
 import { crc32 } from '../../../base/lib/crc.ts'
@@ -39,6 +40,8 @@ export interface Fence {
   readonly isInitial: boolean
   /** The partition for this shard's events. `key` is its routing key, as a latin1 string. */
   readonly events: PartitionId & { readonly key: string }
+  /** If the shard has several of the fence's ranges (metadata/fence-ranges.ts), their partitions take the place of that one. */
+  readonly ranges?: readonly (readonly [partition: number, slot: number])[] | undefined
 }
 
 /** The difference between two versions. */
@@ -67,6 +70,8 @@ interface Loaded {
   readonly version: number
   readonly all: readonly Known[]
   readonly byNamespace: ReadonlyMap<string, readonly Known[]>
+  /** The locks of the partitions of each namespace's fences, filled on demand. */
+  readonly locks: Map<string, readonly string[]>
 }
 
 interface Creation {
@@ -82,7 +87,7 @@ export class Fences {
   private readonly keys: Keys
   private readonly partitions: Partitions
   /** Cache of the decoded fences, valid for one version. */
-  private known: Loaded = { version: 0, all: [], byNamespace: new Map() }
+  private known: Loaded = loadedOf(0, [])
   private entry = { revision: 0, events: 0 }
 
   constructor(keys: Keys, partitions: Partitions) {
@@ -205,7 +210,10 @@ export class Fences {
 
   /** Whether a transaction has locked a partition that receives the events of these objects. */
   isLocked(namespace: string): boolean {
-    return this.of(namespace).some(({ events }) => this.keys.isLocked(lockOf(events)))
+    const [fences, { locks }] = [this.of(namespace), this.known]
+    if (fences.length === 0) return false
+    if (!locks.has(namespace)) locks.set(namespace, [...new Set(fences.flatMap(locksOf))])
+    return locks.get(namespace)!.some(lock => this.keys.isLocked(lock))
   }
 
   /** True when the entry has used half of its event budget. Resumable work should then stop. */
@@ -214,9 +222,9 @@ export class Fences {
   }
 
   private emit(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
-    const { events, name, detect } = fence
+    const { name, detect } = fence
     // A stream can be deleted once no fence uses it, and this shard may learn of the fence's removal later.
-    if (!detect.includes(event) || this.partitions.isGone(events.stream)) return
+    if (!detect.includes(event) || this.partitions.isGone(fence.events.stream)) return
     const { revision } = this.keys
     if (this.entry.revision !== revision) this.entry = { revision, events: 0 }
     if (++this.entry.events > fenceLimits.eventsMax)
@@ -227,6 +235,7 @@ export class Fences {
     const { latitude: lat, longitude: lon } = position
     const value = fromUtf8(JSON.stringify({ fence: name, event, id: textOf(id), lat, lon, at }))
     const record = { value, key: fromLatin1(id), headers: [], type: 0 }
+    const events = eventsOfObject(fence, record.key)
     this.partitions.append(events, fromLatin1(events.key), [encodeRecords([record])])
   }
 
@@ -268,6 +277,20 @@ export class Fences {
   }
 }
 
+function eventsOfObject({ events, ranges }: Fence, id: Bytes): Fence['events'] {
+  if (ranges === undefined) return events
+  // Slots of the same range have more leading bits in common than those of different ranges.
+  const own = slotOf(id)
+  const [partition, slot] = ranges.reduce((best, each) => ((each[1] ^ own) < (best[1] ^ own) ? each : best))
+  return { stream: events.stream, partition, key: keyInSlot(slot) }
+}
+
+/** A shard uses only the slot of a partition's routing key. */
+const keyInSlot = (slot: number) => `{${tagOfSlot(slot)}}`
+
+const locksOf = ({ events, ranges }: Fence) =>
+  ranges?.map(([partition]) => lockOf({ stream: events.stream, partition })) ?? [lockOf(events)]
+
 /** Formats a shape as arguments of GEO.FENCE.CREATE and GEO.WITHIN. */
 export function shapeWords(shape: Shape): readonly string[] {
   switch (shape.kind) {
@@ -307,18 +330,21 @@ export function checksumOf(fences: readonly Pick<Fence, 'id'>[]): number {
 }
 
 /**
- * Gives each fence in a child of a doubling its partition there. A fence without one is dropped: the metadata no longer has it,
+ * Gives each fence in a child of a doubling its partitions there. A fence without one is dropped: the metadata no longer has it,
  * or its stream would have been extended.
  */
 export function redirectFences(
   rows: RowStore,
-  eventsOf: (fence: Fence) => Fence['events'] | undefined,
+  isOwn: (key: string) => boolean,
+  ofBothChildren: readonly Fence['events'][],
 ): void {
+  const own = new Map(ofBothChildren.filter(({ key }) => isOwn(key)).map(each => [each.stream, each]))
   const redirected = (fences: readonly Fence[]) =>
     fences.flatMap(fence => {
-      const events = eventsOf(fence)
+      const events = isOwn(fence.events.key) ? fence.events : own.get(fence.events.stream)
+      const left = fence.ranges?.filter(([, slot]) => isOwn(keyInSlot(slot))) ?? []
       if (events === undefined) rows.delete(creationRow(fence.id))
-      return events === undefined ? [] : [{ ...fence, events }]
+      return events === undefined ? [] : [{ ...fence, events, ranges: left.length > 1 ? left : undefined }]
     })
   const list = rows.get(prefixes.fence)
   if (list !== undefined)
@@ -333,7 +359,7 @@ export function redirectFences(
 const withArea = (fence: Fence): Known => ({ ...fence, area: areaOfShape(fence.shape) })
 
 function loadedOf(version: number, all: readonly Known[]): Loaded {
-  return { version, all, byNamespace: groupBy(all, fence => fence.namespace) }
+  return { version, all, byNamespace: groupBy(all, fence => fence.namespace), locks: new Map() }
 }
 
 const definitionPrefix = `${prefixes.fence}d`

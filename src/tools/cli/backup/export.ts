@@ -16,6 +16,7 @@ import {
 } from '../../../backup/format/manifest.ts'
 import { directoryStorage } from '../../../backup/objects/storage.ts'
 import { BackupReader } from '../../../backup/restore/backup-reader.ts'
+import { fencesIn, slotsToKeep } from '../../../backup/restore/fences.ts'
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { createTemporaryDirectory } from '../../../backup/temporary-directory.ts'
 import { partitionerField } from '../../../base/api/streams/partitioner.ts'
@@ -168,7 +169,11 @@ async function exportFrom({ storage, manifest }: StreamsSource, input: Input, sh
     for (const { name } of manifest.streams) matches.onStream(name)
     const streams = manifest.streams.filter(({ name }) => isAll || names.includes(name))
     if (first > 0) matches.skipKeys()
-    else await write(output, streams.map(streamLine), shell.signal)
+    else {
+      const fences = isAll ? await fencesIn({ storage, manifest }, shell.signal) : []
+      const lines = streams.map(each => streamLine(each, slotsToKeep(each, fences, manifest.shard_count)))
+      await write(output, lines, shell.signal)
+    }
     const namesById = new Map(streams.map(({ id, name }) => [id, name]))
     for (const shard of manifest.shards.slice(first)) {
       shell.signal.throwIfAborted()
@@ -183,13 +188,17 @@ async function exportFrom({ storage, manifest }: StreamsSource, input: Input, sh
   }
 }
 
-function streamLine({ name, partitions, partitioner, compact_after_ms, kafka_configs }: StreamEntry): string {
+function streamLine(
+  { name, partitions, partitioner, compact_after_ms, kafka_configs }: StreamEntry,
+  slots: readonly number[] | undefined,
+): string {
   return JSON.stringify({
     stream: name,
     partitions,
     ...(compact_after_ms === null ? {} : { compact_after_ms }),
     ...partitionerField(partitioner),
     ...kafkaConfigsField(kafka_configs),
+    slots,
   } satisfies StreamLine)
 }
 

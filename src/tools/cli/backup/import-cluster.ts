@@ -53,6 +53,7 @@ export async function importCluster(url: string, input: Input, shell: Shell): Pr
         source: nodes,
         target,
         clusterId,
+        mayReorderEvents: input.options['reorder-events'] === true,
         overwrites: input.options.overwrite === true,
         vanished: (input.options.vanished ?? 'stop') as VanishedRule,
         uptimesMs,

@@ -1,15 +1,16 @@
 /** `import`: writes JSON lines (from `export`, a backup or another tool) or the data of a Redis, a Kafka or another cluster into a cluster. */
 
 import { createReadStream, statSync } from 'node:fs'
+import type { StreamLine } from '../../../backup/format/lines.ts'
 import { mechanisms } from '../../../backup/import/kafka/sasl.ts'
 import { recognize } from '../../../backup/import/redis/rdb-file.ts'
 import { obstacleIn, ReplacedStreams } from '../../../backup/import/replaced-streams.ts'
-import { restoreFences } from '../../../backup/restore/fences.ts'
+import { reorderingOfLines, restoreFences } from '../../../backup/restore/fences.ts'
 import { Filter } from '../../../backup/restore/filter.ts'
 import { restoreGroup } from '../../../backup/restore/restore-group.ts'
 import type { WriteTarget } from '../../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../../backup/restore/write-back.ts'
-import { invalid, RoundhouseError } from '../../../base/errors.ts'
+import { invalid, RemoteError, RoundhouseError } from '../../../base/errors.ts'
 import {
   connectionOptions,
   type Nodes,
@@ -30,7 +31,7 @@ import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts
 import { jsonTextsOf } from './json-objects.ts'
 import { reportMatches } from './matches.ts'
 import { restoreTargetOf } from './restore-target.ts'
-import { choiceOf, selectionOptions } from './selection.ts'
+import { choiceOf, reorderOption, selectionOptions } from './selection.ts'
 import { targetOf } from './write-target.ts'
 
 /** Fits the largest value even if JSON needs six characters for each byte. */
@@ -96,6 +97,7 @@ export const importSubcommand: Subcommand = {
       describe: 'Write the keys of one Redis database, or lines without a database, to this one',
       elsewhere: ['db'],
     },
+    ...reorderOption,
     'from-line': {
       kind: 'text',
       describe: 'Resume at this line, or at this object of an array, as printed by an interrupted import',
@@ -200,8 +202,9 @@ async function importLines(
   const target = guardedTarget(targetOf(nodes, client, true), evictions, database)
   const existing = await target.streams()
   const created = new Map<string, number>()
+  const defined: StreamLine[] = []
   const restoring = restoreTargetOf(nodes, await nodes.connected())
-  await restoring.featureLevel()
+  const level = await restoring.featureLevel()
   const { matches, ...choice } = choiceOf(input)
   if (fromLine > 1) matches.skipKeys()
   const filter = new Filter({ ...choice, auditStream: await restoring.auditStream() })
@@ -220,10 +223,9 @@ async function importLines(
         'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       )
     },
-    createStream: async (
-      { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs },
-      isDone,
-    ) => {
+    createStream: async (line, isDone) => {
+      const { stream: name, partitions, partitioner, compact_after_ms = null, kafka_configs, slots } = line
+      defined.push(line)
       matches.onStream(name)
       if (filter.stream(name) === null) {
         if (filter.isAll) shell.stderr.write(`skipped: the stream ${name}, because it is the audit stream\n`)
@@ -244,6 +246,7 @@ async function importLines(
           partitions,
           partitioner,
           kafkaConfigs: kafka_configs,
+          slots,
           compactAfterMs: compact_after_ms,
         }),
       )
@@ -290,7 +293,17 @@ async function importLines(
   const ends = new Map([...writer.ends, ...replaced.ends])
   for (const group of filter.isAll || created.size > 0 ? writer.groups : [])
     await restoreGroup(group, target, created, ends)
-  await restoreFences(filter.isAll ? writer.fences : [], target, overwrite ? 'replace' : 'fail')
+  const fences = filter.isAll ? writer.fences : []
+  if (fences.length > 0 && input.options['reorder-events'] !== true) {
+    const { shardCount } = await restoring.images.describe()
+    const why = reorderingOfLines([...defined, ...replaced.lines], fences, { shardCount, level })
+    if (why !== null)
+      throw new RemoteError(
+        'INVALID_ARGUMENT',
+        `everything but the fences is imported: ${why} with --from-line ${writer.nextLine}`,
+      )
+  }
+  await restoreFences(fences, target, overwrite ? 'replace' : 'fail')
   await evictions.confirm()
   const { keys, places: geoObjects, records, expired, kept: retained } = counts
   const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''

@@ -26,7 +26,7 @@ import { reportJson, reportText } from './restore-report.ts'
 import { restoreTargetOf } from './restore-target.ts'
 import { giveUp, rejectDuringRewind, rewindTo } from './rewind.ts'
 import { undoJson, undoText } from './rewind-report.ts'
-import { choiceOf, type Selected, selectionOptions } from './selection.ts'
+import { choiceOf, reorderOption, type Selected, selectionOptions } from './selection.ts'
 import { atOf, atOptions, withSource } from './source.ts'
 import { keyFileOption } from './storage.ts'
 
@@ -82,6 +82,7 @@ export const restoreSubcommand: Subcommand = {
       describe: 'Skip damaged files and restore the rest',
       elsewhere: ['ignore-errors'],
     },
+    ...reorderOption,
     'give-up': {
       kind: 'boolean',
       describe: 'Abandon an unfinished or awaited restore, and serve the partial data to clients',
@@ -189,6 +190,7 @@ async function restoreFrom(
       rule: overwrite === true ? 'overwrite' : keepsExisting === true ? 'keep' : 'reject',
       isDryRun,
       skipsDamaged: input.options['skip-damaged'] === true,
+      mayReorderEvents: input.options['reorder-events'] === true,
       extendsTtl: input.options['extend-ttl'] === true,
       signal: shell.signal,
       onProgress(bytes) {

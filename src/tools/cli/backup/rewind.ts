@@ -153,10 +153,11 @@ export async function rewindTo(
   const at = input.options.at === undefined ? [] : ['--at', moment]
   const isOwnArchive = at.length > 0 && source.manifest.cluster_id === clusterId
   const extension = options.extendsTtl === true ? ['--extend-ttl'] : []
+  const reordering = options.mayReorderEvents === true ? ['--reorder-events'] : []
   return await rewind(source, target, {
     ...options,
     archives,
-    resumeCommand: ['restore', path, ...at, ...flag('cluster'), ...selection, ...extension],
+    resumeCommand: ['restore', path, ...at, ...flag('cluster'), ...selection, ...extension, ...reordering],
     undoCommandOf: ms => [
       'restore',
       isOwnArchive ? path : archives[0]!.location,

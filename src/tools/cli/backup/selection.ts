@@ -29,3 +29,10 @@ export function choiceOf({ options }: Input, database?: number): Selected {
   const matches = new Matches({ ...choice, databases: database === undefined ? [] : [database] })
   return { ...choice, matches, onKey: matches.onKey }
 }
+
+export const reorderOption = {
+  'reorder-events': {
+    kind: 'boolean',
+    describe: "Proceed even if an object's later fence events go to another partition than its earlier ones",
+  },
+} as const

@@ -25,6 +25,7 @@ interface CommandTarget extends WriteTarget {
     readonly compactAfterMs: number | null
     readonly partitioner?: Partitioner | undefined
     readonly kafkaConfigs?: Readonly<{ [name: string]: string }> | undefined
+    readonly slots?: readonly number[] | undefined
   }): Promise<number>
   deleteStream(name: string): Promise<void>
 }
@@ -72,13 +73,14 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
       return new Map(streams.map(({ name, id }) => [name, Number(id)]))
     },
-    createStream: async ({ name, partitions, partitioner, kafkaConfigs = {}, compactAfterMs }) => {
+    createStream: async ({ name, partitions, partitioner, kafkaConfigs = {}, compactAfterMs, slots }) => {
       const request = CreateStreamRequest.fromPartial({
         name,
         partitions,
         leastId: 1n,
         ifMissing: true,
         kafkaConfigs,
+        ...(slots && { placement: { slots: [...slots] } }),
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         partitioner: parsePartitioner(partitioner),
       })

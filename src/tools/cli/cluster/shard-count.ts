@@ -22,6 +22,11 @@ export const shardCountSubcommand = clusterSubcommand({
   ],
   options: {
     cancel: { kind: 'boolean', describe: 'Stop the doubling in progress, and keep the current count' },
+    force: {
+      kind: 'boolean',
+      describe:
+        "Proceed even if an object's later fence events go to another partition; let the consumers catch up first",
+    },
   },
   examples: [
     ['shard-count 32', 'doubles the shards until there are 32, and shows the progress'],
@@ -48,7 +53,9 @@ export const shardCountSubcommand = clusterSubcommand({
     const wanted = given ?? previous
     await nodes.admin(
       'setShardCount',
-      wanted === 'auto' ? { auto: true } : { shardCount: wanted, auto: false },
+      wanted === 'auto'
+        ? { auto: true }
+        : { shardCount: wanted, auto: false, force: input.options.force === true },
     )
     let last = before
     const unfinished = await followChange(nodes, input, shell, {

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { supportedLevel } from '../../../../src/base/feature-levels.ts'
+import { featureLevels, supportedLevel } from '../../../../src/base/feature-levels.ts'
 import type { ClusterChange, RebalanceStatus } from '../../../../src/cluster/node/control/ports.ts'
 import { automaticDoubling, dueDoubling } from '../../../../src/cluster/node/doubling/due.ts'
+import { rulesBrokenByCount } from '../../../../src/cluster/node/doubling/needs.ts'
 import { previewDoubling } from '../../../../src/cluster/node/doubling/preview.ts'
 import { shardCountAdvice, withDoubling } from '../../../../src/cluster/node/doubling/status.ts'
+import { rangeStarts } from '../../../../src/core/metadata/fence-ranges.ts'
 import { PlannedCluster } from '../control/planned-cluster.ts'
 
 const gibibyte = 1024 ** 3
@@ -43,6 +45,17 @@ function double(cluster: PlannedCluster): void {
   meta.run('META.DOUBLING.FINISH', { doublings: doublings + 1 })
 }
 
+function addFence({ meta }: PlannedCluster, partitions: number): void {
+  const settings = { nonce: 1, ifMissing: true, retentionMs: null, retentionBytes: null }
+  meta.run('META.STREAM.PLACE', { name: 'events', partitions, slots: rangeStarts(partitions), ...settings })
+  const fence = { namespace: 'cars', name: 'depot', shape: {}, detect: [], isInitial: false }
+  meta.run('META.FENCE.CREATE', {
+    ...fence,
+    stream: 'events',
+    streamId: meta.metadata.streams.get('events')!.id,
+  })
+}
+
 describe('a doubling', () => {
   it('is due with fewer than two shards per member', () => {
     assert.deepEqual(
@@ -62,7 +75,8 @@ describe('a doubling', () => {
   })
 
   it('is due while the disks still have space for it, if the shards would be too large once they are full', () => {
-    assert.equal(dueCount(sized(clusterOf(3), () => 0.8, 24)), null)
+    assert.equal(dueCount(sized(clusterOf(3), () => 0.5, 24)), null)
+    assert.equal(dueCount(sized(clusterOf(3), () => 0.7, 24)), 16)
     assert.equal(dueCount(sized(clusterOf(3), () => 1, 24)), 16)
     assert.equal(dueCount(sized(clusterOf(3), () => 1, 12)), null)
   })
@@ -105,34 +119,61 @@ describe('a doubling', () => {
     assert.equal(shardCountAdvice(sized(clusterOf(3, 1, false), () => 3).meta.metadata)?.shardCount, 2)
   })
 
-  it('is left to the operator once a fence exists, because it could reorder its events', () => {
-    for (const isStarted of [false, true]) {
-      const cluster = clusterOf(5)
-      const { meta } = cluster
-      if (isStarted) start(cluster)
-      meta.run('META.STREAM.CREATE', {
-        name: 'events',
-        nonce: 1,
-        ifMissing: false,
-        partitions: 1,
-        retentionMs: null,
-        retentionBytes: null,
-      })
-      const fence = { namespace: 'cars', name: 'depot', shape: {}, detect: [], isInitial: false }
-      meta.run('META.FENCE.CREATE', {
-        ...fence,
-        stream: 'events',
-        streamId: meta.metadata.streams.get('events')!.id,
-      })
-      assert.equal(meta.metadata.doubling, undefined)
-      assert.equal(automaticDoubling(meta.metadata), null)
-      assert.match(
-        shardCountAdvice(meta.metadata)!.cause,
-        /fewer than 2 per node; the consumers of fence events/,
-      )
-      meta.run('META.SHARD_COUNT', { count: 'auto', cause: 'test' })
-      assert.equal(automaticDoubling(meta.metadata)?.shardCount, 16)
-    }
+  it('is automatic up to the ranges of every fence, and only advised beyond them', () => {
+    const cluster = clusterOf(9)
+    addFence(cluster, 16)
+    assert.equal(automaticDoubling(cluster.meta.metadata)?.shardCount, 16)
+    assert.equal(shardCountAdvice(cluster.meta.metadata), undefined)
+    double(cluster)
+    assert.equal(automaticDoubling(cluster.meta.metadata), null)
+    assert.match(
+      shardCountAdvice(cluster.meta.metadata)!.cause,
+      /per node, but with more shards, fence depot/,
+    )
+    cluster.meta.run('META.DOUBLING.START', { doublings: 1, cause: 'an outdated plan' })
+    assert.equal(cluster.meta.metadata.doubling, undefined)
+  })
+
+  it('does not reorder the events of a fence that is created meanwhile, unless it is forced', () => {
+    const cluster = clusterOf(5)
+    const { meta } = cluster
+    const hold = () => meta.run<{ hold: number }>('META.DOUBLING.HOLD', { doublings: 0 }).hold
+    start(cluster)
+    const first = hold()
+    assert.throws(() => addFence(cluster, 8), { code: 'DOUBLING' })
+    meta.run('META.DOUBLING.RELEASE', { hold: first, waitsFor: 'the test' })
+    addFence(cluster, 8)
+    assert.equal(hold(), 0)
+    meta.run('META.SHARD_COUNT', { count: 16, cause: 'test', isForced: true })
+    assert.notEqual(hold(), 0)
+  })
+
+  it('does not reorder the events of a fence of the previous level', () => {
+    const cluster = clusterOf(3)
+    cluster.meta.level = featureLevels.fenceRanges - 1
+    addFence(cluster, 64)
+    cluster.meta.level = supportedLevel
+    assert.throws(() => cluster.meta.run('META.SHARD_COUNT', { count: 16, cause: 'test' }), /fence depot/)
+  })
+
+  it('breaks a rule if the replicas would outgrow the memory of a node, even of one that is down', () => {
+    const cluster = sized(clusterOf(3), () => 0)
+    const reportOf = (memoryBytes: number) => ({ ...cluster.survey.reports.get('n1')!, memoryBytes })
+    const reports = new Map([
+      ['n1', reportOf(gibibyte / 4)],
+      ['n2', reportOf(gibibyte)],
+    ])
+    const broken = (count: number) =>
+      rulesBrokenByCount(cluster.meta.metadata, { ...cluster.survey, reports }, count)
+    assert.deepEqual(broken(512), [])
+    assert.deepEqual(
+      broken(2_048)
+        .map(({ rule, message }) => `${rule}: ${message}`)
+        .sort(),
+      ['n1', 'n3'].map(
+        node => `memory: ${node} would need 1.0 GiB of memory for 2048 replicas, but has 256 MiB`,
+      ),
+    )
   })
 
   it('keeps the rebalancing from being idle as soon as it is due, and says what it waits for', () => {
@@ -154,7 +195,7 @@ describe('a doubling', () => {
       const reports = new Map(
         [...survey.reports].map(([node, report]) => [
           node,
-          { ...report, rowBytes: (node === 'n2' ? 2 : 0.5) * gibibyte },
+          { ...report, rowBytes: (node === 'n2' ? 0.5 : 0.25) * gibibyte },
         ]),
       )
       const input = { ...cluster.input, survey: { ...survey, reports }, bytesPerSecondMax: gibibyte }
@@ -166,16 +207,16 @@ describe('a doubling', () => {
     assert.deepEqual(
       nodes.map(node => [node.replicasBefore, node.doublingBytes! / gibibyte]),
       [
-        [6, 0.5],
-        [6, 2],
-        [6, 0.5],
-        [6, 0.5],
+        [6, 0.625],
+        [6, 1.25],
+        [6, 0.625],
+        [6, 0.625],
         [0, 0],
       ],
     )
     assert.ok(nodes.every(({ replicasAfter }) => replicasAfter === 9 || replicasAfter === 10))
     assert.deepEqual(brokenRules, [
-      { rule: 'disk_space', message: 'n2 needs 2.0 GiB for the doubling, but has space for 1.0 GiB' },
+      { rule: 'disk_space', message: 'n2 needs 1.3 GiB for the doubling, but has space for 1.0 GiB' },
     ])
     assert.equal(preview(clusterOf(4, 8, false), { add }).shardCountAfter, 8)
   })

@@ -4,16 +4,15 @@ import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
-import { Prng } from '../../../../src/base/lib/prng.ts'
 import { Fences } from '../../../../src/cluster/node/geo/fences.ts'
 import type { Call } from '../../../../src/cluster/node/ports.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
 import type { Fence } from '../../../../src/core/keyspace/geo/fences.ts'
 import { Keyspace } from '../../../../src/core/keyspace/keyspace.ts'
+import { rangeStarts } from '../../../../src/core/metadata/fence-ranges.ts'
 import { fenceCatalogLimits } from '../../../../src/core/metadata/fences.ts'
 import type { StreamRecord } from '../../../../src/core/metadata/metadata.ts'
-import { slotsInAllShards } from '../../../../src/core/metadata/partition-slots.ts'
 import type { PlaceStreamRequest } from '../../../../src/core/metadata/streams.ts'
 import { Shard } from '../../../core/commands/shard.ts'
 import { MetaShard, settings } from '../meta-shard.ts'
@@ -76,7 +75,7 @@ class Bench {
       retentionBytes: null,
       nonce: 1,
       ifMissing: true,
-      slots: slotsInAllShards(shardCount, new Prng(1)),
+      slots: rangeStarts(shardCount),
     } satisfies PlaceStreamRequest)
   }
 

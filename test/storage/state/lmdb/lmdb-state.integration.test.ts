@@ -5,7 +5,9 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { fromUtf8, toUtf8 } from '../../../../src/base/lib/bytes.ts'
+import { doublingBytes } from '../../../../src/cluster/node/doubling/needs.ts'
 import { FileDisk } from '../../../../src/storage/log/file-disk.ts'
+import type { LmdbReader } from '../../../../src/storage/state/lmdb/lmdb-reader.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
 import { imageContract } from '../../images/image-contract.ts'
 import { contractSegmentBytes, type RecordHarness, recordContract } from '../../records/record-contract.ts'
@@ -33,6 +35,28 @@ recordContract('LmdbStateStore', withRecords)
 imageContract('LmdbStateStore', withRecords)
 
 describe('the size of a replica', () => {
+  it('bounds the pages of a copy in key order, as a doubling expects', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'state-size-'))
+    const sizes = [10, 100, 500, 820, 1_000, 1_380, 1_900, 5_000]
+    const store = new LmdbStateStore({ directory, replicasMax: 2 * sizes.length })
+    for (const [i, size] of [...sizes, ...sizes].entries()) {
+      const state = store.open(i + 1)
+      // LMDB splits the last page differently than the others.
+      if (i >= sizes.length) state.put('z', new Uint8Array(1))
+      for (let row = 0; row < 200_000 / (size + 20); row++)
+        state.put(`k${String(row).padStart(6, '0')}`, new Uint8Array(size))
+      await state.checkpoint({ index: 1, term: 1, configuration: fromUtf8('') })
+      const [pages, rows] = [
+        (store.upkeep as unknown as LmdbReader).allocatedBytesOf(i + 1),
+        state.storedBytes,
+      ]
+      const copy = doublingBytes(rows) - doublingBytes(rows, 1)
+      assert.ok(pages <= copy, `${pages} bytes of pages for ${rows} bytes in rows of ${size}`)
+    }
+    await store.close()
+    rmSync(directory, { recursive: true })
+  })
+
   it('is that of its data, whether the rows are in memory, overwritten, scattered or freshly copied', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'state-size-'))
     const store = new LmdbStateStore({ directory, replicasMax: 2 })

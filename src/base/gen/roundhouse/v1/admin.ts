@@ -594,7 +594,7 @@ export interface PlanRebalanceResponse {
 }
 
 export interface BrokenRule {
-  /** replication_factor | disk_space | zones | pins | nodes_up */
+  /** replication_factor | disk_space | zones | pins | nodes_up | memory | fence_order */
   rule: string;
   message: string;
 }
@@ -642,6 +642,8 @@ export interface SetShardCountRequest {
   /** A power of two up to 4096, after which the count changes only on request. The current count cancels a doubling. */
   shardCount?: number | undefined;
   auto: boolean;
+  /** Proceeds even if that breaks the rule fence_order. */
+  force?: boolean | undefined;
 }
 
 export interface SetShardCountResponse {
@@ -6425,7 +6427,7 @@ export const SetReplicationFactorResponse: MessageFns<SetReplicationFactorRespon
 };
 
 function createBaseSetShardCountRequest(): SetShardCountRequest {
-  return { shardCount: undefined, auto: false };
+  return { shardCount: undefined, auto: false, force: undefined };
 }
 
 export const SetShardCountRequest: MessageFns<SetShardCountRequest> = {
@@ -6435,6 +6437,9 @@ export const SetShardCountRequest: MessageFns<SetShardCountRequest> = {
     }
     if (message.auto !== false) {
       writer.uint32(16).bool(message.auto);
+    }
+    if (message.force !== undefined) {
+      writer.uint32(24).bool(message.force);
     }
     return writer;
   },
@@ -6468,6 +6473,14 @@ export const SetShardCountRequest: MessageFns<SetShardCountRequest> = {
             message.auto = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6487,6 +6500,7 @@ export const SetShardCountRequest: MessageFns<SetShardCountRequest> = {
     const message = createBaseSetShardCountRequest();
     message.shardCount = object.shardCount ?? undefined;
     message.auto = object.auto ?? false;
+    message.force = object.force ?? undefined;
     return message;
   },
 };
