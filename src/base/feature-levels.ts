@@ -205,4 +205,6 @@ export const featureLevels = {
   gatheredLeaders: 16,
   /** A fence has ranges of slots, which keep an object's events in one partition (metadata/fence-ranges.ts). */
   fenceRanges: 16,
+  /** `SET … IFREV 0` creates a missing key. */
+  revisionZero: 16,
 } as const

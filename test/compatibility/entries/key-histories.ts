@@ -39,6 +39,10 @@ export const keyHistories: Record<string, History> = {
       }
     },
   },
+  revisionZero: {
+    levels: [15, 15],
+    write: log => void log.run('SET k v IFREV 0; SET k w NX'),
+  },
   largeLimits: {
     levels: [2, 3],
     write(log) {

@@ -63,6 +63,13 @@ describe('SET and GET', () => {
     assert.throws(() => shard.call('SET', 'k', '2', 'IFREV', 'x'), rejection('NOT_INTEGER'))
   })
 
+  it('IFREV 0 sets only a missing key', () => {
+    const shard = new Shard()
+    const create = (value: string) => shard.call('SET', 'k', value, 'IFREV', '0')
+    assert.deepEqual([shard.call('KEY.REVISION', 'k'), create('1'), create('2')], [0, true, false])
+    assert.equal(shard.call('GET', 'k'), '1')
+  })
+
   it('DELEX deletes only if its condition matches', () => {
     const shard = new Shard()
     shard.call('SET', 'k', '0')

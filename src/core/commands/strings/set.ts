@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../../base/errors.ts'
+import { featureLevels } from '../../../base/feature-levels.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toUpperName } from '../../../base/lib/bytes.ts'
 import { write } from '../command.ts'
@@ -62,7 +63,10 @@ export const set = write({
     return get ? valueOrNil(old) : notDone
 
     function isMet(wanted: Condition): boolean {
-      if (wanted === 'IFREV') return keyspace.revisionOf(key) === ifRevision
+      if (wanted === 'IFREV') {
+        const ofMissingKey = keyspace.level >= featureLevels.revisionZero ? 0 : null
+        return (keyspace.revisionOf(key) ?? ofMissingKey) === ifRevision
+      }
       if (wanted === 'IFEQ') return old !== undefined && equalBytes(old, ifEqual!)
       return keyspace.has(key) === (wanted === 'XX')
     }
