@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { sleep } from '../../../src/base/lib/clock.ts'
 import { Watches } from '../../../src/cluster/node/watch/watches.ts'
 import { childLimits } from '../../../src/cluster/shard/doubling/children.ts'
 import type { ChangeRing } from '../../../src/core/keyspace/watch/changes.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
-import { call, deadMs, replicaOf, settleMs, wait } from '../by-hand.ts'
+import type { DiskOperation } from '../../support/sim-disk.ts'
+import { call, deadMs, finish, replicaOf, settleMs, wait } from '../by-hand.ts'
 import { callOf, send } from '../scripted-calls.ts'
 import { SimCluster, type SimMachine } from '../sim-cluster.ts'
 import { doubleShards, hasShards, requestShards } from './double-shards.ts'
@@ -80,6 +82,36 @@ describe('the pause of a doubling', () => {
     assert.deepEqual([phases.length, new Set(phases)], [keys.length, new Set(['preparing'])])
     const [low, high] = shardsAt(leader).map(({ changes }) => changes.size)
     assert.equal(low! + high!, keys.length)
+  })
+
+  it('creates, links and syncs no file of a stream that was written before it', async t => {
+    const { cluster, leader, node } = await boot(2)
+    const records = [{ key: null, value: Uint8Array.of(1), headers: [], type: 0 }]
+    const write = async (name: string) => {
+      const limits = { retentionMs: null, retentionBytes: null }
+      await node.streams.create({ name, partitions: 20, ifMissing: false, ...limits })
+      for (let partition = 0; partition < 20; partition++)
+        await node.streams.produce({ stream: name, partition, records, session: null, timeoutMs: 5_000 })
+    }
+    await finish(cluster, write('before the preparation'))
+    const prepare = node.callPause.prepare.bind(node.callPause)
+    let writing: Promise<void> | undefined
+    node.callPause.prepare = async () => {
+      writing ??= write('after the children were filled')
+      await writing
+      // The followers learn of the last commit.
+      await sleep(leader.clock, 500)
+      return await prepare()
+    }
+    const inPause: string[] = []
+    const check = leader.disk.check.bind(leader.disk)
+    t.mock.method(leader.disk, 'check', (operation: DiskOperation, path: string) => {
+      if (node.clientHold.isOn && /^streams\/\d+\/\d+\//.test(path)) inPause.push(`${operation} ${path}`)
+      check(operation, path)
+    })
+    await doubleShards(cluster)
+    assert.deepEqual(inPause, [])
+    assert.ok(shardsAt(leader).every(({ state }) => state.recordBytes > 0))
   })
 
   it('starts after a checkpoint in progress', async () => {

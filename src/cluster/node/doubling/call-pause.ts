@@ -4,7 +4,7 @@
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
-import { sleep } from '../../../base/lib/clock.ts'
+import { pollUntil, sleep } from '../../../base/lib/clock.ts'
 import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import type { Part } from '../part.ts'
 import type { CallGate } from '../routing/call-gate.ts'
@@ -17,7 +17,7 @@ export interface CallPauseOptions
   extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
   readonly gate: CallGate
   readonly longCalls: Pick<LongCalls, 'wait'>
-  readonly splits: Pick<Splits, 'isSwitching'>
+  readonly splits: Pick<Splits, 'isSwitching' | 'children'>
 }
 
 /** A longer call makes the doubling try again later. */
@@ -37,13 +37,18 @@ export class CallPause implements Part {
     this.options = options
   }
 
-  /** Waits for what would prolong a pause: long calls, and a checkpoint, behind which those of the children would queue. */
+  /** Waits for what would prolong a pause: buffered records, a checkpoint, behind which those of the children would queue, and long calls. */
   async prepare(): Promise<LongCallsWait> {
-    const { clock, host, longCalls } = this.options
-    const untilMs = clock.now() + checkpointMsMax
+    const { clock, host, longCalls, splits } = this.options
     // Another node may wait that long for its own checkpoint.
     host.checkpointer.postpone(checkpointMsMax + pauseMsMax)
-    while (host.checkpointer.isRunning && clock.now() < untilMs) await sleep(clock, pollMs)
+    for (const each of splits.children) {
+      // A follower may have gathered entries with records.
+      host.applier.catchUp(each.parent)
+      each.flushRecords()
+    }
+    const isQuiet = () => !host.checkpointer.isRunning && !splits.children.some(each => each.isFlushing)
+    await pollUntil(clock, isQuiet, checkpointMsMax, pollMs)
     return await longCalls.wait()
   }
 

@@ -47,6 +47,10 @@ export class Splits implements Part {
     this.options = options
   }
 
+  get children(): readonly Children[] {
+    return [...this.building.values()]
+  }
+
   /** Whether this node has yet to start a child, or to learn of its leader. */
   get isSwitching(): boolean {
     const { host } = this.options

@@ -67,6 +67,9 @@ export class Children {
   private readonly options: ChildrenOptions
   private halves: Halves | null = null
   private isDropped = false
+  /** The entry that `flushRecords` was last called at, and the last one up to which the children have links to all record files. */
+  private flushIndex = 0
+  private linkedIndex = 0
   private wake = () => {}
 
   constructor(options: ChildrenOptions, parent: Replica, firstId: number) {
@@ -84,7 +87,24 @@ export class Children {
 
   /** The split would have little left to do. */
   get isReady(): boolean {
-    return this.isFilled && !this.isDropped && this.halves!.pendingRows <= backlogSteps * childLimits.stepRows
+    if (!this.isFilled || this.isDropped || this.isFlushing) return false
+    return this.halves!.pendingRows <= backlogSteps * childLimits.stepRows
+  }
+
+  get isFlushing(): boolean {
+    return this.linkedIndex < this.flushIndex
+  }
+
+  /**
+   * Has the parent write its buffered records, and then links its files. Each partition with such records needs a sync, and a new one
+   * also needs a directory in the parent and in its child. That would take too long in the pause.
+   */
+  flushRecords(): void {
+    const { parent } = this
+    if (!this.isFilled || !this.hasRecords) return
+    this.flushIndex = parent.appliedIndex
+    parent.checkpointWantedAt = Math.max(parent.checkpointWantedAt, parent.appliedIndex)
+    this.options.loop.touch(parent)
   }
 
   /** Makes `build` reject, unless it has started the children. */
@@ -183,10 +203,12 @@ export class Children {
       const { children, isThrough, tookMs } = await (isLast ? increment() : background.run(increment))
       if (isThrough && children !== null) return children
       if (isThrough && !this.isFilled) {
-        if (this.hasRecords) await this.linkRecords(states)
         this.isFilled = true
+        this.flushRecords()
         this.options.onFilled()
       }
+      if (isThrough && this.isFlushing && (parent.state.checkpointed?.index ?? 0) >= this.flushIndex)
+        await this.linkRecords(states)
       const bytesMax = childLimits.memtablesBytesMax / (this.isFilled ? replicas.size : 1)
       if (!isLast && states[0]!.memtableBytes + states[1]!.memtableBytes >= bytesMax) await this.save(states)
       if (parent.children !== null) continue
@@ -218,17 +240,19 @@ export class Children {
     return this.parent.state.recordBytes > 0 || this.parent.state.range(...range).next() !== null
   }
 
-  /** Each partition needs a directory, and a sync of it. That would take too long in the pause. */
+  /** Once the parent has ended, clients are waiting, and `inheritRecords` links the rest without resting. */
   private async linkRecords(states: readonly ReplicaState[]): Promise<void> {
+    const { parent, flushIndex } = this
     for (const child of states) {
-      const work = child.linkRecords(this.parent.state)
+      const work = child.linkRecords(parent.state)
       const increment = async () => {
         this.check()
         return work.next().done
       }
-      while (!(await this.options.background.run(increment)));
+      while (parent.children === null && !(await this.options.background.run(increment)));
     }
-    await this.save(states)
+    if (parent.children === null) await this.save(states)
+    this.linkedIndex = flushIndex
   }
 
   private save(states: readonly ReplicaState[]): Promise<void> {
