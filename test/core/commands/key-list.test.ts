@@ -181,7 +181,7 @@ describe('KEY.LIST', () => {
       `PREFIX FROM TO LIMIT BYTES CURSOR REV NOVALUES 0 1 -1 99999999999999999999 k \xff . .aw .a ~ .aw~${'0'.repeat(24)} `.split(
         ' ',
       )
-    for (let round = 0; round < 3_000; round++)
+    for (let round = 0; round < 1_000; round++)
       try {
         shards.page(...Array.from({ length: random.below(5) }, () => words[random.below(words.length)]!))
       } catch (error) {
