@@ -168,11 +168,22 @@ function keyNames({ keys, keyBytes }: AgainstPlan): string[] {
 async function fill({ plan, keys, values, signal }: Comparison, side: Side): Promise<void> {
   await side.refreshLeaders()
   const count = Math.min(fillMax.keys, Math.ceil(fillMax.bytes / (plan.keyBytes + plan.valueBytes)))
-  await inParallel([...partsOf([...keys, h2loadKey], count)], fillInFlight, part => {
-    signal.throwIfAborted()
-    const [path, message] = side.fill(part.map(key => [key, values.next()]))
-    return clientOf(side, part[0]!).call(path, message, callMsMax)
-  })
+  // A call within one shard needs no transaction.
+  const byShard: string[][] = []
+  for (const key of [...keys, h2loadKey]) {
+    const shard = side.shardOf(key)
+    byShard[shard] ??= []
+    byShard[shard].push(key)
+  }
+  await inParallel(
+    byShard.flatMap(each => [...partsOf(each, count)]),
+    fillInFlight,
+    part => {
+      signal.throwIfAborted()
+      const [path, message] = side.fill(part.map(key => [key, values.next()]))
+      return clientOf(side, part[0]!).call(path, message, callMsMax)
+    },
+  )
   if (!plan.calls.includes('list')) return
   const first = keys[0]!
   const page = await clientOf(side, first).call(

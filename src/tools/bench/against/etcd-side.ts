@@ -138,6 +138,10 @@ export class EtcdSide implements Side {
     return [etcdPaths.fill, txnRequest(entries)]
   }
 
+  shardOf(): number {
+    return 0
+  }
+
   keysIn(response: Uint8Array): number {
     return rangeLength(response)
   }

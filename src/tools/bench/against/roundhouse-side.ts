@@ -157,7 +157,7 @@ export class RoundhouseSide implements Side {
       await this.client(node.id).call(this.path(), commandOf('DEL', part), deleteMsMax)
   }
 
-  private shardOf(key: string): number {
+  shardOf(key: string): number {
     return shardOfSlot(slotOf(Buffer.from(key)), this.map.shardCount)
   }
 }

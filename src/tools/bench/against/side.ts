@@ -15,6 +15,7 @@ export interface Side {
   keysLedBy(nodeId: string, max: number): readonly string[]
   path(call: CallName): string
   message(call: CallName, key: string, value: Uint8Array): Uint8Array
+  shardOf(key: string): number
   /** One call that writes up to 100 keys. */
   fill(
     entries: readonly (readonly [key: string, value: Uint8Array])[],
