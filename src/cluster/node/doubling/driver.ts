@@ -131,7 +131,14 @@ export class Driver implements Part {
     if (obstacle === undefined && members.every(({ replica }) => ready.has(replica)))
       return await this.attempt(metadata)
     const lacksIds = members.some(({ replica }) => metadata.children?.[replica] === undefined)
-    await this.record(metadata, Math.floor((100 * done) / Math.max(1, members.length)), obstacle, lacksIds)
+    const measured = Math.floor((100 * done) / Math.max(1, members.length))
+    // A late report or a replica that has just moved lowers the measure for a moment. Only these discard the copies.
+    const startsOver =
+      metadata.isPaused ||
+      metadata.restore !== undefined ||
+      [...reports.values()].some(each => each.lackingBytes > 0)
+    const percent = startsOver ? measured : Math.max(measured, metadata.doubling!.percent)
+    await this.record(metadata, percent, obstacle, lacksIds)
   }
 
   /** What keeps the shards from being held, apart from the copying. It continues the words "it waits for". */
@@ -146,7 +153,8 @@ export class Driver implements Part {
       return `shard-count --force, because a fence would reorder its events`
     for (const [shard, record] of dataShards(metadata)) {
       const isUsable = ({ node, replica }: Member) => !isDown(node) && !record.unfit.includes(replica)
-      if (!hasMajority(record, isUsable) || leaderOf(shard) === null) return `a quorum of shard ${shard}`
+      if (!hasMajority(record, isUsable)) return `a quorum of shard ${shard}`
+      if (leaderOf(shard) === null) return `a leader of shard ${shard}`
     }
     for (const node of this.running(metadata)) {
       const report = reports.get(node)
@@ -258,7 +266,7 @@ export class Driver implements Part {
     const hasStarted = ({ replica }: Member) => started.has(replica)
     // Until a majority of a child has its rows, the parents may be the only replicas that have them.
     const [weak] = dataShards(metadata).find(([, record]) => !hasMajority(record, hasStarted)) ?? []
-    if (weak !== undefined) return await this.record(metadata, 100, `a quorum of shard ${weak}`)
+    if (weak !== undefined) return await this.record(metadata, 100, `the replicas of shard ${weak} to start`)
     this.quorumsSinceMs ??= clock.now()
     const hasStragglers = dataShards(metadata).some(([, { voters, unfit }]) =>
       voters.some(each => !hasStarted(each) && !isDown(each.node) && !unfit.includes(each.replica)),

@@ -20,6 +20,7 @@ import {
   withNodes,
 } from '../core/connection.ts'
 import { countText, printResult } from '../core/print.ts'
+import { writeNote } from '../core/progress.ts'
 import { type Input, inputOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
@@ -28,6 +29,7 @@ import { importCluster, isClusterUrl } from './import-cluster.ts'
 import { stepMs } from './import-follow.ts'
 import { importRdb } from './import-rdb.ts'
 import { followOrCompareRedis, importRedis, isRedisUrl } from './import-redis.ts'
+import { InputProgress } from './input-progress.ts'
 import { jsonTextsOf } from './json-objects.ts'
 import { reportMatches } from './matches.ts'
 import { restoreTargetOf } from './restore-target.ts'
@@ -181,15 +183,18 @@ function rejectExcludedDatabases({ options }: Input): void {
 }
 
 async function importFile(nodes: Nodes, input: Input, shell: Shell): Promise<unknown> {
-  const file = await recognize(sourceOf(input.positionals[0], shell))
+  const [path] = input.positionals
+  const progress = new InputProgress(shell.stderr, path)
+  const file = await recognize(progress.counted(sourceOf(path, shell)))
   if (!file.isRdb) rejectExcludedDatabases(input)
   return await (file.isRdb
     ? importRdb(file, nodes, input, shell)
-    : importLines(file.content, nodes, input, shell))
+    : importLines(file.content, progress, nodes, input, shell))
 }
 
 async function importLines(
   source: AsyncIterable<Buffer>,
+  progress: InputProgress,
   nodes: Nodes,
   input: Input,
   shell: Shell,
@@ -228,7 +233,8 @@ async function importLines(
       defined.push(line)
       matches.onStream(name)
       if (filter.stream(name) === null) {
-        if (filter.isAll) shell.stderr.write(`skipped: the stream ${name}, because it is the audit stream\n`)
+        if (filter.isAll)
+          writeNote(shell.stderr, `skipped: the stream ${name}, because it is the audit stream`)
         return
       }
       const id = existing.get(name)
@@ -268,11 +274,12 @@ async function importLines(
     if (!existing.has(name) || filter.stream(name) === null) return false
     const obstacle = await obstacleIn(restoring)
     if (obstacle !== null)
-      shell.stderr.write(`the stream ${name} is deleted before it is written, because ${obstacle}\n`)
+      writeNote(shell.stderr, `the stream ${name} is deleted before it is written, because ${obstacle}`)
     return obstacle === null
   })
   try {
-    await writer.write(overwrite && existing.size > 0 ? replaced.divert(texts, numbering) : texts, numbering)
+    const lines = overwrite && existing.size > 0 ? replaced.divert(texts, numbering) : texts
+    await progress.during(writer.write(lines, numbering))
     const copied = await replaced.publish(restoring, shell.signal, lines =>
       new WriteBack(target, selection, 'replace', counts).write(lines, numbering),
     )

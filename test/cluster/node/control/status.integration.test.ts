@@ -47,6 +47,26 @@ describe('the status of a simulated cluster', () => {
     assert.ok(await run(120_000, isDone))
   })
 
+  it('keeps the progress of a doubling while a node does not report its own', async () => {
+    const { cluster, run, node } = await start(2)
+    const doubling = () => node.controller.metadata!.doubling
+    const silent = cluster.machines.findLast(({ nodeId }) => nodeId !== node.status().meta.leader)!
+    // The doubling copies its rows, and then cannot pause the clients.
+    for (const { node: each } of cluster.machines) {
+      const execute = each!.controller.execute.bind(each!.controller)
+      each!.controller.execute = ((command: string, ...rest: [never]) =>
+        command === 'META.DOUBLING.HOLD'
+          ? Promise.resolve({ hold: 0 })
+          : execute(command, ...rest)) as typeof execute
+    }
+    void node.placement.setShardCount(4)
+    assert.ok(await run(30_000, () => doubling()?.percent === 100))
+    assert.ok(await run(30_000, () => node.status().rebalance.state === 'blocked'), 'a lasting wait is shown')
+    silent.clock.isPaused = true
+    assert.ok(await run(10_000, () => doubling()!.waitsFor === `a response from ${silent.nodeId}`))
+    assert.equal(doubling()!.percent, 100)
+  })
+
   it('shows the size of a new node within three heartbeats of its moves, and never as zero', async () => {
     const mount = (machine: SimMachine) => SimVolume.mount(machine, 2 ** 30, 2 ** 20)
     const { cluster, run, node } = await start(4, mount)

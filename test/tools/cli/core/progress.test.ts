@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
+import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
+import { InputProgress } from '../../../../src/tools/cli/backup/input-progress.ts'
 import { ProgressBar, writeNote } from '../../../../src/tools/cli/core/progress.ts'
 import type { Output } from '../../../../src/tools/cli/core/shell.ts'
 
@@ -33,6 +35,18 @@ describe('a progress bar', () => {
     bar.show({ done: 3, total: 4, detail: '2s left' })
     bar.finish()
     assert.deepEqual(lines(), ['a note', 'move 100%  4/4 replicas', ''])
+  })
+
+  it('shows what an import has read from a pipe, until it has ended', async t => {
+    t.mock.timers.enable({ apis: ['setInterval'] })
+    const { output, lines } = terminal()
+    const progress = new InputProgress(output)
+    const read = async () => {
+      for await (const _ of progress.counted(Readable.from(['ab', 'é']))) t.mock.timers.tick(500)
+      assert.match(lines().join(), /^import: [24] B read$/)
+    }
+    await progress.during(read())
+    assert.deepEqual(lines(), [''])
   })
 
   it('shows no percentage without a total', () => {
