@@ -207,4 +207,6 @@ export const featureLevels = {
   fenceRanges: 16,
   /** `SET … IFREV 0` creates a missing key. */
   revisionZero: 16,
+  /** The slot map of Redis Cluster gives a shard to each node that leads none. */
+  lentShards: 16,
 } as const

@@ -12,6 +12,7 @@ import { httpService } from './http/routes.ts'
 import { KafkaProtocol } from './kafka/protocol.ts'
 import { LoggerheadProtocol } from './loggerhead/protocol.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
+import { moveSubscribers } from './resp/moved-subscribers.ts'
 import { RespProtocol } from './resp/protocol.ts'
 import { redirectClients } from './resp/redirect-clients.ts'
 import { AddressChooser } from './shared/advertised.ts'
@@ -124,7 +125,7 @@ export function createServer(given: ServerOptions): Server {
     assert(reply.kind === 'count', `a ${reply.kind} for DBSIZE`)
     return Number(reply.count)
   }
-  let stopFollowing = () => {}
+  const stopFollowing: (() => void)[] = []
 
   let drained: Promise<void> | null = null
   let cancelEnd = () => {}
@@ -148,7 +149,11 @@ export function createServer(given: ServerOptions): Server {
     protocols: [...protocols, ...apart].map(({ name }) => name),
     balancerPort: new BalancerPort(listener, protocols, clock, () => service.isHealthy()),
     listen(host, port, name) {
-      if (name === 'redis-cluster') stopFollowing = redis.map.followLeaders(countKeys)
+      if (name === 'redis-cluster')
+        stopFollowing.push(
+          redis.map.followLeaders(countKeys),
+          moveSubscribers(redis.map, redis.clients, clock),
+        )
       return listener.listen(
         host,
         port,
@@ -160,7 +165,7 @@ export function createServer(given: ServerOptions): Server {
     close: async graceMs => {
       await drain(graceMs)
       cancelEnd()
-      stopFollowing()
+      for (const stop of stopFollowing) stop()
       grpc.close()
       listener.close()
       http1.close()

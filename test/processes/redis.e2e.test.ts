@@ -4,6 +4,7 @@ import { describe, it, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { Redis, Cluster as RedisCluster } from 'ioredis'
 import { createCluster } from 'redis'
+import { connect as connectClient } from '../../src/client/entry.ts'
 import { RedisConnection } from '../core/commands/redis/real-redis.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
@@ -17,6 +18,20 @@ function open(t: TestContext, port: number): Redis {
   const redis = new Redis(port)
   t.after(() => redis.disconnect())
   return redis
+}
+
+/** Pins the leaders of all shards to the first node. */
+async function gatherLeaders(cluster: Cluster): Promise<void> {
+  const first = cluster.node(1)
+  const client = await connectClient(first.address)
+  try {
+    for (const { shardId } of (await cluster.status(first)).shards)
+      await client.admin.moveShard({ shardId, toNodeId: first.id, role: 'leader' })
+  } finally {
+    await client.close()
+  }
+  const leadsAll = async () => (await cluster.status(first)).shards.every(({ leader }) => leader === first.id)
+  await eventually('one node leads all shards', 40_000, async () => (await leadsAll()) || null)
 }
 
 describe('Redis Cluster clients of three nodes', () => {
@@ -34,7 +49,8 @@ describe('Redis Cluster clients of three nodes', () => {
       })
       assert.deepEqual(owners, ports)
       const responses = []
-      for (let i = 0; i < 30; i++) responses.push(await connection.call(['SET', `k${i}`, 'v']))
+      // A node may have only one shard, so the keys cover all of them.
+      for (let i = 0; i < 200; i++) responses.push(await connection.call(['SET', `k${i}`, 'v']))
       assert.ok(responses.includes('OK'))
       assert.ok(responses.some(response => /^-MOVED \d+ 127\.0\.0\.1:\d+$/.test(String(response))))
       connection.close()
@@ -42,20 +58,25 @@ describe('Redis Cluster clients of three nodes', () => {
   )
 
   it(
-    'are not redirected once they have sent a pipeline that ioredis may have sent, and list the keys that were forwarded',
+    'are not redirected in a pipeline that an old ioredis may have sent, and list the keys that were forwarded',
     shared(async (cluster, t) => {
       await cluster.settled()
       const keys = Array.from({ length: 60 }, (_, i) => `piped:${i}`).sort()
       const redis = open(t, portOf(cluster.node(1)))
+      const isRedirected = async () =>
+        (await redis.pipeline(keys.map(key => ['get', key])).exec())!.some(([error]) =>
+          error?.message.startsWith('MOVED '),
+        )
+      assert.ok(await isRedirected())
+
+      await redis.call('CLIENT', 'SETINFO', 'LIB-VER', '5.11.1')
       const replies = await redis.pipeline(keys.map(key => ['set', key, 'v'])).exec()
       assert.deepEqual(replies, Array(keys.length).fill([null, 'OK']))
-      for (const key of keys) assert.equal(await redis.get(key), 'v')
       assert.deepEqual((await redis.keys('piped:*')).sort(), keys)
       assert.deepEqual((await redis.scanStream({ match: 'piped:*' }).toArray()).flat().sort(), keys)
-
-      await redis.call('CLIENT', 'SETINFO', 'LIB-NAME', 'node-redis')
-      const named = await redis.pipeline(keys.map(key => ['get', key])).exec()
-      assert.ok(named!.some(([error]) => error?.message.startsWith('MOVED ')))
+      await assert.rejects(async () => {
+        for (const key of keys) await redis.get(key)
+      }, /MOVED /)
     }),
   )
 
@@ -205,6 +226,86 @@ describe('Redis Cluster clients of three nodes', () => {
       const found = await Promise.all(written.map((_, writer) => redis.get(`writer:${writer}`)))
       assert.deepEqual(found.map(Number), written)
       redis.disconnect()
+    }),
+  )
+
+  it(
+    'get each message of a shard channel once after its leader has moved',
+    shared(async (cluster, t) => {
+      for (const node of cluster.nodes) if (!node.isRunning) node.start()
+      await cluster.settled()
+      const socket = { host: '127.0.0.1', port: portOf(cluster.node(1)) }
+      const ioredis = [2, 3].map(
+        protocol =>
+          new RedisCluster([socket], {
+            shardedSubscribers: true,
+            redisOptions: { protocol: protocol as 2 | 3 },
+          }),
+      )
+      const nodeRedis = await createCluster({ rootNodes: [{ socket }] }).connect()
+      t.after(() => {
+        for (const each of ioredis) each.disconnect()
+        nodeRedis.destroy()
+      })
+      const rooms = Array.from({ length: 24 }, (_, i) => `room:${i}`)
+      const received: string[] = []
+      for (const [i, each] of ioredis.entries()) {
+        each.on('smessage', (room, round) => received.push(`${round} ${room} ioredis ${i}`))
+        for (const room of rooms) await each.ssubscribe(room)
+      }
+      for (const room of rooms) await nodeRedis.sSubscribe(room, round => received.push(`${round} ${room}`))
+
+      await gatherLeaders(cluster)
+      const publisher = open(t, serverPortOf(cluster.node(1)))
+      let round = 0
+      await eventually('each client receives a whole round from the new nodes', 30_000, async () => {
+        const heard = received.filter(each => each.startsWith(`${round} `))
+        round++
+        let subscribers = 0
+        for (const room of rooms) subscribers += Number(await publisher.spublish(room, `${round}`))
+        const groups = ioredis.map(
+          ({ slots }) => slots.filter(([at]) => at!.endsWith(`:${socket.port}`)).length,
+        )
+        const haveMoved = groups.every(slots => slots === 14 * 1_024)
+        return (haveMoved && heard.length === 3 * rooms.length && subscribers === heard.length) || null
+      })
+      assert.equal(new Set(received).size, received.length)
+    }),
+  )
+
+  it(
+    'learn of a node that returns while another leads all shards, and survive the leader',
+    shared(async (cluster, t) => {
+      const [leader, returning] = [cluster.node(1), cluster.node(3)]
+      await gatherLeaders(cluster)
+      await returning.stop()
+      const socket = { host: '127.0.0.1', port: portOf(leader) }
+      const ioredis = new RedisCluster([socket]).on('error', () => {})
+      const nodeRedis = await createCluster({ rootNodes: [{ socket }] })
+        .on('error', () => {})
+        .connect()
+      t.after(() => {
+        ioredis.disconnect()
+        nodeRedis.destroy()
+      })
+      const keys = Array.from({ length: 100 }, (_, i) => `known:${i}`)
+      await Promise.all(keys.map(key => ioredis.set(key, 'v')))
+      assert.equal(ioredis.nodes('master').length, 2)
+
+      returning.start()
+      await cluster.settled()
+      const readAll = () => Promise.all(keys.flatMap(key => [ioredis.get(key), nodeRedis.get(key)]))
+      await eventually('both know all nodes, and count each key once', 30_000, async () => {
+        await readAll()
+        const masters = ioredis.nodes('master')
+        const listed = (await Promise.all(masters.map(each => each.keys('known:*')))).flat()
+        return (
+          (masters.length === 3 && nodeRedis.masters.length === 3 && listed.length === keys.length) || null
+        )
+      })
+      await leader.kill()
+      const survived = await eventually('both continue', 40_000, readAll)
+      assert.deepEqual(new Set(survived), new Set(['v']))
     }),
   )
 })

@@ -130,7 +130,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.connection = connection
     this.dispatcher = dispatcher
     this.mode = mode
-    this.redirects = mode === 'cluster' ? new Redirects() : null
+    this.redirects = mode === 'cluster' ? new Redirects(this.library, dispatcher.options.clock) : null
     this.id = dispatcher.nextId()
     this.sinceMs = dispatcher.options.clock.now()
     this.lastCommandMs = this.sinceMs
@@ -292,6 +292,7 @@ export class RespClient implements PipelineProtocol<Request> {
     if (this.isMalformed) return 0
     this.dispatcher.totals.noteActive(this)
     this.keyedInChunk = 0
+    const isFresh = this.inFlight.unstartedCount + this.parser.incompleteBytes === 0
     try {
       this.parser.push(chunk)
     } catch (error) {
@@ -301,8 +302,10 @@ export class RespClient implements PipelineProtocol<Request> {
     }
     const { incompleteBytes } = this.parser
     // No command of the chunk has started yet, so this already applies to the first one.
-    if (this.redirects !== null && this.keyedInChunk > (incompleteBytes > 0 ? 0 : 1))
-      this.redirects.hasPipelined = true
+    if (this.redirects !== null) {
+      this.redirects.hasPipelined ||= this.keyedInChunk > (incompleteBytes > 0 ? 0 : 1)
+      this.redirects.isCommandAlone = isFresh && this.inFlight.unstartedCount === 1 && incompleteBytes === 0
+    }
     return incompleteBytes
   }
 

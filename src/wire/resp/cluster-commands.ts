@@ -45,7 +45,7 @@ const cluster: Run<RedisValue> = (client, [first, ...args]) => {
 
 /**
  * Unlike NODES and SHARDS, this reply has no place for a master without slots, and redis-py and ioredis forget a node that it omits. Such
- * nodes therefore appear as replicas. They get only the last slot, because they would redirect a client that reads from replicas.
+ * nodes, for which no shard is left to borrow or which are out of reach, therefore appear as replicas. They get only the last slot, because they would redirect a client that reads from replicas.
  */
 function slots(nodes: readonly MapNode[], client: RespClient): RedisValue {
   const all = nodes

@@ -1,15 +1,18 @@
 /**
  * The slot map for Redis Cluster clients. Any node can serve any key, so the map may lag: a new leader appears only
  * after it has been stable for a while. Clients need not follow every election, and misdirected commands are forwarded.
+ * Here, a node that borrows a shard (lent-shards.ts) counts as its leader.
  */
 import { createHash } from 'node:crypto'
 import { inherited, shardOfSlot } from '../../base/api/slot.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { NodeStatus, ShardStatus } from '../../cluster/node/control/ports.ts'
 import type { NodeAddresses } from '../shared/advertised.ts'
 import { isCutOff } from '../shared/cut-off.ts'
 import type { NodeView } from '../shared/options.ts'
 import { FormerShards } from './former-shards.ts'
+import { lentShards } from './lent-shards.ts'
 import { MapHistory } from './map-history.ts'
 
 /** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down or stopping. */
@@ -18,6 +21,8 @@ const settledMs = 2_000
 export const freshMs = 100
 /** The same for a command that this node serves itself, which is correct however old the map is. */
 const servedFreshMs = 500
+/** How long other nodes may take to learn that a borrower has become the leader of some shard. */
+const loanEndMs = 10_000
 
 export interface MapNode extends NodeAddresses {
   /** The Roundhouse node ID, and a Redis-style ID of 40 hexadecimal digits. */
@@ -53,6 +58,8 @@ export class ClusterMap {
   private reachable: readonly string[] = []
   private readonly former: FormerShards
   private leads = new Map<number, Lead>()
+  /** The shard that this node has last borrowed. Until then, a redirect could reach a node that sends the client back. */
+  private loan = { shard: -1, untilMs: 0 }
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
   private readMs = Number.NEGATIVE_INFINITY
@@ -121,7 +128,9 @@ export class ClusterMap {
 
   private redirectOf(slot: number): MapNode | null {
     if (this.shardCount === 0 || this.stopStep === 'announcing') return null
-    const lead = this.leads.get(shardOfSlot(slot, this.shardCount))
+    const shard = shardOfSlot(slot, this.shardCount)
+    if (shard === this.loan.shard && this.readMs < this.loan.untilMs && this.stopStep === null) return null
+    const lead = this.leads.get(shard)
     if (lead?.shown == null || lead.shown === this.service.nodeId || this.avoided.has(lead.shown)) return null
     return lead.next === null || this.stopStep !== null ? (this.byId.get(lead.shown) ?? null) : null
   }
@@ -143,15 +152,21 @@ export class ClusterMap {
     return this.shardsWhere(({ shown }) => shown === this.service.nodeId)
   }
 
+  /** Like `ownShards`, plus the shards that this node is about to take over. */
+  expectedShards(): readonly number[] {
+    return this.shardsWhere(lead => this.isExpected(lead))
+  }
+
   /**
-   * Like `ownShards`, plus the shards that this node is about to take over or has lost (former-shards.ts). With this overlap,
+   * Like `expectedShards`, plus the shards that this node has lost (former-shards.ts). With this overlap,
    * a scan of all nodes may repeat a shard that moves, but does not miss it.
    */
   scannedShards(): readonly number[] {
-    return this.shardsWhere(
-      ({ shown, next }, shard) =>
-        shown === this.service.nodeId || next === this.service.nodeId || this.former.has(shard),
-    )
+    return this.shardsWhere((lead, shard) => this.isExpected(lead) || this.former.has(shard))
+  }
+
+  private isExpected({ shown, next }: Lead): boolean {
+    return shown === this.service.nodeId || next === this.service.nodeId
   }
 
   private shardsWhere(isWanted: (lead: Lead, shard: number) => boolean): readonly number[] {
@@ -177,7 +192,7 @@ export class ClusterMap {
     // The map is refreshed only on use. After a pause its leaders may be long gone, and it would disagree with other nodes.
     if (nowMs - this.readMs >= settledMs) this.leads.clear()
     this.readMs = nowMs
-    const { nodes, shards, shardCount, epoch } = this.service.status()
+    const { nodes, shards, shardCount, epoch, level } = this.service.status()
     const speaking = nodes.filter(({ redisClusterPort = 0 }) => redisClusterPort > 0)
     const up = new Set(speaking.filter(isUp).map(({ nodeId }) => nodeId))
     const isAvoided = ({ nodeId, isUnreachable }: NodeStatus) =>
@@ -187,8 +202,14 @@ export class ClusterMap {
     this.avoided = new Set(speaking.filter(isAvoided).map(({ nodeId }) => nodeId))
     this.reachable = speaking.filter(node => isUp(node) && !node.isUnreachable).map(({ nodeId }) => nodeId)
     const slots = new Map<string, [number, number][]>()
+    // A node of the previous release would redirect the calls of a lent shard back to its leader.
+    const mayBorrow = (nodeId: string) =>
+      level >= featureLevels.lentShards && up.has(nodeId) && !this.avoided.has(nodeId)
+    const lent = lentShards({ nodes, shards }, mayBorrow)
     for (const shard of shards) {
-      const owner = this.ownerOf(shard, up, nowMs)
+      const borrower = lent.get(shard.shardId)
+      if (borrower === this.service.nodeId) this.loan = { shard: shard.shardId, untilMs: nowMs + loanEndMs }
+      const owner = this.ownerOf(shard, borrower ?? shard.leader, up, nowMs)
       if (owner === null) continue
       const own = slots.get(owner) ?? []
       slots.set(owner, own)
@@ -222,7 +243,8 @@ export class ClusterMap {
    * reaches, because node-redis waits for a connection to every owner, and fetches no other map meanwhile.
    */
   private ownerOf(
-    { shardId, leader, voters }: ShardStatus,
+    { shardId, voters }: ShardStatus,
+    leader: string | null,
     up: ReadonlySet<string>,
     nowMs: number,
   ): string | null {

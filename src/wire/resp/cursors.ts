@@ -64,14 +64,14 @@ export function withCursor(
  * combine the replies. FLUSHALL stays cluster-wide, so that a leader change cannot make it miss a shard.
  */
 export function shardsCovered(
-  { redirects, dispatcher, library, sinceMs }: RespClient,
+  { redirects, dispatcher }: RespClient,
   name: string,
   args: readonly Bytes[],
 ): ReadonlySet<number> | undefined {
   if (redirects === null) return undefined
   if (name === 'DBSIZE' || name === 'RANDOMKEY') return new Set(dispatcher.map.ownShards())
   if (name !== 'KEYS' && name !== 'SCAN') return undefined
-  const stranded = redirects.strandedShards(dispatcher.map, library.name, sinceMs)
+  const stranded = redirects.strandedShards(dispatcher.map)
   if (name === 'KEYS') return new Set([...dispatcher.map.ownShards(), ...stranded])
   const shards = new Set([...dispatcher.map.scannedShards(), ...stranded])
   // A scan finishes the shard that it is in, even if another node has taken it over.

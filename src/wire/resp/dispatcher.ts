@@ -269,7 +269,7 @@ export class Dispatcher {
     const slot = slotOf(keys[0]!)
     if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
       throw new RespError("CROSSSLOT Keys in request don't hash to the same slot")
-    const node = client.redirects.targetOf(slot, this.map, client.library.name)
+    const node = client.redirects.targetOf(slot, this.map)
     if (node !== null) throw movedError(client, slot, node)
     client.lastSlot = slot
   }

@@ -24,9 +24,14 @@ export class MapHistory {
     this.lostMs = inherited(this.lostMs, times)
   }
 
+  /** Whether this node has had the shard at some time since then. */
+  hasHeld(shard: number, sinceMs: number): boolean {
+    return (this.lostMs.get(shard) ?? Number.NEGATIVE_INFINITY) >= sinceMs
+  }
+
   /** The shards that this node has had at some time since then. */
   shardsSince(sinceMs: number): number[] {
-    return [...this.lostMs].flatMap(([shard, atMs]) => (atMs >= sinceMs ? [shard] : []))
+    return [...this.lostMs.keys()].filter(shard => this.hasHeld(shard, sinceMs))
   }
 
   /** Whether every map since then has given the node slots. */

@@ -1,27 +1,71 @@
 /**
  * Decides whether a command for another node's slot gets MOVED or is forwarded.
  *
- * ioredis follows MOVED in a pipeline only if all its writes got the same one. Otherwise it fails those calls and keeps its old map.
- * It also fails a queued pipeline whose keys a new map separates, so even the redirect of a single command is unsafe. Leaders move
- * without anybody's request, which must not fail a call. A connection that has sent a pipeline is therefore not redirected, unless
- * it has named another library, or this node is stopping.
+ * MOVED is how a client learns of nodes, but it can fail the calls of ioredis. Every version fails a queued pipeline whose keys a new
+ * map separates, and leaders move without anybody's request, which must not fail a call. A connection that has sent a pipeline, and has
+ * not named another library, is therefore forwarded as long as its client certainly knows the slot's node.
+ *
+ * Before 6.2, ioredis also fails the calls of a pipeline that has MOVED among other replies, and keeps its old map. It is
+ * redirected only in reply to a command that has arrived alone.
  */
 import { descendantsOf, shardOfSlot } from '../../base/api/slot.ts'
+import type { Clock } from '../../base/lib/clock.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
+
+/** From CLIENT SETINFO. */
+export interface Library {
+  readonly name: string
+  readonly version: string
+}
 
 /** Older versions of ioredis send no name. */
 const mayBeIoredis = /^$|^io(redis|valkey)/
+/** How long commands that were sent before their client received a redirect may still arrive. */
+const crossingMs = 1_000
+
+/** Whether it is ioredis 6.2 or later, which follows MOVED in a pipeline and understands an unrequested `sunsubscribe`. */
+export function isRecentIoredis({ name, version }: Library): boolean {
+  const [major = 0, minor = 0] = version.split('.').map(Number)
+  return name.startsWith('ioredis') && (major > 6 || (major === 6 && minor >= 2))
+}
 
 export class Redirects {
   /** Whether several commands on keys have arrived together. */
   hasPipelined = false
+  /** Whether the command that starts next has arrived as a chunk of its own. A client sends a pipeline in one write. */
+  isCommandAlone = false
+  private readonly library: Library
+  private readonly clock: Clock
+  private readonly connectedMs: number
+  private redirected = { slot: -1, untilMs: 0 }
+  /** The shards of nodes that the client may lack, for which it could not be redirected. */
   private forwarded = { doublings: 0, shards: new Set<number>() }
 
+  constructor(library: Library, clock: Clock) {
+    this.library = library
+    this.clock = clock
+    this.connectedMs = clock.now()
+  }
+
   /** Returns the node to redirect to, or null if this node serves the slot. */
-  targetOf(slot: number, map: ClusterMap, libraryName: string): MapNode | null {
+  targetOf(slot: number, map: ClusterMap): MapNode | null {
     const node = map.elsewhere(slot)
-    if (node === null || map.isLeaving || !this.isForwarded(libraryName)) return node
-    this.forwardedShards(map).add(shardOfSlot(slot, map.shardCount))
+    if (node === null || map.isLeaving || !this.hasPipelined || !mayBeIoredis.test(this.library.name))
+      return node
+    const shard = shardOfSlot(slot, map.shardCount)
+    // If the client expects a shard here that had left before it connected, its map is older than that, and may lack any node.
+    const { history } = map
+    if (history.hasHeld(shard, this.connectedMs) && history.isMasterSince(node.nodeId, this.connectedMs))
+      return null
+    if (isRecentIoredis(this.library)) return node
+    const nowMs = this.clock.now()
+    if (this.isCommandAlone) {
+      this.redirected = { slot, untilMs: nowMs + crossingMs }
+      this.forwarded.shards.clear()
+    }
+    // A later command for the slot must not overtake the one that the client is about to repeat.
+    if (slot === this.redirected.slot && nowMs < this.redirected.untilMs) return node
+    this.forwardedShards(map).add(shard)
     return null
   }
 
@@ -29,13 +73,12 @@ export class Redirects {
    * The shards that SCAN and KEYS must cover for other nodes. Without MOVED the client keeps its map, and lists keys only on the
    * masters of that map. Those cover their own shards, so this node adds only what it has lost to a node that the map may lack.
    */
-  strandedShards(map: ClusterMap, libraryName: string, connectedMs: number): number[] {
-    if (!this.isForwarded(libraryName)) return []
+  strandedShards(map: ClusterMap): number[] {
     const forwarded = [...this.forwardedShards(map)]
-    const held = map.history.shardsSince(connectedMs)
-    // The client expects a shard here that had left before it connected, so its map is older than that, and may lack any node.
+    if (forwarded.length === 0) return []
+    const held = map.history.shardsSince(this.connectedMs)
     if (forwarded.some(shard => !held.includes(shard))) return [...held, ...forwarded]
-    return held.filter(shard => !map.history.isMasterSince(map.masterOf(shard) ?? '', connectedMs))
+    return held.filter(shard => !map.history.isMasterSince(map.masterOf(shard) ?? '', this.connectedMs))
   }
 
   private forwardedShards(map: ClusterMap): Set<number> {
@@ -47,9 +90,5 @@ export class Redirects {
         shards: new Set(descendantsOf(shards, map.doublings - doublings)),
       }
     return this.forwarded.shards
-  }
-
-  private isForwarded(libraryName: string): boolean {
-    return this.hasPipelined && mayBeIoredis.test(libraryName)
   }
 }

@@ -36,6 +36,10 @@ export class CommandsInFlight {
     if (isUnappliedWrite) this.writes--
   }
 
+  get unstartedCount(): number {
+    return this.unstarted
+  }
+
   /** Whether repeating all of them could repeat a write. */
   get mayWrite(): boolean {
     return this.writes + this.unstarted > 0

@@ -29,6 +29,7 @@ interface SubscribedClient {
     readonly options: { readonly clock: Clock }
   }
   readonly library: { readonly name: string }
+  readonly clientName: string
   readonly version: RespVersion
   push(encoded: Buffer): void
   pushMessages(messages: readonly Buffer[]): void
@@ -63,6 +64,8 @@ interface Generation {
 export class Subscriptions {
   /** Whether the client has sent a plain INFO. That identifies the releases of ioredis that do not send their name. */
   hasCheckedReadiness = false
+  /** Whether it has subscribed to a shard channel of another node's slot since moved-subscribers.ts last checked. */
+  hasForeignChannel = false
   private readonly client: SubscribedClient
   private readonly budget: TurnBudget
   private own = this.newGeneration()
@@ -75,6 +78,11 @@ export class Subscriptions {
 
   private get channels(): ChannelService {
     return this.client.principal.service.channels
+  }
+
+  /** Whether the client repeats its subscription to a shard channel at the slot's new node, without ending the old one. */
+  get followsSlots(): boolean {
+    return this.client.mode === 'cluster' && this.client.clientName.startsWith('ioredis-cluster(ssubscriber)')
   }
 
   get isEmpty(): boolean {
@@ -100,6 +108,7 @@ export class Subscriptions {
       if (!this.isOfSentinel(name)) this.reject(error)
     }
     this.own.names[kind].add(name)
+    this.hasForeignChannel ||= kind === 'sharded' && this.followsSlots && !this.isOwn(name)
     return this.count(kind)
   }
 
@@ -156,7 +165,9 @@ export class Subscriptions {
       if (this.own === generation) this.push(deliveries.filter(this.isWanted), formats)
     }
     const receiveSharded: Subscriber = deliveries => {
-      if (this.own === generation) this.push(deliveries, shardedFormats)
+      if (this.own !== generation) return
+      const wanted = this.followsSlots ? deliveries.filter(({ channel }) => this.isOwn(channel)) : deliveries
+      this.push(wanted, shardedFormats)
     }
     const generation: Generation = {
       names: { channel: new Set(), pattern: new Set(), sharded: new Set() },
@@ -175,10 +186,13 @@ export class Subscriptions {
     return !dispatcher.sentinel.isReserved(channel, mode) && this.isLocal(channel, message)
   }
 
-  /** A cluster client subscribes on every node, so each node reports only the keys that it leads. */
+  /** A cluster client subscribes on every node, so each node reports only the keys of its own slots. */
   private isLocal(channel: string, message: Bytes): boolean {
-    const { mode, dispatcher } = this.client
-    const about = mode === 'cluster' ? notifiedKey(channel, message) : null
-    return about === null || (about.database === 0 && dispatcher.map.isOwn(slotOf(fromLatin1(about.key))))
+    const about = this.client.mode === 'cluster' ? notifiedKey(channel, message) : null
+    return about === null || (about.database === 0 && this.isOwn(about.key))
+  }
+
+  private isOwn(keyOrChannel: string): boolean {
+    return this.client.dispatcher.map.isOwn(slotOf(fromLatin1(keyOrChannel)))
   }
 }

@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import type { RedisValue } from '../../../src/core/commands/redis/value.ts'
 import type { RespClient } from '../../../src/wire/resp/client.ts'
 import { clusterCommands } from '../../../src/wire/resp/cluster-commands.ts'
 import { ClusterMap } from '../../../src/wire/resp/cluster-map.ts'
 import type { NodeView } from '../../../src/wire/shared/options.ts'
+import { ManualClock } from '../../support/manual-clock.ts'
 import { someStatus } from '../grpc/fake-service.ts'
 
 describe('the slot map while a node stops', () => {
@@ -123,5 +125,51 @@ describe('CLUSTER SLOTS', () => {
 
   it('names no dead node to node-redis, which would wait for it as a replica', () => {
     assert.deepEqual(slotsWith('bc', false, 'node-redis'), ['0 16383 1'])
+  })
+})
+
+describe('a node that leads no shard', () => {
+  /** The map of `self`, with a letter for the leader of each shard. */
+  function start(self: string, leaders: string, { down = '', level = supportedLevel } = {}) {
+    const clock = new ManualClock()
+    const state = { leaders }
+    const nodes = [...'cab'].map(nodeId => ({
+      ...someStatus.nodes[0]!,
+      nodeId,
+      redisClusterPort: 7001,
+      isUnreachable: down.includes(nodeId),
+    }))
+    const shards = () =>
+      [...state.leaders].map((leader, shardId) => ({ ...someStatus.shards[0]!, shardId, leader }))
+    const node: Partial<NodeView> = {
+      nodeId: self,
+      doublings: () => 0,
+      status: () => ({ ...someStatus, level, nodes, shards: shards(), shardCount: leaders.length }),
+      isHealthy: () => true,
+      isServing: () => true,
+    }
+    const map = new ClusterMap(node as NodeView, clock)
+    return { clock, state, map, masters: () => [...leaders].map((_, shard) => map.masterOf(shard)).join('') }
+  }
+
+  it('borrows one, and all nodes agree on it', () => {
+    const maps = { aaaa: 'abca', cccc: 'abcc', aabb: 'aacb', aaba: 'abca', cbac: 'cbac', aa: 'ab' }
+    for (const [leaders, masters] of Object.entries(maps))
+      for (const self of 'abc') assert.equal(start(self, leaders).masters(), masters)
+  })
+
+  it('borrows none while it is out of reach, or while the previous release may run', () => {
+    assert.equal(start('a', 'aaaa', { down: 'b' }).masters(), 'aaca')
+    assert.equal(start('a', 'aaaa', { level: levelMin }).masters(), 'aaaa')
+  })
+
+  it('sends no client back to the leader until that must know that the loan has ended', async () => {
+    const { clock, state, map, masters } = start('b', 'aaaa')
+    assert.equal(masters(), 'abca')
+    state.leaders = 'aaab'
+    await clock.pass(3_000)
+    assert.deepEqual([masters(), map.elsewhere(4_096)], ['aacb', null])
+    await clock.pass(10_000)
+    assert.equal(map.elsewhere(4_096)?.nodeId, 'a')
   })
 })
