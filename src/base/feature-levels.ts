@@ -209,4 +209,6 @@ export const featureLevels = {
   revisionZero: 16,
   /** The slot map of Redis Cluster gives a shard to each node that leads none. */
   lentShards: 16,
+  /** A doubling is decided again if a forced recovery has lost the decision (`split` in META.DOUBLING.HOLD). */
+  repeatedDecisions: 16,
 } as const

@@ -55,6 +55,11 @@ export interface DoublingStep {
   readonly doublings: number
 }
 
+interface HoldRequest extends DoublingStep {
+  /** The shards that have followed a decision which a forced recovery has lost. It must be absent below feature level 16. */
+  readonly split?: readonly number[] | undefined
+}
+
 export interface HoldStep {
   readonly hold: number
 }
@@ -158,15 +163,19 @@ const report = define<DoublingStep & Pick<DoublingRecord, 'percent' | 'waitsFor'
   },
 )
 
+const holdShape = { doublings: id, split: optional(value => Array.isArray(value) && value.every(id)) }
+
 /** Returns the number of the hold, or 0 if the shards cannot be held now. */
-const hold = define<DoublingStep>('META.DOUBLING.HOLD', { doublings: id }, (keyspace, { doublings }) => {
+const hold = define<HoldRequest>('META.DOUBLING.HOLD', holdShape, (keyspace, { doublings, split = [] }) => {
   const cluster = loadCluster(keyspace)
   if (cluster.doubling?.phase !== 'preparing' || doublings !== (cluster.doublings ?? 0))
     return json({ hold: 0 })
   // The children get the members of these records, so the records must be those of the groups and stay so until the decision.
   const children = load<ChildIds>(keyspace, childrenKey)!
-  const isSettled = (record: ShardRecord) =>
-    record.operation === null && membersOf(record).every(({ replica }) => replica in children)
+  // A shard that has split takes no step of its operation, so the decision can drop that.
+  const isSettled = (record: ShardRecord, shard: number) =>
+    (record.operation === null || split.includes(shard)) &&
+    membersOf(record).every(({ replica }) => replica in children)
   if (cluster.restore !== undefined || !loadShards(keyspace, cluster).every(isSettled))
     return json({ hold: 0 })
   if (fenceObstacle(keyspace, 2 * cluster.settings.shardCount, cluster.doubling.isForced) !== null)

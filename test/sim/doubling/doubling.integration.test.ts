@@ -91,6 +91,31 @@ describe('a doubling', () => {
       await assertIntact(cluster, survivor)
     })
 
+  it('ends after a recovery that has lost the decision, which one shard has already followed', async () => {
+    const cluster = await boot(3, 1, false)
+    const survivor = cluster.machines.find(
+      each => !each.node!.host.group(metaGroup)!.isLeader && !each.node!.host.group(0)!.isLeader,
+    )!
+    const lost = cluster.machines.filter(each => each !== survivor)
+    const { host, controller } = survivor.node!
+    // From the hold on, the survivor gets only the entries of shard 0.
+    const receive = host.receive.bind(host)
+    const isHolding = () => controller.metadata!.doubling?.phase === 'holding'
+    host.receive = (from, messages) =>
+      receive(
+        from,
+        messages.filter(({ group }) => group === 0 || !isHolding() || host.group(group)?.isLeader),
+      )
+    await requestShards(cluster, 4)
+    assert.ok(await wait(cluster, 10_000, () => host.group(0)!.children !== null))
+    for (const each of lost) each.crash()
+    await wait(cluster, 1_000)
+    assert.deepEqual([controller.metadata!.settings.shardCount, host.group(1)!.children], [2, null])
+    await rebuild(cluster, survivor, lost)
+    assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 4)))
+    await assertIntact(cluster, survivor)
+  })
+
   it('gives a retry the replies of the call that was applied before it', async () => {
     const cluster = await boot()
     const node = cluster.machines[0]!.node!

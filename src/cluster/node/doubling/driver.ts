@@ -120,7 +120,7 @@ export class Driver implements Part {
 
   private async prepare(metadata: ClusterMetadata, reports: Reports): Promise<void> {
     const { clock, isDown } = this.options
-    const members = dataShards(metadata).flatMap(([, record]) =>
+    const members = unsplit(metadata, reports).flatMap(([, record]) =>
       membersOf(record).filter(({ node, replica }) => !isDown(node) && !record.unfit.includes(replica)),
     )
     const shares = new Map([...reports.values()].flatMap(each => each.progress))
@@ -129,7 +129,7 @@ export class Driver implements Part {
     const isRetryDue = clock.now() >= (this.failure?.untilMs ?? 0)
     const obstacle = this.obstacle(metadata, reports) ?? (isRetryDue ? undefined : this.failure?.why)
     if (obstacle === undefined && members.every(({ replica }) => ready.has(replica)))
-      return await this.attempt(metadata)
+      return await this.attempt(metadata, reports)
     const lacksIds = members.some(({ replica }) => metadata.children?.[replica] === undefined)
     const measured = Math.floor((100 * done) / Math.max(1, members.length))
     // A late report or a replica that has just moved lowers the measure for a moment. Only these discard the copies.
@@ -151,7 +151,7 @@ export class Driver implements Part {
     // The fence is newer than the request. Below that level, the metadata does not say whether the request was forced.
     if (fence !== undefined && doubling!.isForced !== true && level >= featureLevels.fenceRanges)
       return `shard-count --force, because a fence would reorder its events`
-    for (const [shard, record] of dataShards(metadata)) {
+    for (const [shard, record] of unsplit(metadata, reports)) {
       const isUsable = ({ node, replica }: Member) => !isDown(node) && !record.unfit.includes(replica)
       if (!hasMajority(record, isUsable)) return `a quorum of shard ${shard}`
       if (leaderOf(shard) === null) return `a leader of shard ${shard}`
@@ -162,7 +162,7 @@ export class Driver implements Part {
       if (report.lackingBytes > 0) return `${bytesText(report.lackingBytes)} of disk space on ${node}`
       if (report.hasCopies) return 'a backup to finish'
     }
-    const [moving] = dataShards(metadata).find(([, record]) => record.operation !== null) ?? []
+    const [moving] = unsplit(metadata, reports).find(([, record]) => record.operation !== null) ?? []
     return moving === undefined ? undefined : `the move of shard ${moving}`
   }
 
@@ -177,7 +177,7 @@ export class Driver implements Part {
   }
 
   /** A pause beside a long call would fail, after all clients have waited for it. */
-  private async attempt(metadata: ClusterMetadata): Promise<void> {
+  private async attempt(metadata: ClusterMetadata, reports: Reports): Promise<void> {
     const { nodeId, pause } = this.options
     const nodes = this.running(metadata)
     const timeoutMs = checkpointMsMax + longCallLimits.waitMsMax + reportMsMax
@@ -189,14 +189,15 @@ export class Driver implements Part {
     const haveEnded = waits.every(({ state }) => state !== 'running')
     if (busy !== undefined && haveEnded && ++this.longCallWaits < longCallWaitsMax) return
     this.longCallWaits = 0
-    if (busy === undefined) await this.hold(metadata, extraMs)
+    if (busy === undefined) await this.hold(metadata, reports, extraMs)
     else this.postpone(longCallsAt(busy))
   }
 
-  private async hold(metadata: ClusterMetadata, extraMs: number): Promise<void> {
+  private async hold(metadata: ClusterMetadata, reports: Reports, extraMs: number): Promise<void> {
     const { clock, execute } = this.options
     const untilMs = clock.now() + holdMsMax + extraMs
-    const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', { doublings: metadata.doublings ?? 0 })
+    const request = { doublings: metadata.doublings ?? 0, split: endedIn(metadata, reports) }
+    const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', request)
     // Each attempt postpones checkpoints and delays long calls, so even this one must not be repeated at once.
     if (hold === 0) return this.postpone('the meta shard to accept a pause')
     // A record would prolong the pause, in which it is normal for a child to lack a quorum.
@@ -204,7 +205,7 @@ export class Driver implements Part {
     // The nodes come first, so that their transactions finish instead of meeting a closed shard.
     const why =
       (await this.pauseNodes(metadata, { hold, extraMs })) ??
-      (await this.closeShards(metadata, hold, untilMs))
+      (await this.closeShards(unsplit(metadata, reports), hold, untilMs))
     if (
       why === undefined &&
       (await execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold, extraMs })).isDecided
@@ -244,7 +245,7 @@ export class Driver implements Part {
   }
 
   /** Returns what the doubling waits for, unless every shard is closed by this hold and has no piece. */
-  private async closeShards(metadata: ClusterMetadata, hold: number, untilMs: number) {
+  private async closeShards(open: ReturnType<typeof unsplit>, hold: number, untilMs: number) {
     const { clock, shards } = this.options
     const args = [fromUtf8(String(hold))]
     const close = async (shard: number): Promise<string | undefined> => {
@@ -257,7 +258,7 @@ export class Driver implements Part {
       }
       return `the transactions in shard ${shard} to finish`
     }
-    return (await Promise.all(dataShards(metadata).map(([shard]) => close(shard)))).find(Boolean)
+    return (await Promise.all(open.map(([shard]) => close(shard)))).find(Boolean)
   }
 
   private async finish(metadata: ClusterMetadata, reports: Reports): Promise<void> {
@@ -281,6 +282,20 @@ export class Driver implements Part {
 const longCallsAt = (node: string) => `long calls at ${node} to finish`
 
 const dataShards = ({ shards }: ClusterMetadata) => [...shards].filter(([group]) => group !== metaGroup)
+
+/**
+ * A forced recovery can lose the decision after a shard has followed it. That shard serves nothing and accepts no piece, so it counts as
+ * closed. The decision is then made again, and finds the shard's children.
+ */
+function endedIn({ level }: ClusterMetadata, reports: Reports): number[] | undefined {
+  const ended = new Set([...reports.values()].flatMap(each => each.ended ?? []))
+  return ended.size > 0 && level >= featureLevels.repeatedDecisions ? [...ended] : undefined
+}
+
+function unsplit(metadata: ClusterMetadata, reports: Reports) {
+  const ended = endedIn(metadata, reports) ?? []
+  return dataShards(metadata).filter(([shard]) => !ended.includes(shard))
+}
 
 const hasMajority = ({ voters }: ShardRecord, counts: (voter: Member) => boolean) =>
   2 * voters.filter(counts).length > voters.length

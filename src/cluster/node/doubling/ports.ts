@@ -5,6 +5,8 @@ export interface DoublingReport {
   readonly progress: readonly (readonly [replica: number, share: number])[]
   /** The replicas whose children are up to date. */
   readonly ready: readonly number[]
+  /** The shards that have already split, although the metadata has no decision. Absent in release 0.15.0. */
+  readonly ended?: readonly number[]
   /** The replicas that have rows, unlike one that waits for its first snapshot. */
   readonly started: readonly number[]
   /** The disk space that the node lacks for the children, or 0. */

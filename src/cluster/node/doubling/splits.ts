@@ -70,13 +70,17 @@ export class Splits implements Part {
   }
 
   report(): DoublingReport {
-    const { host, hasCopies } = this.options
+    const { host, hasCopies, metadata, nodeId } = this.options
     const replicas = [...host.all()].filter(each => each.group !== metaGroup && each.halted === null)
-    const all = [...this.building.values()]
+    const all = this.children
+    // Another decision must give the children the IDs under which they already run.
+    const hasEnded = ({ id, children }: Replica) =>
+      children !== null && firstIdAt(children, nodeId) === (metadata()?.children?.[id] ?? null)
     return {
       doublings: host.replicas.doublings,
       progress: replicas.map(({ id }) => [id, this.building.get(id)?.progress ?? 0]),
       ready: all.filter(each => each.isReady).map(each => each.parent.id),
+      ended: replicas.filter(hasEnded).map(each => each.group),
       started: replicas.filter(each => each.appliedIndex > 0).map(each => each.id),
       lackingBytes: this.lackingBytes,
       hasCopies: hasCopies(),
