@@ -2,6 +2,7 @@
  * Replaces TCP in `node:net` with connections in memory, which have a latency in simulated time. All addresses lead to one
  * machine. A write never waits for its reader, and no other process can connect.
  */
+import http2 from 'node:http2'
 import net from 'node:net'
 import { Duplex } from 'node:stream'
 import tls from 'node:tls'
@@ -279,6 +280,19 @@ function simulateTls(): void {
   })
 }
 
+/** The default payload of a ping is the real time. */
+function simulatePings(): void {
+  const realConnect = http2.connect
+  const connectHttp2 = (...args: Parameters<typeof realConnect>) => {
+    const session = realConnect(...args)
+    const ping = session.ping.bind(session) as (...args: unknown[]) => boolean
+    session.ping = (...given: unknown[]) =>
+      given.length === 1 ? ping(Buffer.alloc(8), ...given) : ping(...given)
+    return session
+  }
+  Object.assign(http2, { connect: connectHttp2 })
+}
+
 /** Call it before the nodes' code is loaded. Unix sockets stay real. */
 export function simulateNetwork(): void {
   const realConnect = net.connect as (...args: unknown[]) => unknown
@@ -305,4 +319,5 @@ export function simulateNetwork(): void {
     }
   }
   simulateTls()
+  simulatePings()
 }
