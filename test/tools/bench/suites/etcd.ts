@@ -100,10 +100,6 @@ export const etcd: Suite = {
   spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { calls: ['set', 'get'] }))
-    const inFlight = context.options.inFlight.slice(0, 1)
-    const single = await run(context, planOf(context, { calls: ['set'], inFlight, shardCount: 1 }))
-    const nameOf = (each: (typeof result.cases)[number]) =>
-      single.cases.includes(each) ? 'SET, one shard' : each.call
     const byName = (caller: string) => (caller === 'own' ? 'own client' : caller)
     const syncs = (runs: readonly AgainstRun[], side: string) =>
       mean(
@@ -123,8 +119,8 @@ export const etcd: Suite = {
             ...['call', 'by', 'in flight', 'ours/s', 'etcd/s', 'ratio', 'our mean ms', 'etcd', 'ratio'],
             ...['our nodes’ CPU µs/op', 'etcd’s', 'our fsyncs/op', 'etcd’s', 'failed'],
           ],
-          rows: [...result.cases, ...single.cases].map(each => [
-            ...[nameOf(each), byName(each.caller), each.inFlight],
+          rows: result.cases.map(each => [
+            ...[each.call, byName(each.caller), each.inFlight],
             ...ratioCells(each.operationsRatio),
             ...ratioCells(each.latencyRatio),
             ...[cpu(each.runs, 'roundhouse'), cpu(each.runs, 'etcd')],
