@@ -13,7 +13,7 @@ import { busyLoadMin } from '../cluster/node/control/next-loads.ts'
 import { sizedBytesMin } from '../cluster/node/control/next-sizes.ts'
 import { createNode, type Node } from '../cluster/node/node.ts'
 import type { NodeOptions } from '../cluster/node/node-options.ts'
-import { setEngineMemory } from '../core/commands/scripts/engine.ts'
+import { loadEngine, setEngineMemory } from '../core/commands/scripts/engine.ts'
 import { threadCursors } from '../core/commands/shared/numeric-cursors.ts'
 import type { ClusterSettings } from '../core/metadata/metadata.ts'
 import { ClockFile } from '../storage/clock-file.ts'
@@ -65,6 +65,8 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
       programCacheBytes: plan.compiledScriptsBytes,
       onGarbage: bytes => governor.noteScriptGarbage(bytes),
     })
+    // This holds the thread for a tenth of a second, so it must happen before any client or peer can wait for it.
+    loadEngine()
     ownMemory = {
       plan,
       isUnderPressure: () => governor.isUnderPressure,

@@ -1,6 +1,6 @@
 /**
  * Compiles and runs Redis scripts. The result of a run depends only on the script, its arguments, its budget and what its
- * host returns, so a run can be repeated anywhere. The interpreter is loaded when the first script is compiled.
+ * host returns, so a run can be repeated anywhere. The interpreter is loaded by `loadEngine`, or else by the first script.
  */
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -72,6 +72,11 @@ export function scriptRunSteps(): number {
 export function setEngineMemory(wanted: EngineMemory): void {
   memory = wanted
   unloadEngine()
+}
+
+/** Loads the variant that runs all scripts but those of old log entries. */
+export function loadEngine(): void {
+  loaded('supervised')
 }
 
 function loaded(variant: Variant): Sandbox {
