@@ -1,7 +1,7 @@
 /** Builds and publishes a release. The release workflow runs all steps, and CI runs all but `publish`. */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { chmodSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -41,8 +41,7 @@ async function packages({ out }) {
   const compiler = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--declaration']
   const output = ['--outDir', dist, '--tsBuildInfoFile', join(work, 'build'), '--singleThreaded']
   run(process.execPath, [...compiler, ...output])
-  chmodSync(join(dist, 'main.js'), 0o755)
-  run(process.execPath, ['scripts/bundle-script-thread.mjs', dist])
+  run(process.execPath, ['scripts/bundle-program.mjs', dist])
   run(process.execPath, ['scripts/build-web-ui.mjs', join(dist, 'web')])
   await buildClient(dist, client)
   mkdirSync(out, { recursive: true })

@@ -20,6 +20,7 @@ import { constants } from 'node:os'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { sourceStack } from './base/lib/source-stack.ts'
 import { exitNow, limitExit } from './base/system/exit-limit.ts'
 import { impliesPrompt, runCli } from './tools/cli/core/cli.ts'
 import { launchers, whenNpxEnds } from './tools/cli/core/npx.ts'
@@ -135,7 +136,8 @@ const shortSecondsMax = 2
 process.on('exit', () => process.uptime() > shortSecondsMax && limitExit())
 
 let onFatal = (error: unknown): void => {
-  process.stderr.write(`fatal: ${error instanceof Error ? (error.stack ?? error.message) : String(error)}\n`)
+  const text = error instanceof Error ? (error.stack ?? error.message) : String(error)
+  process.stderr.write(`fatal: ${sourceStack(text)}\n`)
 }
 process.on('uncaughtException', error => {
   try {

@@ -23,6 +23,7 @@ import {
 import { createRequire } from 'node:module'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { threads } from '../scripts/threads.mjs'
 import { isSimulated } from './runner/batches.mjs'
 import { exposeLimits } from './support/limits/expose.mjs'
 
@@ -30,13 +31,6 @@ const root = resolve(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
 /** The directory of a killed run is removed at this age, which no run reaches. */
 const unusedMsMax = 6 * 3_600_000
-/** The program starts these by name, from its own directory. */
-const threads = [
-  'src/base/system/file-loader-worker.ts',
-  'src/storage/state/lmdb/state-worker.ts',
-  'src/storage/state/upkeep/state-scrub-child.ts',
-  'src/server/script-threads/script-worker.ts',
-]
 
 /** Programs that tests start, and modules that those programs import (support/program.ts). */
 const programs = [

@@ -7,6 +7,7 @@ import { prettyFactory } from 'pino-pretty'
 import { systemClock } from './clock.ts'
 import { sinkOf } from './log-sink.ts'
 import { gapAsJson, LogWriter } from './log-writer.ts'
+import { sourceStack } from './source-stack.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
@@ -72,7 +73,8 @@ export function loggerTo(level: LogLevel, write: (line: string) => void): Logger
     formatters: { level: (label: string) => ({ level: label }) },
     serializers: { error: stdSerializers.err },
   }
-  return adapt(pino(options, { write }))
+  // A stack trace may be in any field, such as that of another thread. The names of source files need no escaping in JSON.
+  return adapt(pino(options, { write: line => write(sourceStack(line)) }))
 }
 
 function adapt(target: Pino): Logger {

@@ -2,6 +2,7 @@
  * Turns a command line into an exit status: parses it, validates it against the subcommand's description, and runs the
  * subcommand. Arguments and values stay strings, so `set 007 1e3` stores `1e3` under `007`.
  */
+import { sourceStack } from '../../../base/lib/source-stack.ts'
 import { runWatchingOutput } from './closed-output.ts'
 import { type Colors, colorsFor } from './colors.ts'
 import { type ParsedLine, plainHelp, plainLine } from './plain-line.ts'
@@ -93,7 +94,7 @@ export function describeError(colors: Colors, error: unknown, subcommand?: Subco
   if (error instanceof Interrupted) return `${error.message}\n`
   const { error: report } = reportOf(error, false)
   const isBug = report.code === 'INTERNAL' && error instanceof Error
-  return `${label}${isBug ? (error.stack ?? report.message) : report.message}\n`
+  return `${label}${isBug ? sourceStack(error.stack ?? report.message) : report.message}\n`
 }
 
 // --- Checking -------------------------------------------------------------------------------------------------------
