@@ -3,7 +3,7 @@
  * and prints a summary (runner/report.mjs). It finds the files itself because the runner of Node.js 20 does not see
  * TypeScript tests in a folder and reports success.
  */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { parseArgs } from 'node:util'
@@ -72,6 +72,7 @@ if (Number.isNaN(startWithinMs)) usage('--start-within: expected a number of sec
 const startUntilMs = Date.now() + startWithinMs
 const hasNamedFiles = positionals.length > 0
 let files = hasNamedFiles ? positionals.map(name => resolve(name)) : filesOf(values.tier)
+for (const name of positionals) if (!existsSync(name)) usage(`${name}: there is no such file`)
 for (const path of values.except) {
   const others = files.filter(file => !(file + sep).startsWith(resolve(path) + sep))
   if (others.length === files.length) usage(`--except ${path}: none of the selected files is there`)
