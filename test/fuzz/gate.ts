@@ -1,5 +1,7 @@
 /** The gRPC handlers without a network: fake calls, and a node that executes them. */
+
 import { EventEmitter } from 'node:events'
+import { oneShard } from '../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../src/base/errors.ts'
 import { type Bytes, fromUtf8 } from '../../src/base/lib/bytes.ts'
 import type { Clock } from '../../src/base/lib/clock.ts'
@@ -139,7 +141,7 @@ export class OneShard extends FakeService {
     this.wallMs += this.random.below(20_000)
     if (command.keys === 'none') return result(command.run(new Keyspace(new MemoryRows()), args))
     if (command.plan !== undefined) {
-      let step: Plan | Reply = command.plan(args, 1, this.random)
+      let step: Plan | Reply = command.plan(args, oneShard, this.random)
       while ('request' in step) step = step.next(step.request.map(part => this.runPart(command, part.args)))
       return result(step)
     }

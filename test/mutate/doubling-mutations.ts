@@ -48,8 +48,8 @@ const all: readonly Mutation[] = [
     reason:
       'A node accepts a call that was routed under another shard count, so it reaches a shard without its key.',
     file: 'src/cluster/node/routing/shard-calls.ts',
-    find: 'return doublings !== this.options.doublings()',
-    replace: 'return doublings < 0',
+    find: 'return shardEpoch !== this.options.sharding().shardEpoch',
+    replace: 'return shardEpoch < 0',
   },
   {
     name: 'parent-applies-after-its-end',

@@ -1,4 +1,5 @@
 /** Unmodified Redis libraries on three nodes: a job queue, a lock and a rate limiter. */
+
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { describe, it, type TestContext } from 'node:test'
@@ -6,6 +7,7 @@ import { FlowProducer, type Job, Queue, QueueEvents, Worker } from 'bullmq'
 import { Redis } from 'ioredis'
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible'
 import { shardOfDatabase } from '../../src/base/api/databases.ts'
+import { shardingOf } from '../../src/base/api/slot.ts'
 import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { failoverOptions, portOfAddress } from '../support/redis-failover.ts'
@@ -140,7 +142,9 @@ describe('Redis libraries on three nodes', () => {
     { skip: hasOneReplica },
     shared(async (cluster, t) => {
       const { shards } = await cluster.settled()
-      const { leader } = shards.find(({ shardId }) => shardId === shardOfDatabase(1, shardCount, 0))!
+      const { leader } = shards.find(
+        ({ shardId }) => shardId === shardOfDatabase(1, shardingOf({ shardCount })),
+      )!
       const victim = cluster.nodes.find(({ id }) => id === leader)!
       const survivor = cluster.nodes.find(node => node !== victim)!
       const before = open(t, victim, 1)

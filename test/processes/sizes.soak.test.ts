@@ -1,4 +1,5 @@
 /** The largest queues, transactions, commands and replies that the documentation promises, on three nodes with 1 GiB each. */
+
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import { describe, it, type TestContext } from 'node:test'
@@ -6,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { FlowProducer, Queue, Worker } from 'bullmq'
 import { Redis } from 'ioredis'
 import { shardOfDatabase } from '../../src/base/api/databases.ts'
+import { shardingOf } from '../../src/base/api/slot.ts'
 import { Cluster, eventually } from '../support/cluster-harness.ts'
 import type { NodeProcess } from '../support/cluster-node.ts'
 import { portOfAddress } from '../support/redis-failover.ts'
@@ -60,7 +62,7 @@ describe('large operations', () => {
         const counts = cluster.nodes.map(({ id }) => all.filter(({ leader }) => leader === id).length)
         return counts.sort().join() === '2,3,3' && all
       })
-      const { leader } = shards[shardOfDatabase(db, shardCount, 0)]!
+      const { leader } = shards[shardOfDatabase(db, shardingOf({ shardCount }))]!
       const connection = at(cluster.nodes.find(({ id }) => id !== leader)!, db)
       const redis = open(t, connection)
       const other = open(t, { ...connection, db: 2 })

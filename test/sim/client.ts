@@ -288,7 +288,7 @@ export class Client {
       const served = servedBy(machine)
       const key = toUtf8(args[0] ?? emptyBytes)
       const before = served.get(key) ?? 0
-      const shard = shardOfSlot(slotOf(args[0] ?? emptyBytes), node.context.shardCount() ?? 1)
+      const shard = shardOfSlot(slotOf(args[0] ?? emptyBytes), node.context.sharding().shardCount || 1)
       const own = node.host.group(shard)
       // Only a node may send these commands.
       const entrance = commands.get(call.command)?.isRouted === true ? node.router : node

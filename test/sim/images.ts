@@ -231,7 +231,7 @@ class Scene {
   ): Promise<void> {
     await run('KEY.RAISE', [String(sourceRevision)])
     const images = {
-      describe: async () => ({ shardCount, doublings: 0, timeMs: 0 }),
+      describe: async () => ({ shardCount, shardEpoch: 0, timeMs: 0 }),
       // A shard that has a key rejects the image, and the restore then merges it.
       isVacant: async () => true,
       nodeFor: async () => service,

@@ -3,7 +3,9 @@
  * long scripts, some of which stall their shard. Each adds one unit to both counters of a pair, or sets all keys of a family.
  * No read may see a part of one, and every acknowledged write counts once.
  */
+
 import { shardOfDatabase } from '../../src/base/api/databases.ts'
+import { shardingOf } from '../../src/base/api/slot.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
 import { type Client, inDatabase, itemsOf, type Outcome } from './client.ts'
 import { keyIn } from './fork.ts'
@@ -43,7 +45,7 @@ export class LargeWrites {
     const locations = [
       { database: 0, shard: 0 },
       { database: 0, shard: shardCount - 1 },
-      { database: otherDatabase, shard: shardOfDatabase(otherDatabase, shardCount, 0) },
+      { database: otherDatabase, shard: shardOfDatabase(otherDatabase, shardingOf({ shardCount })) },
     ]
     this.pairs = locations.map(({ database, shard }, i) => {
       const prefix = `{${keyIn(shard, shardCount)}}large${i}`

@@ -126,8 +126,8 @@ export class ReplicaLedger {
 }
 
 /** The children of a shard have the numbers of other shards, but are groups of their own. */
-export const groupIdOf = ({ group, doublings = 0 }: { group: number; doublings?: number | undefined }) =>
-  group + 10_000 * doublings
+export const groupIdOf = (of: { group: number; shardEpoch?: number; doublings?: number | undefined }) =>
+  of.group + 10_000 * (of.shardEpoch ?? of.doublings ?? 0)
 
 /** What is known of a group as a whole. */
 export class GroupTruth {

@@ -94,7 +94,7 @@ export class Producers {
 
   private watch(node: Node): readonly [PartitionWatch, WatchedPartition] {
     const key = fromUtf8(partitionArgs[0]!)
-    const shard = shardOfSlot(slotOf(key), node.context.shardCount() ?? 1)
+    const shard = shardOfSlot(slotOf(key), node.context.sharding().shardCount || 1)
     const watch = node.streams.watch()
     return [
       watch,

@@ -690,7 +690,7 @@ export class SimCluster {
       if (!(machine instanceof SimMachine) || machine.node === null) return
       invariants.check(machine.node)
       this.checkLevel(machine.node)
-      const shardCount = machine.node.context.shardCount() ?? 0
+      const shardCount = machine.node.context.sharding().shardCount
       if (shardCount > this.settings.shardCount) Object.assign(this.settings, { shardCount })
       // While the cluster heals there is no census.
       if (this.world.eventCount % 32 === 0) this.notePins(machine, machine.node)
@@ -946,7 +946,7 @@ export class SimCluster {
       status.nodes.length === members &&
       status.nodes.every(node => node.state === 'alive') &&
       status.rebalance.state === 'idle' &&
-      running.every(({ node }) => [null, status.shardCount].includes(node!.context.shardCount())) &&
+      running.every(({ node }) => [0, status.shardCount].includes(node!.sharding().shardCount)) &&
       status.shards.every(shard => shard.leader !== null && shard.voters.length === voterCount)
     )
   }

@@ -404,7 +404,7 @@ export class Workload {
             forward: false,
             hops: 1,
             shard,
-            doublings: node.context.doublings(),
+            shardEpoch: node.context.sharding().shardEpoch,
             timeoutMs: 1,
           }).catch(() => {})
         }

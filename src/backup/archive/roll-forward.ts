@@ -209,7 +209,13 @@ export class RollForward {
       // Each count has a range of IDs, above those of the backup.
       const id = metaGroup + 2 * (shardCount + shard)
       const states = [store.open(id), store.open(id + 1)] as const
-      await splitShard(parent.state, states, { shard, shardCount, doublings }, memtablesBytesMax / 2, signal)
+      await splitShard(
+        parent.state,
+        states,
+        { shard, shardCount, shardEpoch: doublings },
+        memtablesBytesMax / 2,
+        signal,
+      )
       await store.destroy(parent.replica)
       const isComplete = !ended.includes(parent)
       children.push(

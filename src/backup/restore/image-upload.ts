@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { crc32 } from '@node-rs/crc32'
+import type { Sharding } from '../../base/api/slot.ts'
 import { hasCode } from '../../base/errors.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { disposable, dispose } from '../../base/lib/disposable.ts'
@@ -9,14 +10,9 @@ import type { ImageKind } from '../../core/keyspace/rows/image.ts'
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024
 
-export interface Layout {
-  readonly shardCount: number
-  readonly doublings: number
-}
-
 export interface InstallTarget {
   /** The shards can double until the restore is recorded. If the time is unknown, it is 0, and sweeps remove the expired keys later. */
-  describe(): Promise<Layout & { readonly timeMs: number }>
+  describe(): Promise<Sharding & { readonly timeMs: number }>
   /** Whether the shard could load an image of keys. */
   isVacant(shard: number): Promise<boolean>
   /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */

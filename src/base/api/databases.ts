@@ -1,5 +1,5 @@
 import { parseSize } from '../lib/units.ts'
-import { shardOfSlot, slotsOfShard } from './slot.ts'
+import { type Sharding, shardOfSlot, slotOf, slotsOfShard } from './slot.ts'
 
 /**
  * Redis's numbered databases. Database 0 is spread over all shards by slot (slot.ts). Each of the others lives in one
@@ -30,10 +30,14 @@ export function slotOfDatabase(database: number, firstShardCount: number): numbe
   return from + ((to - from) * spread[Math.floor(database / firstShardCount)]!) / databaseCount
 }
 
-/** Returns the shard of a database other than 0, in a cluster that has reached `shardCount` by so many doublings. */
-export function shardOfDatabase(database: number, shardCount: number, doublings: number): number {
-  if (doublings === 0) return database % shardCount
-  return shardOfSlot(slotOfDatabase(database, shardCount >> doublings), shardCount)
+/** Returns the shard of a database other than 0. */
+export function shardOfDatabase(database: number, { shardCount, shardEpoch }: Sharding): number {
+  if (shardEpoch === 0) return database % shardCount
+  return shardOfSlot(slotOfDatabase(database, shardCount >> shardEpoch), shardCount)
+}
+
+export function shardOfKey(key: Uint8Array, database: number, sharding: Sharding): number {
+  return database === 0 ? shardOfSlot(slotOf(key), sharding.shardCount) : shardOfDatabase(database, sharding)
 }
 
 export const evictionPolicies = ['noeviction', 'allkeys-lru', 'volatile-lru'] as const

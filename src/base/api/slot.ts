@@ -93,6 +93,27 @@ function assertShardCount(count: number): void {
   assert(isShardCount(count), () => `shard count ${count} is not a power of two from 1 to ${shardCountMax}`)
 }
 
+/**
+ * How the slots are divided into shards. A shard's number has a meaning only under the value from which it was computed, so the code
+ * that computes one takes the count and its epoch together.
+ */
+export interface Sharding {
+  readonly shardCount: number
+  /** How often the shards have doubled. Stored data and the API call it `doublings`. */
+  readonly shardEpoch: number
+}
+
+/** Reads the sharding from a status, a map or a stored record. */
+export function shardingOf(from: {
+  readonly shardCount: number
+  readonly doublings?: number | undefined
+}): Sharding {
+  return { shardCount: from.shardCount, shardEpoch: from.doublings ?? 0 }
+}
+
+/** The sharding of a database other than 0, whose keys are never divided. */
+export const oneShard: Sharding = { shardCount: 1, shardEpoch: 0 }
+
 /** Returns the shard that holds `slot`, from 0 to `shardCount` - 1. */
 export function shardOfSlot(slot: number, shardCount: number): number {
   assertShardCount(shardCount)

@@ -83,7 +83,7 @@ export class Engine {
   private readonly operations = new Operations()
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
-  /** The doublings under which all those queues have their numbers, or -1 for the queue of calls whose keys a doubling has separated. */
+  /** The shard epoch under which all those queues have their numbers, or -1 for the queue of calls whose keys a doubling has separated. */
   private queuedUnder = 0
   private readonly keyOrder = new KeyOrder<Call>()
   private lastReplyMs = Number.NEGATIVE_INFINITY
@@ -314,10 +314,10 @@ export class Engine {
   private admit(call: Call): boolean {
     if (this.inFlight >= this.options.inFlightMax || !this.window.admits(call.bytes)) return false
     const shard = this.shardOf(call)
-    const doublings = shard === null && call.wasInOneShard ? -1 : this.nodes.map.doublings
+    const shardEpoch = shard === null && call.wasInOneShard ? -1 : this.nodes.map.shardEpoch
     // The earlier calls on its keys may be in the queue of a parent shard.
-    if (doublings !== this.queuedUnder && this.queues.size > 0) return false
-    this.queuedUnder = doublings
+    if (shardEpoch !== this.queuedUnder && this.queues.size > 0) return false
+    this.queuedUnder = shardEpoch
     if (call.access === 'write') {
       call.sequence = this.nextSequence()
       if (call.sequence === null) return false
@@ -328,7 +328,7 @@ export class Engine {
     this.inFlight++
     this.window.started(call.bytes)
     call.shard = shard
-    this.enqueueOrdered(call, doublings === -1 ? 0 : shard)
+    this.enqueueOrdered(call, shardEpoch === -1 ? 0 : shard)
     this.attempt(call)
     return true
   }

@@ -26,7 +26,7 @@ const goneStates = ['dead', 'left']
 export class ShardMap {
   /** The addresses that the caller gave. */
   seeds: readonly string[]
-  private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, doublings: 0, events: 0 }
+  private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, shardEpoch: 0, events: 0 }
   private members: readonly Member[] = []
   /** The members that are considered dead. A node that is cut off says that of all the others. */
   private dead: readonly Member[] = []
@@ -48,8 +48,8 @@ export class ShardMap {
   }
 
   /** The numbers of shards can be compared only under the same value. */
-  get doublings(): number {
-    return this.seen.doublings
+  get shardEpoch(): number {
+    return this.seen.shardEpoch
   }
 
   /** Returns the unit of routing for a key: its shard, or its slot if there is no map. */
@@ -60,8 +60,7 @@ export class ShardMap {
 
   /** Returns the unit of routing for all keys of a database other than 0. Without a map, it is a number above all slots. */
   shardOfDatabase(database: number): number {
-    const { shardCount, doublings } = this.seen
-    return this.isKnown ? shardOfDatabase(database, shardCount, doublings) : slotCount
+    return this.isKnown ? shardOfDatabase(database, this.seen) : slotCount
   }
 
   /** Returns `host:port`, or null if the leader is unknown. */
@@ -123,7 +122,7 @@ export class ShardMap {
     if (shardCount !== this.seen.shardCount) this.hints.clear()
     this.seen.epoch = epoch
     this.seen.shardCount = shardCount
-    this.seen.doublings = doublings
+    this.seen.shardEpoch = doublings
     const before = [...addressesIn([...this.members, ...this.dead]), ...this.departed]
     const now = addressesIn(nodes.filter(({ state }) => state !== 'left'))
     this.departed = this.seeds.filter(seed => before.includes(seed) && !now.includes(seed))

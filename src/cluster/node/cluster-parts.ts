@@ -109,8 +109,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     writeMebibytes: () => nodes.writeMebibytes,
     metadata,
     level: () => levelIn(controller.metadata),
-    shardCount: () => controller.metadata?.settings.shardCount ?? null,
-    doublings: () => host.replicas.doublings,
+    sharding: () => controller.sharding,
     meta: (command, request) => metaRequests.execute(command, request),
     decide: (session, plan) => metaRequests.decide(session, plan),
     candidates: shard => view.candidates(shard),
@@ -128,7 +127,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     onEvent: event => eventLog.note(event),
     onFatal: hooks.onFatal,
   }
-  peers.doublings = shared.doublings
+  peers.sharding = shared.sharding
 
   // The clocks, the event log and the replicas.
   const leaderWaits = new LeaderWaits(clock)
@@ -189,6 +188,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   })
   const host: Host = new Host({
     ...shared,
+    shardCount: () => controller.sharding.shardCount || null,
     journal: options.journal,
     state: options.state,
     outbox: peers,

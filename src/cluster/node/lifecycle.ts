@@ -14,7 +14,7 @@ const handOverWaves = { count: 10, replicasMin: 4, everyMs: 50 }
 
 /** Starts and stops a node, and runs its parts. It knows the features only as parts. */
 export class Lifecycle {
-  private doublings = 0
+  private shardEpoch = 0
   readonly parts: ClusterParts
   private readonly all: readonly Part[]
   /** The parts that have `progressed`, which is called in every turn of the loop. */
@@ -157,8 +157,8 @@ export class Lifecycle {
       parts.reachability.forget(nodeId)
       if (nodeId === parts.nodeId && storeId === parts.options.storeId) this.left()
     }
-    if (this.doublings !== (metadata.doublings ?? 0)) {
-      this.doublings = metadata.doublings ?? 0
+    if (this.shardEpoch !== parts.controller.sharding.shardEpoch) {
+      this.shardEpoch = parts.controller.sharding.shardEpoch
       for (const part of this.all) part.doubled?.()
     }
     for (const part of this.all) part.registered?.(metadata)

@@ -101,8 +101,8 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     // The sender has another shard count. The call's shard could otherwise look invalid, which no sender would retry.
     if (
       call.hops > 0 &&
-      (call.shard ?? call.doublings) != null &&
-      (call.doublings ?? 0) !== host.replicas.doublings
+      (call.shard ?? call.shardEpoch) != null &&
+      (call.shardEpoch ?? 0) !== host.replicas.shardEpoch
     )
       throw new RoundhouseError('DOUBLING', {})
     const serve = call.hops > 0 ? fromPeers.get(call.command) : undefined
@@ -134,7 +134,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   const orderHost: OrderHost = {
     commands: parts.context.commands,
     clock: parts.options.clock,
-    shardCount: parts.context.shardCount,
+    sharding: parts.context.sharding,
     pause: router.gate.routes,
     submit: enter,
     count: (...args) => router.countBatched(...args),
@@ -165,7 +165,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
       await host.snapshotter.snapshotOf(snapshot).load?.(part, position, length)
       return host.snapshotter.read(snapshot, part, position, length)
     },
-    doublings: parts.context.doublings,
+    sharding: parts.context.sharding,
     status() {
       // Sessions start with this time.
       parts.clusterClock.checkForStep()

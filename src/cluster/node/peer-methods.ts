@@ -359,13 +359,13 @@ export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: stri
 
 /** Calls a method on the node at `address`. Rejects as `Peers.request` does. */
 export async function callPeer<Name extends PeerMethod>(
-  peers: Pick<Peers, 'request' | 'doublings'>,
+  peers: Pick<Peers, 'request' | 'sharding'>,
   address: string,
   name: Name,
   request: PeerRequest<Name>,
   timeoutMs: number,
 ): Promise<PeerResponse<Name>> {
-  const doublings = namesShard(request) ? (peers.doublings?.() ?? 0) : 0
+  const doublings = namesShard(request) ? (peers.sharding?.().shardEpoch ?? 0) : 0
   const body = JSON.stringify(doublings === 0 ? request : { doublings, ...request })
   return JSON.parse(await peers.request(address, name, body, timeoutMs))
 }

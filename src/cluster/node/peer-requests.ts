@@ -34,7 +34,8 @@ export function peerServiceOf(parts: NodeParts): PeerService {
   const handle = <Name extends PeerMethod>(name: Name, body: string, from: Identity): unknown => {
     const request = parsePeerRequest(name, body)
     const { doublings = 0 } = request as { doublings?: unknown }
-    if (namesShard(request) && doublings !== context.doublings()) throw new RoundhouseError('DOUBLING', {})
+    if (namesShard(request) && doublings !== context.sharding().shardEpoch)
+      throw new RoundhouseError('DOUBLING', {})
     return handlers[name](request, from)
   }
   return {

@@ -1,5 +1,6 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
 
+import type { Sharding } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import { fromUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
@@ -26,7 +27,7 @@ export interface CallQueue {
 export interface OrderHost extends CallTarget {
   readonly commands: CommandTable
   readonly clock: Clock
-  shardCount(): number | null
+  sharding(): Sharding
   /** It is on while the shard count may change (routing/call-gate.ts). */
   readonly pause: Pick<Paused, 'isOn' | 'wait'>
   /** Adds a call that has ended in a batch to the node's statistics. */
@@ -105,8 +106,8 @@ export interface Call {
   readonly parsed?: ResolvedCall | undefined
   /** The target shard of a forwarded call or of one part of a multi-shard call. Null in calls from clients. */
   readonly shard: number | null
-  /** In a forwarded call, the number of doublings under which `shard` was computed. Absent: 0. */
-  readonly doublings?: number | undefined
+  /** In a forwarded call, the shard epoch under which `shard` was computed. Absent: 0. */
+  readonly shardEpoch?: number | undefined
   /** Limits a keyless read to these shards, as if the others were empty. */
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
@@ -311,8 +312,8 @@ export function executeAt(
 
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
-  /** The node sets it, and `callPeer` adds its value to the requests that name a shard. */
-  doublings?: () => number
+  /** The node sets it, and `callPeer` adds its epoch to the requests that name a shard. */
+  sharding?: () => Sharding
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   /** Only `node` accepts it, or without `node`, any member of this cluster. */

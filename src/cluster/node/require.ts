@@ -1,3 +1,4 @@
+import type { Sharding } from '../../base/api/slot.ts'
 import { invalid, notReady, RoundhouseError } from '../../base/errors.ts'
 import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts'
 import type { Host } from '../shard/loop/host.ts'
@@ -37,4 +38,9 @@ export const ledReplicas = (host: Pick<Host, 'all'>) =>
 /** Throws UNKNOWN_NODE. */
 export function requireNode(node: string, known: readonly string[]): void {
   if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+}
+
+export function requireSharding(node: { sharding(): Sharding }): Sharding {
+  const sharding = node.sharding()
+  return requireJoined(sharding.shardCount === 0 ? null : sharding)
 }

@@ -106,7 +106,7 @@ export class Router implements CallTarget, NodePart {
   readonly transactions: Transactions
 
   constructor(given: RouterOptions) {
-    this.gate = new CallGate(given.clock, given.doublings)
+    this.gate = new CallGate(given.clock, given.sharding)
     this.longCalls = new LongCalls(given.clock, this.gate)
     const options = { ...given, routedUnder: () => this.gate.routedUnder() }
     this.options = options
@@ -200,14 +200,14 @@ export class Router implements CallTarget, NodePart {
   /** Whether the call goes to one shard as it is. Most do, and they need neither a `Route` nor a promise. */
   private isDirect(command: Command, { shard, database, args }: Call): boolean {
     if (!isOnOneKey(command) || (database ?? 0) !== 0 || hasManyArguments(args)) return false
-    return (shard ?? 0) < (this.options.shardCount() ?? 0)
+    return (shard ?? 0) < this.options.sharding().shardCount
   }
 
   /** Counts an access to the key's slot, and returns its shard. */
   private locateKey(key: Bytes): number {
     const slot = slotOf(key)
     this.slotCalls[slot]!++
-    return shardOfSlot(slot, this.options.shardCount()!)
+    return shardOfSlot(slot, this.options.sharding().shardCount)
   }
 
   private finishAfter(located: LocatedCall, running: Promise<CallResult> | CallResult): void {
@@ -354,7 +354,7 @@ export class Router implements CallTarget, NodePart {
     { command, args }: ResolvedCall,
     call: Call,
   ): Promise<CallResult> {
-    const doublings = this.gate.routedUnder()
+    const shardEpoch = this.gate.routedUnder()
     const results = await Promise.allSettled(this.startParts(parts, call))
     const applied = results.map(result => {
       if (result.status === 'fulfilled') return result.value
@@ -364,7 +364,7 @@ export class Router implements CallTarget, NodePart {
     })
     const gathered = applied.map(({ reply }, i) => ({ positions: parts[i]!.positions, reply }))
     const shards = parts.map(({ shard }) => shard)
-    const reply = command.gather!(joinInherited(command, gathered, shards, doublings), args)
+    const reply = command.gather!(joinInherited(command, gathered, shards, shardEpoch), args)
     return joined(command, reply, applied)
   }
 

@@ -1,3 +1,4 @@
+import type { Sharding } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { ClusterStatus } from './control/ports.ts'
 import type { Replication } from './control/replication.ts'
@@ -20,7 +21,7 @@ export interface Service extends CallTarget {
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
   /** As in the status, but cheap. What a protocol remembers about a shard is valid only while this stays the same. */
-  doublings(): number
+  sharding(): Sharding
   stats(): Readonly<Record<string, number>>
   /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
   isHealthy(): boolean

@@ -4,6 +4,7 @@ import {
   type KeyPositions,
   type ResultKind,
 } from '../../base/api/command-facts.ts'
+import type { Sharding } from '../../base/api/slot.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import type { Random } from '../../base/lib/prng.ts'
@@ -125,13 +126,7 @@ export interface Command {
   /** With `across`: the members of its sources that the command needs. Without it, they are read whole. */
   readonly excerpt?: (args: readonly Bytes[]) => Excerpt
   /** For `keys: 'shard-by-shard'`: returns the first step. `level` is as in `PrepareContext`. Throws RoundhouseError. */
-  readonly plan?: (
-    args: readonly Bytes[],
-    shardCount: number,
-    random: Random,
-    level?: number,
-    doublings?: number,
-  ) => Plan
+  readonly plan?: (args: readonly Bytes[], sharding: Sharding, random: Random, level?: number) => Plan
   /**
    * Validates what it can without the state or the clock. It runs on the node that receives the call, so that a
    * malformed call is not forwarded. `level` is that of the entry if a script makes the call. Throws RoundhouseError.

@@ -20,7 +20,7 @@ export interface LeadersInput {
   readonly replicas: readonly (readonly number[])[]
   readonly voterCount: number
   /** As in `PlacementInput`. */
-  readonly doublings?: number | undefined
+  readonly shardEpoch?: number | undefined
   /** The current leader of each shard, or -1. */
   readonly today: readonly number[]
   /** The node that must lead the shard. It is one of the shard's replicas. */
@@ -56,7 +56,9 @@ class LeaderTable {
     this.load = new Int32Array(this.nodeCount)
     this.led = input.weights.map(() => new Set())
     this.databaseShards = new Set(
-      singleShardDatabases.map(each => shardOfDatabase(each, input.replicas.length, input.doublings ?? 0)),
+      singleShardDatabases.map(each =>
+        shardOfDatabase(each, { shardCount: input.replicas.length, shardEpoch: input.shardEpoch ?? 0 }),
+      ),
     )
   }
 

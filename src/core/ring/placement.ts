@@ -62,7 +62,7 @@ export interface PlacementInput {
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
   /** How often the shards have doubled, which decides where the databases are. Absent: 0. */
-  readonly doublings?: number | undefined
+  readonly shardEpoch?: number | undefined
   readonly replicationFactor: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
@@ -141,7 +141,7 @@ export function computePlacement(input: PlacementInput): Placement {
     weights: nodes.map(node => node.weight),
     replicas: table.replicas,
     voterCount,
-    doublings: input.doublings,
+    shardEpoch: input.shardEpoch,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
     pinned: chosenLeaders,
     hosts: gathers ? input.hosts?.flatMap(nodeId => indexOf.get(nodeId) ?? []) : [],

@@ -14,10 +14,9 @@ const timeoutMs = 10_000
 
 /** Returns the databases in a shard that were ever written, or none if the caller may read all that can be there. */
 export async function usedDatabasesOf(service: Service, shard: number, rights: Rights): Promise<number[]> {
-  const { shardCount, doublings = 0 } = service.status()
+  const sharding = service.sharding()
   const isHidden = (database: number) =>
-    shardOfDatabase(database, shardCount, doublings) === shard &&
-    !rights.may('read', keyObject(database, '*'))
+    shardOfDatabase(database, sharding) === shard && !rights.may('read', keyObject(database, '*'))
   return singleShardDatabases.some(isHidden) ? [...(await sizesOf(service, shard)).keys()] : []
 }
 

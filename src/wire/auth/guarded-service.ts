@@ -124,7 +124,7 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
       const onFlush: Call['onFlush'] = (_, { command }) => guard.onAdministered(command, null)
       service.submit(changedCall(call, { access, onFlush }), receiver)
     },
-    doublings: () => service.doublings(),
+    sharding: () => service.sharding(),
     heartbeat: () => denyPeer('speak as a peer'),
     readChunk: () => denyPeer('read snapshots'),
     status() {

@@ -65,7 +65,7 @@ export class ClusterMap {
   private readMs = Number.NEGATIVE_INFINITY
   readonly history: MapHistory
   shardCount = 0
-  doublings = 0
+  shardEpoch = 0
   epoch = 0
 
   constructor(service: NodeView, clock: Clock, isStopping: (nodeId: string) => boolean = () => false) {
@@ -176,9 +176,9 @@ export class ClusterMap {
 
   /** Passes what is known about each shard on to its children. */
   followDoublings(): void {
-    const times = this.service.doublings() - this.doublings
+    const times = this.service.sharding().shardEpoch - this.shardEpoch
     if (times === 0) return
-    this.doublings += times
+    this.shardEpoch += times
     this.shardCount <<= times
     this.leads = new Map([...inherited(this.leads, times)].map(([shard, lead]) => [shard, { ...lead }]))
     this.former.double(times)

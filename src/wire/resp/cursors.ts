@@ -91,8 +91,9 @@ function skipOtherShards(client: RespClient, position: Bytes): Bytes {
   const covered = [...shardsCovered(client, 'SCAN', [scanEnd])!].sort((a, b) => a - b)
   const [shard] = shardsAt(map, position)
   const next = covered.find(each => each >= shard!)
-  return next === undefined ? scanEnd : writeKeyCursor({ shard: next, after: null, doublings: map.doublings })
+  return next === undefined
+    ? scanEnd
+    : writeKeyCursor({ shard: next, after: null, shardEpoch: map.shardEpoch })
 }
 
-const shardsAt = ({ shardCount, doublings }: ClusterMap, position: Bytes) =>
-  shardsOfCursor(readKeyCursor(position), shardCount, doublings)
+const shardsAt = (map: ClusterMap, position: Bytes) => shardsOfCursor(readKeyCursor(position), map)

@@ -39,7 +39,7 @@ export class Redirects {
   private readonly connectedMs: number
   private redirected = { slot: -1, untilMs: 0 }
   /** The shards of nodes that the client may lack, for which it could not be redirected. */
-  private forwarded = { doublings: 0, shards: new Set<number>() }
+  private forwarded = { shardEpoch: 0, shards: new Set<number>() }
 
   constructor(library: Library, clock: Clock) {
     this.library = library
@@ -83,11 +83,11 @@ export class Redirects {
 
   private forwardedShards(map: ClusterMap): Set<number> {
     map.followDoublings()
-    const { doublings, shards } = this.forwarded
-    if (doublings < map.doublings)
+    const { shardEpoch, shards } = this.forwarded
+    if (shardEpoch < map.shardEpoch)
       this.forwarded = {
-        doublings: map.doublings,
-        shards: new Set(descendantsOf(shards, map.doublings - doublings)),
+        shardEpoch: map.shardEpoch,
+        shards: new Set(descendantsOf(shards, map.shardEpoch - shardEpoch)),
       }
     return this.forwarded.shards
   }

@@ -63,7 +63,7 @@ export class LookAhead<Request, Slot> {
   private firstUnlinked: Waiting<Request, Slot> | null = null
   private newest: Waiting<Request, Slot> | null = null
   private lastByShard: Map<number, Waiting<Request, Slot>> | null = null
-  private doublings = 0
+  private shardEpoch = 0
   /** The next request of the current group, and the cost of those before it. */
   private follower: Waiting<Request, Slot> | null = null
   private groupMs = 0
@@ -149,8 +149,8 @@ export class LookAhead<Request, Slot> {
       if (shard === null) return
       this.lastByShard ??= new Map()
       // After a doubling, a request must not pass one that is chained under the number of its shard's parent.
-      if (this.lastByShard.size > 0 && doublingsOf(shard) !== this.doublings) return
-      this.doublings = doublingsOf(shard)
+      if (this.lastByShard.size > 0 && shardEpochOf(shard) !== this.shardEpoch) return
+      this.shardEpoch = shardEpochOf(shard)
       each.shard = shard
       const last = this.lastByShard.get(shard)
       if (last !== undefined) last.nextOfShard = each
@@ -167,12 +167,11 @@ export class LookAhead<Request, Slot> {
   }
 }
 
-const doublingsOf = (shard: number) => Math.floor(shard / shardCountMax)
+const shardEpochOf = (shard: number) => Math.floor(shard / shardCountMax)
 
 /** Finds the shard of a call in database 0, plus `shardCountMax` for each doubling. Null makes the call a barrier. */
 export class ShardFinder {
-  private readonly node: Pick<NodeView, 'status' | 'doublings'>
-  private firstShardCount = 0
+  private readonly node: Pick<NodeView, 'sharding'>
 
   constructor(node: ShardFinder['node']) {
     this.node = node
@@ -190,9 +189,7 @@ export class ShardFinder {
   }
 
   ofKey(key: Bytes): number | null {
-    const doublings = this.node.doublings()
-    this.firstShardCount ||= this.node.status().shardCount >> doublings
-    if (this.firstShardCount === 0) return null
-    return doublings * shardCountMax + shardOfSlot(slotOf(key), this.firstShardCount << doublings)
+    const { shardCount, shardEpoch } = this.node.sharding()
+    return shardCount === 0 ? null : shardEpoch * shardCountMax + shardOfSlot(slotOf(key), shardCount)
   }
 }

@@ -63,7 +63,7 @@ export type NodeView = Pick<
   NodeService,
   | 'nodeId'
   | 'status'
-  | 'doublings'
+  | 'sharding'
   | 'isHealthy'
   | 'isServing'
   | 'checkStop'

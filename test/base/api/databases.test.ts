@@ -9,8 +9,8 @@ test('a database starts in the shard of its number, and each doubling moves it t
       assert.equal(shardOfSlot(slotOfDatabase(database, first), first), database % first)
       for (let doublings = 1; first << doublings <= shardCountMax; doublings++)
         assert.equal(
-          shardOfDatabase(database, first << doublings, doublings) >> 1,
-          shardOfDatabase(database, first << (doublings - 1), doublings - 1),
+          shardOfDatabase(database, { shardCount: first << doublings, shardEpoch: doublings }) >> 1,
+          shardOfDatabase(database, { shardCount: first << (doublings - 1), shardEpoch: doublings - 1 }),
         )
     }
 })
@@ -19,7 +19,9 @@ test('doublings spread the databases over as many shards as a new cluster of tha
   for (const first of [1, 2, 4, 8])
     for (let doublings = 0; doublings <= 5; doublings++) {
       const count = first << doublings
-      const shards = new Set(singleShardDatabases.map(each => shardOfDatabase(each, count, doublings)))
+      const shards = new Set(
+        singleShardDatabases.map(each => shardOfDatabase(each, { shardCount: count, shardEpoch: doublings })),
+      )
       assert.equal(shards.size, Math.min(count, singleShardDatabases.length))
     }
 })

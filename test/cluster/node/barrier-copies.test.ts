@@ -23,7 +23,7 @@ function marked(isAwaited = false) {
     group =>
       ({
         group,
-        doublings: 0,
+        shardEpoch: 0,
         appliedBytes: 0,
         copiedAt: null,
         state: { memtableBytes: 0, checkpointed: { index } },

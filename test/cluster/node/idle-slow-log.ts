@@ -3,6 +3,7 @@ import { Prng } from '../../../src/base/lib/prng.ts'
 import { SlowLog } from '../../../src/cluster/node/slow-log/slow-log.ts'
 import { Sampler } from '../../../src/cluster/node/top/sampler.ts'
 import { Delays } from '../../../src/cluster/shard/loop/delays.ts'
+import { fixedSharding } from '../../support/fixed-sharding.ts'
 
 /** The slow log of a fake node, whose shards never report a wait. */
 export function idleSlowLog(clock: Clock = systemClock): SlowLog {
@@ -13,8 +14,7 @@ export function idleSlowLog(clock: Clock = systemClock): SlowLog {
     sampler: new Sampler({
       clock,
       random: new Prng(1),
-      shardCount: () => 1,
-      doublings: () => 0,
+      sharding: fixedSharding(1),
       streamName: () => undefined,
     }),
     hasQuorum: () => true,

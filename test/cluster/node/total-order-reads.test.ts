@@ -5,6 +5,7 @@ import { type CallReceiver, type OrderHost, plainCall } from '../../../src/clust
 import { type Member, shapeOf } from '../../../src/cluster/node/total-order/member.ts'
 import { startReads } from '../../../src/cluster/node/total-order/reads.ts'
 import { commands } from '../../../src/core/commands/table.ts'
+import { fixedSharding } from '../../support/fixed-sharding.ts'
 
 interface Read {
   /** The revision that it observes. Every replica was at 10 at the start, and is at 20 afterward. */
@@ -24,7 +25,7 @@ function kept(reads: readonly Read[], hasReplicas = true): number | null {
   }
   const host = {
     commands,
-    shardCount: () => 8,
+    sharding: fixedSharding(8),
     submit: (_, receiver) => void receivers.push(receiver),
     replicaOf: () => (hasReplicas ? replica : null),
   } satisfies Partial<OrderHost> as unknown as OrderHost
@@ -36,7 +37,7 @@ function kept(reads: readonly Read[], hasReplicas = true): number | null {
       receiver: { receive() {} },
       shape: null,
       parsed: null,
-      shardCount: null,
+      sharding: null,
       mustRunAlone: false,
       isRepeated: false,
     }

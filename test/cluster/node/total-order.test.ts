@@ -9,6 +9,7 @@ import { TotalOrder } from '../../../src/cluster/node/total-order/total-order.ts
 import { atomicReply } from '../../../src/core/commands/server/atomic.ts'
 import { done } from '../../../src/core/commands/shared/replies.ts'
 import { commands } from '../../../src/core/commands/table.ts'
+import { fixedSharding } from '../../support/fixed-sharding.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 describe('a total order that is abandoned', () => {
@@ -16,7 +17,7 @@ describe('a total order that is abandoned', () => {
     const running: CallReceiver[] = []
     const host = {
       commands,
-      shardCount: () => 8,
+      sharding: fixedSharding(8),
       submit: (_, receiver) => void running.push(receiver),
       count: () => {},
       hasTransactions: () => false,
@@ -49,7 +50,7 @@ function connect() {
   const host = {
     commands,
     clock,
-    shardCount: () => 8,
+    sharding: fixedSharding(8),
     commitMs: () => 10,
     isUnreachable: () => false,
     hasTransactions: () => state.hasTransactions,

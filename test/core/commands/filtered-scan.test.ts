@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { shardingOf } from '../../../src/base/api/slot.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -29,7 +30,7 @@ function call(shards: Shards, cursor: string, count: number, id = 'ada') {
   const filter = { id, isVisible: (key: Bytes) => isVisible(toLatin1(key)) }
   let step: Plan | Reply = filteredScan(
     [cursor, 'COUNT', String(count)].map(fromLatin1),
-    shards.length,
+    shardingOf({ shardCount: shards.length }),
     random,
     filter,
   )

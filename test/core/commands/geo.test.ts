@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
+import { oneShard, shardingOf, shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -23,7 +23,11 @@ class Cluster {
   call(name: string, ...args: string[]): Reply {
     const { command, args: parsed } = parseCall(name, args.map(toBytes))
     if (command.plan !== undefined) {
-      let step: Plan | Reply = command.plan(parsed, this.shards.length, new Prng(1))
+      let step: Plan | Reply = command.plan(
+        parsed,
+        shardingOf({ shardCount: this.shards.length }),
+        new Prng(1),
+      )
       while ('request' in step) {
         this.between()
         step = step.next(step.request.map(({ shard, args }) => this.run(shard, name, args)))
@@ -248,7 +252,7 @@ describe('geo objects', () => {
     for (let i = 0; i < 2_500; i++) shard.call('GEO.SAVE', 'a', `t${i}`, '1', '1')
     shard.call('GEO.SAVE', 'b', 't', '1', '1')
     const { plan } = commands.get('GEO.DROP')!
-    let step: Plan | Reply = plan!([fromUtf8('a')], 1, new Prng(1))
+    let step: Plan | Reply = plan!([fromUtf8('a')], oneShard, new Prng(1))
     let steps = 0
     while ('request' in step) {
       const { args } = step.request[0]!

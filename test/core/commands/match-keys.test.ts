@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { shardingOf } from '../../../src/base/api/slot.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -9,7 +10,7 @@ import { keys } from '../../../src/core/commands/keys/match-keys.ts'
 function widthsOf(bytes: number): number[] {
   const reply = { kind: 'list', items: [{ key: new Uint8Array(bytes) }] } as const
   const widths: number[] = []
-  let step: Plan | Reply = keys.plan!([fromUtf8('*')], 32, new Prng(1))
+  let step: Plan | Reply = keys.plan!([fromUtf8('*')], shardingOf({ shardCount: 32 }), new Prng(1))
   while ('request' in step && widths.length < 4) {
     widths.push(step.request.length)
     step = step.next(step.request.map(() => reply))

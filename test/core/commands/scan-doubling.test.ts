@@ -25,6 +25,8 @@ const clusters = [2, 4, 8, 16].map(length => {
   return shards
 })
 
+const after = (doublings: number) => ({ shardCount: 2 << doublings, shardEpoch: doublings })
+
 function read(doublings: number, shard: number, name: string, args: readonly Bytes[]): Reply {
   const result = clusters[doublings]![shard]!.machine.read(commands.get(name)!, args, { wallNowMs: null })
   assert.ok(result.kind === 'reply')
@@ -41,7 +43,7 @@ function follow(doublings: number, name: string, plan: Plan): { items: string[];
 
 function page(doublings: number, line: string) {
   const [name, ...args] = line.split(' ') as [string, ...string[]]
-  const plan = commands.get(name)!.plan!(args.map(fromLatin1), 2 << doublings, random, undefined, doublings)
+  const plan = commands.get(name)!.plan!(args.map(fromLatin1), after(doublings), random)
   return follow(doublings, name, plan)
 }
 
@@ -72,11 +74,7 @@ describe('across doublings', () => {
     'a filtered SCAN': [
       (doublings, cursor, count) => {
         const args = [cursor, 'COUNT', `${count}`].map(fromLatin1)
-        return follow(
-          doublings,
-          'SCAN',
-          filteredScan(args, 2 << doublings, random, { id: '', isVisible }, doublings),
-        )
+        return follow(doublings, 'SCAN', filteredScan(args, after(doublings), random, { id: '', isVisible }))
       },
       names.filter(name => isVisible(fromLatin1(name))),
     ],
@@ -89,7 +87,7 @@ describe('across doublings', () => {
     ],
     'SCAN with numeric cursors that no cache has': [
       (doublings, cursor, count) => {
-        let position = new CursorCache().resolve(scan, 2 << doublings, Number(cursor), doublings)
+        let position = new CursorCache().resolve(scan, after(doublings), Number(cursor))
         if ('pages' in position) {
           const { pages } = position
           let next = pages.next()
@@ -98,7 +96,7 @@ describe('across doublings', () => {
           position = next.value
         }
         const found = page(doublings, `SCAN ${toLatin1(position)} COUNT ${10 + count}`)
-        const issued = new CursorCache().issue(scan, 2 << doublings, fromLatin1(found.cursor), doublings)
+        const issued = new CursorCache().issue(scan, after(doublings), fromLatin1(found.cursor))
         return { ...found, cursor: String(issued) }
       },
     ],

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { fromLatin1, fromUtf8, toUtf8 } from '../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -32,7 +32,7 @@ class Shards {
 
   follow(name: string, ...args: string[]): Reply {
     const { command, args: parsed } = parseCall(name, args.map(toBytes))
-    let step: Plan | Reply = command.plan!(parsed, this.all.length, this.random)
+    let step: Plan | Reply = command.plan!(parsed, shardingOf({ shardCount: this.all.length }), this.random)
     while ('request' in step)
       step = step.next(
         step.request.map(({ shard, command: part = name, args }) => {

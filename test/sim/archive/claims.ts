@@ -66,8 +66,8 @@ export class Claims {
     for (const { node, clock } of machines)
       for (const replica of node?.host.all() ?? []) {
         const { group, isLeader, raft } = replica
-        const shardCount = node!.context.shardCount()
-        if (!isLeader || shardCount === null || this.queried.get(replica) === raft.term) continue
+        const { shardCount } = node!.sharding()
+        if (!isLeader || shardCount === 0 || this.queried.get(replica) === raft.term) continue
         const { commit, committedTerms } = invariants!.group(groupIdOf(replica))
         if ((committedTerms[commit] ?? 0) <= raft.term) continue
         this.queried.set(replica, raft.term)

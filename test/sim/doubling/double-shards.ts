@@ -19,7 +19,8 @@ export function hasShards({ machines }: SimCluster, count: number): boolean {
 
 /** Doubles the shards until there are `count`, by default once. */
 export async function doubleShards(cluster: SimCluster, count?: number, isForced?: true): Promise<void> {
-  const target = count ?? 2 * Math.max(...cluster.machines.map(({ node }) => node?.context.shardCount() ?? 0))
+  const target =
+    count ?? 2 * Math.max(...cluster.machines.map(({ node }) => node?.context.sharding().shardCount ?? 0))
   await requestShards(cluster, target, isForced)
   const isDone = await wait(cluster, settleMs, () => hasShards(cluster, target))
   const records = cluster.machines.map(({ node }) => node?.controller.metadata?.doubling)

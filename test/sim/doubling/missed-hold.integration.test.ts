@@ -104,9 +104,9 @@ describe('a node that misses the hold of a doubling', () => {
     await doubleShards(cluster)
     void last.start()
     assert.ok(await wait(cluster, 5_000, () => last.node?.isServing() === true))
-    assert.equal(last.node!.doublings(), 0)
+    assert.equal(last.node!.sharding().shardEpoch, 0)
     await during(cluster, stepsAt(cluster, last), () => wait(cluster, 1_000))
-    assert.equal(last.node!.doublings(), 1)
+    assert.equal(last.node!.sharding().shardEpoch, 1)
   })
 
   it('publishes no message ahead of an earlier write', async () => {

@@ -168,7 +168,7 @@ async function writeLate(scene: Scene): Promise<string | null> {
   await requestShards(cluster, doubled)
   if (!(await awaitDoubling(cluster))) return notDoubled
   // This key was in shard 1, and is now in shard 3.
-  const outdated = { ...callOf('SET', keys[3]!, 'late'), hops: 1, shard: 1, doublings: 0 }
+  const outdated = { ...callOf('SET', keys[3]!, 'late'), hops: 1, shard: 1, shardEpoch: 0 }
   // The call may have passed a node's entrance before the count changed there.
   for (const entrance of cluster.machines.flatMap(({ node }) => [node!, node!.router]))
     await finish(cluster, Promise.allSettled([execute(entrance, outdated)]))

@@ -35,7 +35,7 @@ export async function restoreLists(
     images: {
       describe: async () => ({
         shardCount: cluster.settings.shardCount,
-        doublings: cluster.doublings,
+        shardEpoch: cluster.doublings,
         timeMs: 0,
       }),
       // A shard that has a key rejects the image, and the restore then merges it.

@@ -20,7 +20,7 @@ const catchUpMs = 10_000
 /** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
 export async function missFlush(cluster: SimCluster): Promise<string | null> {
   const { world, network, machines, settings, coverage } = cluster
-  const group = shardOfDatabase(database, settings.shardCount, cluster.doublings)
+  const group = shardOfDatabase(database, { shardCount: settings.shardCount, shardEpoch: cluster.doublings })
   const of = (machine: SimMachine) => machine.node?.host.group(group)
   const leader = machines.find(each => of(each)?.isLeader === true)
   if (leader === undefined) return null

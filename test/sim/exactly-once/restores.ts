@@ -114,7 +114,7 @@ async function save(store: MemoryStore, shard: number, state: ReplicaState): Pro
 function targetOf(scene: Scene): StreamsTarget {
   const { settings, machines } = scene.cluster
   return {
-    describe: async () => ({ shardCount: settings.shardCount, doublings: 0, timeMs: 0 }),
+    describe: async () => ({ shardCount: settings.shardCount, shardEpoch: 0, timeMs: 0 }),
     isVacant: async () => false,
     close: () => {},
     nodeFor: () =>

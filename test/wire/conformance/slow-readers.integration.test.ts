@@ -1,4 +1,5 @@
 /** While memory for replies is short, every protocol closes a client that takes nothing, and no other. */
+
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { deferred } from '../../../src/base/lib/deferred.ts'
@@ -6,6 +7,7 @@ import { execute, type OrderHost } from '../../../src/cluster/node/ports.ts'
 import type { Readers } from '../../../src/cluster/node/routing/reply-budget.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
+import { fixedSharding } from '../../support/fixed-sharding.ts'
 import { until } from '../grpc/harness.ts'
 import { type Endpoint, endpoints } from './endpoints.ts'
 import { resultOf, startNode } from './node.ts'
@@ -117,7 +119,7 @@ it('delays no upload for the writes that wait until their Redis client reads', a
   const read = deferred<Buffer>()
   const host = {
     commands,
-    shardCount: () => 8,
+    sharding: fixedSharding(8),
     submit: (call, receiver) => {
       void read.promise.then(large => setImmediate(() => receiver.receive(resultOf(call, large))))
     },

@@ -1,5 +1,7 @@
 /** A fake node behind the service ports. It records calls and returns what the test specifies. */
+
 import { noLimit } from '../../../src/base/api/databases.ts'
+import { shardingOf } from '../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
@@ -104,7 +106,7 @@ function noCopy(id: string): never {
 }
 
 export class FakeService implements NodeService {
-  readonly doublings = (): number => 0
+  readonly sharding = () => shardingOf(this.status())
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
   readonly databases: NodeService['databases'] = {

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { connect as connectTls } from 'node:tls'
+import { oneShard } from '../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import type { Plan, Reply } from '../../../src/core/commands/command.ts'
@@ -55,7 +56,7 @@ describe('Loggerhead’s ports', () => {
     h.service.onExecute = async call => {
       const { plan } = commands.get(call.command)!
       if (plan === undefined) return runOn(h.shard, call)
-      let step: Plan | Reply = plan(call.args, 1, new Prng(1))
+      let step: Plan | Reply = plan(call.args, oneShard, new Prng(1))
       while ('request' in step)
         step = step.next(step.request.map(({ args }) => runOn(h.shard, { ...call, args }).reply))
       return { reply: step, revision: 0, lagMs: 0 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { oneShard } from '../../../src/base/api/slot.ts'
 import { levelMin, supportedLevel } from '../../../src/base/feature-levels.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import type { RedisValue } from '../../../src/core/commands/redis/value.ts'
@@ -22,7 +23,7 @@ describe('the slot map while a node stops', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, leader: 'b', voters: ['a', 'b', 'c'] }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
-      doublings: () => 0,
+      sharding: () => oneShard,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => true,
@@ -60,7 +61,7 @@ describe('the slot map of a node that cannot reach another', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, leader: null, voters: ['a', 'b'] }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
-      doublings: () => 0,
+      sharding: () => oneShard,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => isServing,
@@ -94,7 +95,7 @@ describe('CLUSTER SLOTS', () => {
     const shards = [{ ...someStatus.shards[0]!, shardId: 0, slots: [0, 16_384] as const, leader: 'a' }]
     const node: Partial<NodeView> = {
       nodeId: 'a',
-      doublings: () => 0,
+      sharding: () => oneShard,
       status: () => ({ ...someStatus, nodes, shards, shardCount: 1 }),
       isHealthy: () => true,
       isServing: () => isServing,
@@ -143,7 +144,7 @@ describe('a node that leads no shard', () => {
       [...state.leaders].map((leader, shardId) => ({ ...someStatus.shards[0]!, shardId, leader }))
     const node: Partial<NodeView> = {
       nodeId: self,
-      doublings: () => 0,
+      sharding: () => oneShard,
       status: () => ({ ...someStatus, level, nodes, shards: shards(), shardCount: leaders.length }),
       isHealthy: () => true,
       isServing: () => true,

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { oneShard } from '../../../src/base/api/slot.ts'
 import { ClusterMap } from '../../../src/wire/resp/cluster-map.ts'
 import { formerShardLimits } from '../../../src/wire/resp/former-shards.ts'
 import { Redirects } from '../../../src/wire/resp/redirects.ts'
@@ -16,7 +17,7 @@ async function start(leaders: string) {
   const shards = () => [...leaders].map((leader, shardId) => ({ ...someStatus.shards[0]!, shardId, leader }))
   const node: Partial<NodeView> = {
     nodeId: 'a',
-    doublings: () => 0,
+    sharding: () => oneShard,
     status: () => ({ ...someStatus, nodes, shards: shards(), shardCount: leaders.length }),
     isHealthy: () => true,
     isServing: () => true,

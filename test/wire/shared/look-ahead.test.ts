@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { LookAhead, lookAheadLimits, ShardFinder } from '../../../src/wire/shared/look-ahead.ts'
+import { fixedSharding } from '../../support/fixed-sharding.ts'
 import { someStatus } from '../grpc/fake-service.ts'
 
 interface Request {
@@ -109,7 +110,7 @@ describe('the look-ahead', () => {
 })
 
 describe('the shard of a call', () => {
-  const finder = new ShardFinder({ doublings: () => 0, status: () => someStatus })
+  const finder = new ShardFinder({ sharding: fixedSharding(someStatus.shardCount) })
   const shardOf = (line: string) => {
     const [name, ...args] = line.split(' ')
     return finder.ofCall(
@@ -139,11 +140,6 @@ describe('the shard of a call', () => {
   })
 
   it('is unknown until the node has joined', () => {
-    assert.equal(
-      new ShardFinder({ doublings: () => 0, status: () => ({ ...someStatus, shardCount: 0 }) }).ofKey(
-        Buffer.from('a'),
-      ),
-      null,
-    )
+    assert.equal(new ShardFinder({ sharding: fixedSharding(0) }).ofKey(Buffer.from('a')), null)
   })
 })

@@ -5,7 +5,7 @@
  * neighbors. A *job* restores some adjacent shards of the cluster from the shards of the backup that can have their keys.
  */
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
+import { type Sharding, slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { nullIf, RoundhouseError } from '../../../base/errors.ts'
 import { firstWhere } from '../../../base/lib/bisect.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -15,7 +15,7 @@ import { type ImageDigest, imageParts } from '../../../core/keyspace/rows/image.
 import type { ShardEntry } from '../../format/manifest.ts'
 import { CallWindow } from '../call-window.ts'
 import type { Filter } from '../filter.ts'
-import { ImageUpload, type InstallTarget, type Layout, withRestarts } from '../image-upload.ts'
+import { ImageUpload, type InstallTarget, withRestarts } from '../image-upload.ts'
 import type { CountExisting, KeptKeys } from '../kept-keys.ts'
 import type { Report } from '../report.ts'
 import { KeyImage } from './key-image.ts'
@@ -76,7 +76,7 @@ const batches = {
 const keepAliveMs = 15_000
 
 export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promise<void> {
-  const { shardCount, doublings } = await target.images.describe()
+  const { shardCount, shardEpoch } = await target.images.describe()
   const ratio = shardCount / options.sourceCount
   // A key's new name has any slot, so the sources of an image would be too many to sort.
   const mayLoad = !options.filter.movesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
@@ -85,7 +85,7 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
   const width = mayLoad ? Math.min(targets, 2 ** Math.floor(Math.log2(uploadsMax))) : targets
   const jobs = Array.from({ length: shardCount / width }, (_, i) => {
     const shards = Array.from({ length: width }, (_, j) => i * width + j)
-    return new Job(target, options, { shardCount, doublings }, shards, width / targets)
+    return new Job(target, options, { shardCount, shardEpoch }, shards, width / targets)
   })
   const atOnce = Math.max(
     1,
@@ -97,14 +97,14 @@ export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promi
 class Job {
   private readonly target: KeyTarget
   private readonly options: KeyOptions
-  private readonly layout: Layout
+  private readonly layout: Sharding
   private readonly left: Set<number>
   /** The part of each source's rows that belongs to this job. */
   private readonly share: number
   private nowMs = 0
   private hasRun = false
 
-  constructor(target: KeyTarget, options: KeyOptions, layout: Layout, shards: number[], share: number) {
+  constructor(target: KeyTarget, options: KeyOptions, layout: Sharding, shards: number[], share: number) {
     this.target = target
     this.options = options
     this.layout = layout
@@ -198,9 +198,7 @@ class Job {
   private async prune({ shard, revision }: KeyImage, way: 'loaded' | 'merged'): Promise<number> {
     const { hold, filter } = this.options
     if (hold === undefined) return 0
-    const { shardCount, doublings } = this.layout
-    const isHere = (database: number) =>
-      database === 0 || shardOfDatabase(database, shardCount, doublings) === shard
+    const isHere = (database: number) => database === 0 || shardOfDatabase(database, this.layout) === shard
     const ranges = (way === 'loaded' ? [] : hold.databases)
       .filter(database => isHere(database) && filter.hasKeysIn(database))
       .flatMap(database => filter.newPrefixes.map(prefix => [String(database), prefix]))
@@ -237,7 +235,7 @@ class Job {
   /** Each is created when it is needed, so that a merge holds the collections of only one source. */
   private *readersFor(images: readonly KeyImage[], isForGeo = false): Generator<SourceRows> {
     const { layout, nowMs } = this
-    const { shardCount, doublings } = layout
+    const { shardCount } = layout
     const { sources: all, sourceCount, filter, skipsDamaged = false } = this.options
     const ratio = shardCount / sourceCount
     const byShard: KeyImage[] = []
@@ -245,9 +243,7 @@ class Job {
     const feeds = ({ shard: own, databases = [] }: KeySource, { shard }: KeyImage) =>
       filter.movesKeys ||
       (ratio > 1 ? Math.floor(shard / ratio) === own : Math.floor(own * ratio) === shard) ||
-      databases.some(
-        database => filter.hasKeysIn(database) && shardOfDatabase(database, shardCount, doublings) === shard,
-      )
+      databases.some(database => filter.hasKeysIn(database) && shardOfDatabase(database, layout) === shard)
     const sources = all.filter(
       source => source[isForGeo ? 'places' : 'keys'] > 0 && images.some(image => feeds(source, image)),
     )

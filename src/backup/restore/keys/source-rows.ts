@@ -1,5 +1,5 @@
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, quote } from '../../../base/lib/bytes.ts'
 import { crc32Part } from '../../../base/lib/crc.ts'
@@ -29,7 +29,6 @@ import { soundHeader } from '../../../core/keyspace/rows/sound-header.ts'
 import { packedBytes, packRow } from '../../../storage/state/row-codec.ts'
 import { RowCursor } from '../../format/row-cursor.ts'
 import type { Filter } from '../filter.ts'
-import type { Layout } from '../image-upload.ts'
 import { Collections } from './collections.ts'
 import type { KeyImage } from './key-image.ts'
 
@@ -44,7 +43,7 @@ export interface SourceShard {
   readonly blocks: () => AsyncIterable<Buffer>
 }
 
-export interface Destinations extends Layout {
+export interface Destinations extends Sharding {
   readonly filter: Filter
   readonly skipsDamaged: boolean
   /** The time of the cluster. */
@@ -233,14 +232,14 @@ export class SourceRows {
 
   /** Returns the image of a selected key, even if it has expired, and sets `name` if that changes. */
   private imageOf(cursor: RowCursor): KeyImage | undefined {
-    const { filter, images, shardCount, doublings, onlyShard } = this.to
+    const { filter, images, shardCount, onlyShard } = this.to
     const database = filter.databaseFor(cursor.database)
     if (filter.hasAllKeys && database === 0 && onlyShard !== null && filter.hasKeysIn(0))
       return images[onlyShard]
     const name = filter.key(cursor.name, cursor.database)
     if (name === null) return undefined
     if (filter.renamesKeys) this.name = name
-    if (database !== 0) return images[shardOfDatabase(database, shardCount, doublings)]
+    if (database !== 0) return images[shardOfDatabase(database, this.to)]
     return images[onlyShard ?? shardOfSlot(slotOf(name), shardCount)]
   }
 

@@ -23,7 +23,7 @@ import type { ArchiveStatus } from '../control/ports.ts'
 import { type Call, type CallResult, executeAt, plainCall, type Session } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { confirmMsMax, doublingsOf, LocalLogs } from './local-logs.ts'
+import { confirmMsMax, LocalLogs, shardEpochOf } from './local-logs.ts'
 
 /** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
 export const readLogsCommand = 'ARCHIVE.READ'
@@ -96,7 +96,7 @@ export class Archives {
     this.note(request)
     const metadata = requireJoined(this.context.metadata())
     const { doublings = 0, doubling } = metadata
-    const behind = doublings - doublingsOf(request.positions, metadata)
+    const behind = doublings - shardEpochOf(request.positions, metadata)
     const byLog = new Map<number, ReadExcerpt>()
     const merge = (excerpts: readonly ReadExcerpt[]) => {
       for (const excerpt of excerpts) {
@@ -178,7 +178,7 @@ export class Archives {
   private note({ id, writer, positions, throughMs, error }: ReadLogsRequest): void {
     const metadata = requireJoined(this.context.metadata())
     const { archives = [], epoch, settings } = metadata
-    if (positions.length > 0 && !isCount(doublingsOf(positions, metadata)))
+    if (positions.length > 0 && !isCount(shardEpochOf(positions, metadata)))
       throw invalid('positions', `none, or ${settings.shardCount + 1}`)
     // A writer's number is the epoch at which it was recorded. This copy of the metadata may be older.
     if (epoch >= writer && archives.find(each => each.id === id)?.writer !== writer)
@@ -204,14 +204,14 @@ export class Archives {
   }
 
   /** The index through which every archive has the group's log. Whatever a node does not know yet counts as not archived. */
-  archivedIndex({ group, doublings }: Pick<Replica, 'group' | 'doublings'>): number {
+  archivedIndex({ group, shardEpoch }: Pick<Replica, 'group' | 'shardEpoch'>): number {
     const metadata = this.context.metadata()
     if (metadata === null) return 0
     let index = Number.POSITIVE_INFINITY
     for (const { id } of metadata.archives ?? []) {
       const positions = this.reports.get(id)?.positions ?? []
       // An archive that has reached the children has all of their parents, and one that has not has nothing of the children.
-      const ahead = group === metaGroup ? 0 : doublingsOf(positions, metadata) - doublings
+      const ahead = group === metaGroup ? 0 : shardEpochOf(positions, metadata) - shardEpoch
       const position = ahead === 0 ? positions.at(group === metaGroup ? -1 : group) : undefined
       if (!(ahead > 0)) index = Math.min(index, position?.index ?? 0)
     }

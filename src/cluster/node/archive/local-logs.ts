@@ -39,8 +39,8 @@ interface Source {
   readonly confirmedMs: number
 }
 
-/** The number of doublings under which the cluster has, had or will have these logs. It is no such number if they are invalid. */
-export const doublingsOf = (
+/** The shard epoch under which the cluster has, had or will have these logs. It is no such number if they are invalid. */
+export const shardEpochOf = (
   positions: readonly LogPosition[],
   { settings, doublings = 0 }: ClusterMetadata,
 ) => doublings + Math.log2((positions.length - 1) / settings.shardCount)
@@ -70,10 +70,10 @@ export class LocalLogs {
     wanted?: readonly number[],
   ): Promise<ReadExcerpt[]> {
     const { host, metadata } = this.context
-    const doublings = doublingsOf(positions, metadata()!)
+    const shardEpoch = shardEpochOf(positions, metadata()!)
     const finding = positions.flatMap((position, log) => {
       const replica =
-        log === positions.length - 1 ? host.group(metaGroup) : host.replicas.ofGroup(log, doublings)
+        log === positions.length - 1 ? host.group(metaGroup) : host.replicas.ofGroup(log, shardEpoch)
       if (replica === undefined) return []
       // A replica compares its first position at once, because the entries through it may now be freed.
       if (!this.compared.has(replica) && position.index <= replica.appliedIndex)

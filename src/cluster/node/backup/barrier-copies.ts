@@ -75,10 +75,10 @@ export class BarrierCopies {
   }
 
   /** Returns null unless the shard is marked at `index`. The caller owns the copy, which fails if the checkpoint is gone. */
-  take(shard: number, doublings: number, index: number): Promise<Snapshot> | null {
+  take(shard: number, shardEpoch: number, index: number): Promise<Snapshot> | null {
     this.noteUse()
     const marked = this.byShard.get(shard)
-    if (marked?.index !== index || marked.replica.doublings !== doublings) return null
+    if (marked?.index !== index || marked.replica.shardEpoch !== shardEpoch) return null
     this.byShard.delete(shard)
     this.hasTaken = true
     return marked.early ?? this.copy(marked.replica, index)

@@ -6,7 +6,7 @@ import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-upload
 import type { Replica } from '../../shard/replica/replica.ts'
 import { every, type Part } from '../part.ts'
 import { callNode, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
-import { requireJoined, requireShard } from '../require.ts'
+import { requireShard, requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ImageService, InstallOutcome, InstallRequest } from './ports.ts'
 
@@ -39,9 +39,9 @@ export class ImageInstalls implements ImageService, Part {
   }
 
   async install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome> {
-    const { clock, host, nodeId, shardCount } = this.options
+    const { clock, host, nodeId } = this.options
     const { id, shard } = request
-    requireShard(shard, requireJoined(shardCount()))
+    requireShard(shard, requireSharding(this.options).shardCount)
     const kind = kindOf(request)
     if (request.bytes === 0) {
       const image = {

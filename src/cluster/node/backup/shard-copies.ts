@@ -14,7 +14,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import { every, type Part } from '../part.ts'
 import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.ts'
 import type { Session, Transfer } from '../ports.ts'
-import { requireAddress, requireJoined, requireShard } from '../require.ts'
+import { requireAddress, requireShard, requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { confirmedIndex } from '../routing/own-reads.ts'
 import type { Coordinator } from '../transactions/coordinator.ts'
@@ -96,7 +96,7 @@ export class ShardCopies implements Part {
   }
 
   private async tryBarrier(): Promise<ClusterBarrier> {
-    const { metadata, isDown, shardCount, clock } = this.options
+    const { metadata, isDown, sharding, clock } = this.options
     const members = metadata()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
     const timeoutMsOf = (step: BarrierStep) => (step === 'prepare' ? 2 * prepareMsMax : holdMsMax)
     const all = (step: BarrierStep) =>
@@ -116,7 +116,7 @@ export class ShardCopies implements Part {
     const marks = await mark().finally(() => all('release').catch(() => undefined))
     const heldMs = Math.ceil(clock.now() - startedMs)
     const led = new Map(marks.flat().map(({ shard, node, index }) => [shard, { node, index }]))
-    const shards = Array.from({ length: shardCount() ?? 0 }, (_, shard) => {
+    const shards = Array.from({ length: sharding().shardCount }, (_, shard) => {
       const found = led.get(shard)
       if (found === undefined) throw new RoundhouseError('NO_LEADER', { shard })
       return found
@@ -178,7 +178,7 @@ export class ShardCopies implements Part {
 
   /** The node that makes the copy compares its own count with this node's. Only a higher count is worth a retry. */
   private requireShardOf(shard: number, expectedCount?: number): void {
-    const count = requireJoined(this.options.shardCount())
+    const count = requireSharding(this.options).shardCount
     if ((expectedCount ?? count) > count) throw new RoundhouseError('DOUBLING', {})
     if ((expectedCount ?? count) < count)
       throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} of ${expectedCount}` })
@@ -247,7 +247,7 @@ export class ShardCopies implements Part {
     try {
       const snapshot = await (at === null
         ? this.copyNow(shard)
-        : (this.marked.take(shard, this.options.doublings(), at) ?? this.copyAgain(shard, at)))
+        : (this.marked.take(shard, this.options.sharding().shardEpoch, at) ?? this.copyAgain(shard, at)))
       if (this.isStopped) {
         snapshot.release()
         throw new RoundhouseError('SHUTTING_DOWN', {})

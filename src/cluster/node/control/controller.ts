@@ -1,3 +1,4 @@
+import type { Sharding } from '../../../base/api/slot.ts'
 import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -88,6 +89,8 @@ export class Controller implements Part {
   readonly slowStart: SlowStart
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
+  /** See `ShardContext.sharding`. */
+  sharding: Sharding = { shardCount: 0, shardEpoch: 0 }
   /** Whether that metadata has a doubling, an open operation, or a node that is joining or leaving. */
   hasOpenWork = false
   private hasLearners = false
@@ -163,7 +166,10 @@ export class Controller implements Part {
     if (metadata === null || metadata === this.known) return
     this.known = metadata
     // The count and the replicas switch together, so that a shard's number always finds the replica with its slots.
-    this.options.host.replicas.setDoublings(metadata.doublings ?? 0)
+    const { shardCount } = metadata.settings
+    if (shardCount !== this.sharding.shardCount)
+      this.sharding = { shardCount, shardEpoch: metadata.doublings ?? 0 }
+    this.options.host.replicas.setShardEpoch(this.sharding.shardEpoch)
     this.hasOpenWork =
       metadata.doubling !== undefined ||
       metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
@@ -276,7 +282,7 @@ export class Controller implements Part {
     const { host, nodeId, log } = this.options
     // An operation closes without a learner whose node is down, so that node may never see the operation.
     const wanted = operation === null ? learners : [...operation.voters, ...operation.learners]
-    const doublings = group === metaGroup ? 0 : metadata.doublings
+    const shardEpoch = group === metaGroup ? 0 : metadata.doublings
     // The parent is about to start these replicas (doubling/splits.ts).
     if (wanted.length > 0 && group !== metaGroup && host.replicas.hasAncestor(group)) return
     for (const { node, replica } of wanted) {
@@ -284,7 +290,7 @@ export class Controller implements Part {
       // vote for a candidate that lacks the entries which the lost one has acknowledged.
       if (node !== nodeId || host.replicas.has(replica) || unfit.includes(replica)) continue
       this.once(`create ${replica}`, async () => {
-        await host.replicas.create(group, replica, birth, doublings)
+        await host.replicas.create(group, replica, birth, shardEpoch)
         log.debug('replica created', { group, replica })
       })
     }
@@ -444,7 +450,7 @@ export class Controller implements Part {
       await this.execute('META.REPORT', {
         forcedAt: forced.at,
         lastOperation: replica.configuration.operation,
-        ...(replica.doublings > 0 && { doublings: replica.doublings }),
+        ...(replica.shardEpoch > 0 && { doublings: replica.shardEpoch }),
         ...currentConfiguration(replica),
       } satisfies ReportRequest)
       this.options.log.warn('the configuration was forced', { group: replica.group, replica: replica.id })

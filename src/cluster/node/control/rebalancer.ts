@@ -117,8 +117,8 @@ export function targetPlacement(
   const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata, leaders)
   const { pins = [], sizes, loads } = metadata
-  const { doublings } = metadata
-  const input = { members, shardCount, doublings, replicationFactor, today, pins, hosts, hash64, vNodeCount }
+  const { doublings: shardEpoch } = metadata
+  const input = { members, shardCount, shardEpoch, replicationFactor, today, pins, hosts, hash64, vNodeCount }
   return (sizes ?? loads) === undefined ? computePlacement(input) : sizedTarget(metadata, input)
 }
 

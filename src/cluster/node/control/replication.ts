@@ -2,7 +2,7 @@ import { sleep } from '../../../base/lib/clock.ts'
 import { groupBy } from '../../../base/lib/lists.ts'
 import { callNode, type ShardProgress } from '../peer-methods.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 type ReplicationOptions = NodeContext & OwnCalls
@@ -28,10 +28,10 @@ export class Replication {
    * timeout or the signal. Returns the lowest number of such followers in any shard.
    */
   async wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number> {
-    const { clock, shardCount } = this.options
+    const { clock } = this.options
     const deadline = clock.now() + timeoutMs
     const counts = Array.from(
-      { length: requireJoined(shardCount()) },
+      { length: requireSharding(this.options).shardCount },
       (): ShardCount => ({ index: null, followers: 0 }),
     )
     for (let round = 0; ; round++) {
@@ -80,13 +80,13 @@ export class Replication {
     shards: readonly number[],
     timeoutMs: number = reportMsMax,
   ): Promise<readonly ShardProgress[]> {
-    const { host, doublings } = this.options
+    const { host, sharding } = this.options
     const reports = await Promise.allSettled(
       shards.map(async (shard): Promise<ShardProgress[]> => {
         const replica = host.group(shard)
         if (replica?.isLeader !== true) return []
         // A linearizable read proves that this replica still leads and has applied every acknowledged write.
-        const changes = { timeoutMs, shard, doublings: doublings(), forward: false, hops: 1 }
+        const changes = { timeoutMs, shard, shardEpoch: sharding().shardEpoch, forward: false, hops: 1 }
         await runCommand(this.options, 'DBSIZE', [], changes)
         const matches = replica.configuration.members
           // A follower that has gone silent does not count, even if it had everything.

@@ -109,7 +109,7 @@ export class SizeSurvey implements Part {
       load: this.options.loadMeter.report(),
       rowBytes: replicas.reduce((sum, { state }) => sum + state.storedBytes - state.recordBytes, 0),
       memoryBytes: this.options.node.memoryBytes,
-      doublings: this.options.doublings(),
+      doublings: this.options.sharding().shardEpoch,
       capacityBytes: spareBytes === null ? null : shards.reduce((sum, [, bytes]) => sum + bytes, spareBytes),
     }
   }
@@ -133,7 +133,7 @@ export class SizeSurvey implements Part {
     const own = this.report()
     const { responses: reports } = await queryNodes(this.options, 'sizes', {}, requestTimeoutMs, own)
     for (const [from, { doublings = 0 }] of reports)
-      if (doublings !== this.options.doublings()) reports.delete(from)
+      if (doublings !== this.options.sharding().shardEpoch) reports.delete(from)
     return {
       reports,
       bytesMin: this.needsSizes ? (node.sizedBytesMin ?? never) : never,

@@ -14,7 +14,7 @@ import { drain } from '../routing/pause.ts'
 import type { Splits } from './splits.ts'
 
 export interface CallPauseOptions
-  extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'doublings'> {
+  extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'sharding'> {
   readonly gate: CallGate
   readonly longCalls: Pick<LongCalls, 'wait'>
   readonly splits: Pick<Splits, 'isSwitching' | 'children'>
@@ -83,17 +83,17 @@ export class CallPause implements Part {
   }
 
   private async endAfter(hold: number, msMax: number): Promise<void> {
-    const { clock, host, log, metadata, doublings, splits } = this.options
-    const [startedMs, before] = [clock.now(), doublings()]
+    const { clock, host, log, metadata, sharding, splits } = this.options
+    const [startedMs, before] = [clock.now(), sharding()]
     const isOver = () => {
-      if (doublings() !== before) return !splits.isSwitching
+      if (sharding() !== before) return !splits.isSwitching
       const { lastHold = 0, doubling } = metadata() ?? {}
       return lastHold > hold || (lastHold === hold && doubling?.phase !== 'holding')
     }
     while (!isOver() && !host.isStopped && clock.now() < startedMs + msMax) await sleep(clock, pollMs)
     const ms = Math.round(clock.now() - startedMs)
     if (this.end(hold))
-      log.info('calls were paused for a doubling', { ms, hasDoubled: doublings() !== before })
+      log.info('calls were paused for a doubling', { ms, hasDoubled: sharding() !== before })
   }
 
   private isOn(hold: number): boolean {

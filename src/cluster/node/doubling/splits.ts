@@ -77,7 +77,7 @@ export class Splits implements Part {
     const hasEnded = ({ id, children }: Replica) =>
       children !== null && firstIdAt(children, nodeId) === (metadata()?.children?.[id] ?? null)
     return {
-      doublings: host.replicas.doublings,
+      doublings: host.replicas.shardEpoch,
       progress: replicas.map(({ id }) => [id, this.building.get(id)?.progress ?? 0]),
       ready: all.filter(each => each.isReady).map(each => each.parent.id),
       ended: replicas.filter(hasEnded).map(each => each.group),
@@ -112,20 +112,20 @@ export class Splits implements Part {
     // A follower would otherwise gather its entries for a while.
     if (doubling !== undefined && doubling.phase !== 'preparing') this.options.host.applier.catchUp(replica)
     if (!replica.isLeader || replica.children !== null) return
-    if (doubling?.phase === 'splitting' && replica.doublings === doublings - 1) {
+    if (doubling?.phase === 'splitting' && replica.shardEpoch === doublings - 1) {
       // The records change only after a child has had a leader, and so after an earlier copy of this entry was committed.
       const { voters, learners } = shards.get(2 * replica.group)!
       const shardCount = settings.shardCount / 2
       const fenceEvents = fenceEventsOfChildren(metadata, replica.group)
       const children: ChildMembers = {
         shardCount,
-        doublings: replica.doublings,
+        doublings: replica.shardEpoch,
         voters,
         learners,
         fenceEvents,
       }
       this.proposeOnce(replica, shardSplit.name, JSON.stringify(children))
-    } else if (closedBy !== null && replica.doublings === doublings) {
+    } else if (closedBy !== null && replica.shardEpoch === doublings) {
       // The hold has ended, and this copy of the metadata would have another count if it had ended in a decision.
       const isReleased = closedBy < lastHold || (closedBy === lastHold && doubling?.phase !== 'holding')
       const isForgotten = closedBy > lastHold && closedBy < (shards.get(metaGroup)?.forcedAt ?? 0)
@@ -150,7 +150,7 @@ export class Splits implements Part {
   /** The ID of the first child that the replica should have in the making, if any. */
   private firstChildOf(metadata: ClusterMetadata, replica: Replica): number | undefined {
     const { doublings = 0, doubling, children, restore } = metadata
-    if (replica.doublings < doublings - 1 || this.retiring.has(replica.id)) return undefined
+    if (replica.shardEpoch < doublings - 1 || this.retiring.has(replica.id)) return undefined
     let firstId = children?.[replica.id]
     if (replica.children !== null) firstId = firstIdAt(replica.children, this.options.nodeId)
     // A restore replaces the rows, and a snapshot is about to fill those of a new replica.
@@ -194,7 +194,7 @@ export class Splits implements Part {
     try {
       await Promise.all(host.recovery.erasures)
       await children.build(
-        parent.children?.shardCount ?? shardCount >> ((metadata.doublings ?? 0) - parent.doublings),
+        parent.children?.shardCount ?? shardCount >> ((metadata.doublings ?? 0) - parent.shardEpoch),
       )
     } catch (error) {
       if (host.isStopped) return
@@ -210,9 +210,9 @@ export class Splits implements Part {
   }
 
   /** Destroys a parent that no other node needs. If it has not split here, empty replicas take its place and get snapshots. */
-  private retire(metadata: ClusterMetadata, { id, group, doublings }: Parent): void {
+  private retire(metadata: ClusterMetadata, { id, group, shardEpoch }: Parent): void {
     const { host, nodeId, clock, log } = this.options
-    const steps = (metadata.doublings ?? 0) - doublings
+    const steps = (metadata.doublings ?? 0) - shardEpoch
     if (steps === 1 && metadata.doubling?.phase === 'splitting') return
     if (this.building.has(id) || this.retiring.has(id)) return
     const parent = host.replica(id)
@@ -221,7 +221,7 @@ export class Splits implements Part {
     const isDue = parent?.halted === null && this.firstChildOf(metadata, parent) !== undefined
     if (isDue && clock.now() >= this.retryAtMs) return
     const isChild = (other: Parent) =>
-      other.doublings > doublings && other.group >> (other.doublings - doublings) === group
+      other.shardEpoch > shardEpoch && other.group >> (other.shardEpoch - shardEpoch) === group
     // A child that is a parent itself takes care of its own descendants.
     const count = host.replicas.parents().some(isChild) ? 0 : 2 ** steps
     const missing = Array.from({ length: count }, (_, i) => group * count + i).flatMap(shard => {

@@ -1,4 +1,5 @@
 /** The administration of databases: lists them and changes their limits. */
+
 import {
   type DatabaseLimit,
   databaseCount,
@@ -6,6 +7,7 @@ import {
   noLimit,
   shardOfDatabase,
 } from '../../../base/api/databases.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { hasCode, isTransient, RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
@@ -18,7 +20,7 @@ import { changeDatabase, type DatabaseChange } from '../../../core/metadata/data
 import type { ClusterStatus } from '../control/ports.ts'
 import type { SizeSurvey } from '../control/size-survey.ts'
 import { plainCall, type Session } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
@@ -71,7 +73,7 @@ export class Databases {
   /** Returns a warning if the disk of some node may fill up before the database reaches its limit. */
   async checkFit(limit: DatabaseLimit): Promise<string | undefined> {
     if (limit.maxBytes === 0) return undefined
-    const own = new Set(this.shardsOf(limit.database))
+    const own = new Set(shardsOf(limit.database, requireSharding(this.options)))
     const [{ reports }, { bytes }] = await Promise.all([
       this.options.sizes.collect(),
       // The change has been applied, so it must not fail here.
@@ -110,12 +112,12 @@ export class Databases {
   }
 
   private measure(limit: DatabaseLimit): Promise<ListedDatabase> {
-    return underOneCount(this.options, () => this.measureShards(limit))
+    return underOneCount(this.options, sharding => this.measureShards(limit, sharding))
   }
 
-  private async measureShards(limit: DatabaseLimit): Promise<ListedDatabase> {
+  private async measureShards(limit: DatabaseLimit, sharding: Sharding): Promise<ListedDatabase> {
     const { database } = limit
-    const shards = this.shardsOf(database)
+    const shards = shardsOf(database, sharding)
     const samples = integerBytes(Math.max(sampledKeys.perShardMin, sampledKeys.perDatabase / shards.length))
     const total = unmeasured(limit)
     await Promise.all(
@@ -150,7 +152,9 @@ export class Databases {
         await sleep(clock, pollMs)
       }
     }
-    await underOneCount(this.options, () => Promise.all(this.shardsOf(limit.database).map(awaitAdoption)))
+    await underOneCount(this.options, sharding =>
+      Promise.all(shardsOf(limit.database, sharding).map(awaitAdoption)),
+    )
     return limit
   }
 
@@ -161,13 +165,6 @@ export class Databases {
       if (!isTransient(error)) throw error
       return false
     }
-  }
-
-  private shardsOf(database: number): number[] {
-    const length = requireJoined(this.options.shardCount())
-    return database === 0
-      ? Array.from({ length }, (_, shard) => shard)
-      : [shardOfDatabase(database, length, this.options.doublings())]
   }
 
   private async usageIn(database: number, shard: number): Promise<ShardUsage> {
@@ -186,3 +183,6 @@ export class Databases {
     return (await this.options.shards.run({ shard, command, args }, call)).reply
   }
 }
+
+const shardsOf = (database: number, sharding: Sharding) =>
+  database === 0 ? [...Array(sharding.shardCount).keys()] : [shardOfDatabase(database, sharding)]

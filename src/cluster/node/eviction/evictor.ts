@@ -1,7 +1,7 @@
 /** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
 
-import { evicts, shardOfDatabase } from '../../../base/api/databases.ts'
-import { descendantsOf, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { evicts, shardOfDatabase, shardOfKey } from '../../../base/api/databases.ts'
+import { descendantsOf, oneShard } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
@@ -43,8 +43,7 @@ export class Evictor implements Part {
   private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
   private readonly isUse = new Map<Command, boolean>()
   private readonly ceilings = new DiskCeilings()
-  private shardCount = 0
-  private doublings = 0
+  private sharding = oneShard
   private isScheduled = false
   private hasYielded = false
 
@@ -57,11 +56,10 @@ export class Evictor implements Part {
     const changed = databases.filter(
       each => each.revision !== this.all.get(each.database)?.database.limit.revision,
     )
-    const times = doublings - this.doublings
-    this.shardCount = settings.shardCount
-    this.doublings = doublings
+    const times = doublings - this.sharding.shardEpoch
+    this.sharding = { shardCount: settings.shardCount, shardEpoch: doublings }
     for (const [number, { database, reports }] of times > 0 ? this.all : []) {
-      const own = shardOfDatabase(number, this.shardCount, doublings)
+      const own = shardOfDatabase(number, this.sharding)
       database.doubled(shard => (number === 0 ? descendantsOf([shard], times) : [own]))
       reports.doubled()
     }
@@ -69,7 +67,7 @@ export class Evictor implements Part {
     for (const limit of changed) {
       this.all.get(limit.database)?.database.change(limit)
       if (this.all.has(limit.database)) continue
-      const shardCount = limit.database === 0 ? this.shardCount : 1
+      const shardCount = limit.database === 0 ? this.sharding.shardCount : 1
       const database = new LimitedDatabase(limit, shardCount, {
         clock,
         leaderTerm,
@@ -84,8 +82,8 @@ export class Evictor implements Part {
 
   private hasShard(database: number, shard: number): boolean {
     return database === 0
-      ? shard >= 0 && shard < this.shardCount
-      : shard === shardOfDatabase(database, this.shardCount, this.doublings)
+      ? shard >= 0 && shard < this.sharding.shardCount
+      : shard === shardOfDatabase(database, this.sharding)
   }
 
   progressed(replica: Replica): void {
@@ -199,10 +197,7 @@ export class Evictor implements Part {
     if (!this.isUse.get(command)) return
     const nowMs = this.options.clock.now()
     for (const key of keys) {
-      const shard =
-        number === 0
-          ? shardOfSlot(slotOf(key), this.shardCount)
-          : shardOfDatabase(number, this.shardCount, this.doublings)
+      const shard = shardOfKey(key, number, this.sharding)
       const hash = hashOfKey(key)
       found.database.shards.get(shard)?.use(hash, nowMs)
       found.reports.noteUse(shard, hash)

@@ -12,7 +12,6 @@ import type { Area } from '../../../core/geometry/area.ts'
 import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
-import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import type { AreaWatchOptions, GeoWatchService, OpenWatch, WatchResult } from '../watch/ports.ts'
@@ -25,7 +24,7 @@ import type { Watches } from '../watch/watches.ts'
  * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
  * which each was read, so no object is missed or reported twice.
  */
-export interface GeoWatchesOptions extends OwnCalls, Pick<NodeContext, 'clock' | 'shardCount' | 'doublings'> {
+export interface GeoWatchesOptions extends OwnCalls, Pick<NodeContext, 'clock' | 'sharding'> {
   /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
 }
@@ -92,15 +91,14 @@ export class GeoWatches implements GeoWatchService {
         await onObjects(reply.items as readonly Required<Pick<ListItem, 'key' | 'value'>>[])
     }
     let all: Delivery[] = [{ given: [], cursor: { after: null, view: 0 } }]
-    return await underOneCount(this.options, async () => {
-      const times = Math.log2(requireJoined(this.options.shardCount()) / all.length)
+    return await underOneCount(this.options, async sharding => {
+      const times = Math.log2(sharding.shardCount / all.length)
       // Both children continue where their parent has stopped, each with a new view.
       all = descendantsOf(all.keys(), times).map(shard => {
         const { given, cursor } = all[shard >> times]!
         return { given: [...given], cursor: cursor && { after: cursor.after, view: 0 } }
       })
-      const doublings = this.options.doublings()
-      const isWanted = () => signal?.aborted !== true && doublings === this.options.doublings()
+      const isWanted = () => signal?.aborted !== true && sharding === this.options.sharding()
       // No page may still be on its way when the children take over.
       await inParallel([...all.entries()], shardsAtOnce, async ([shard, delivery]) => {
         while (delivery.cursor !== null && isWanted()) await deliverPage(shard, delivery)

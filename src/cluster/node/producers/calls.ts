@@ -1,15 +1,15 @@
-import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
+import { type Sharding, slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
 import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
 import { type CallResult, type CallTarget, runCommand } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 
-export interface CallOptions extends Pick<NodeContext, 'shardCount' | 'doublings' | 'timeoutMsMax'> {
+export interface CallOptions extends Pick<NodeContext, 'sharding' | 'timeoutMsMax'> {
   readonly router: CallTarget & { readonly gate: Pick<CallGate, 'keepCount'> }
 }
 
@@ -23,14 +23,10 @@ export class ProducerCalls {
     this.options = options
   }
 
-  get shardCount(): number {
-    return requireJoined(this.options.shardCount())
-  }
-
-  readonly doublings = (): number => this.options.doublings()
+  readonly sharding = (): Sharding => requireSharding(this.options)
 
   keyOfShard(shard: number): Bytes {
-    return keyOfSlot(slotsOfShard(shard, this.shardCount).from)
+    return keyOfSlot(slotsOfShard(shard, this.sharding().shardCount).from)
   }
 
   async run<Request, Result>(
@@ -48,7 +44,9 @@ export class ProducerCalls {
   atomically(key: Bytes, operationsFor: (shardCount: number) => readonly Operation[]): Promise<CallResult> {
     const extraMs = 2 * this.options.timeoutMsMax
     return this.options.router.gate.keepCount(() =>
-      runCommand(this.options, atomic.name, atomicArgs(key, operationsFor(this.shardCount)), { extraMs }),
+      runCommand(this.options, atomic.name, atomicArgs(key, operationsFor(this.sharding().shardCount)), {
+        extraMs,
+      }),
     )
   }
 

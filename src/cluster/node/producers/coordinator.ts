@@ -172,10 +172,10 @@ export class ProducerCoordinator {
     const { calls } = this
     // An ID that starts another transaction between two pages can be on both.
     const found = new Map<string, TransactionListing>()
-    const doublings = calls.doublings()
-    const given = [...(shards ?? new Array(calls.shardCount).keys())]
-    await underOneCount(calls, async () => {
-      for (const shard of descendantsOf(given, calls.doublings() - doublings))
+    const first = calls.sharding()
+    const given = [...(shards ?? new Array(first.shardCount).keys())]
+    await underOneCount(calls, async ({ shardEpoch }) => {
+      for (const shard of descendantsOf(given, shardEpoch - first.shardEpoch))
         for (let from: string | null = ''; from !== null; ) {
           const page: ListPage = await calls.run(listIds, calls.keyOfShard(shard), { from, isUnfinishedOnly })
           for (const each of page.listings) if (mayUse(each, user)) found.set(each.id, each)

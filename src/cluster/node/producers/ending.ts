@@ -61,7 +61,7 @@ export async function tryEnd(
  * it, or has locked the producer until it does. Readers therefore never have to wait for these locks.
  */
 export async function awaitEnded(calls: ProducerCalls, id: Bytes, ended: Transaction): Promise<void> {
-  const { shardCount } = calls
+  const { shardCount } = calls.sharding()
   const slots = [
     ...ended.partitions.map(([, , slot]) => slot),
     ...ended.groups.map(group => slotOf(fromUtf8(group))),

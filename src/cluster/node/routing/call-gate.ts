@@ -7,6 +7,7 @@
  * start again (rerouted-call.ts), ahead of those that have arrived meanwhile.
  */
 
+import type { Sharding } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Call, CallReceiver } from '../ports.ts'
@@ -26,29 +27,29 @@ export class CallGate {
   /** The calls of a node are numbered in the order in which they first started. */
   lastNumber = 0
   private markedNumber = 0
-  private readonly doublings: () => number
+  private readonly sharding: () => Sharding
   private routed = 0
   private heldUnder = 0
   /** The calls of a former count that wait to start again. Null except between `catchUp` and `endCatchUp`. */
   returned: ReroutedCall[] | null = null
 
-  constructor(clock: Clock, doublings: () => number) {
-    this.doublings = doublings
+  constructor(clock: Clock, sharding: () => Sharding) {
+    this.sharding = sharding
     this.requests = new Pause(clock)
     this.calls = new Pause(clock)
     this.routes = new Pause(clock)
     this.replies = new Pause(clock)
   }
 
-  /** The number of doublings under which the calls in flight were routed. */
+  /** The shard epoch under which the calls in flight were routed. */
   routedUnder(): number {
-    if (this.inFlight === 0) this.routed = this.doublings()
+    if (this.inFlight === 0) this.routed = this.sharding().shardEpoch
     return this.routed
   }
 
   /** Whether calls of a former count are in flight. */
   get isBehind(): boolean {
-    return this.routedUnder() !== this.doublings()
+    return this.routedUnder() !== this.sharding().shardEpoch
   }
 
   /** Whether the router starts no call. In a catch-up, only callers that plan several calls together wait at `routes`. */
@@ -75,7 +76,7 @@ export class CallGate {
 
   /** Makes new requests and calls wait until `open`. */
   hold(cause: Cause): void {
-    if (!this.calls.isOn) this.heldUnder = this.doublings()
+    if (!this.calls.isOn) this.heldUnder = this.sharding().shardEpoch
     this.requests.start(cause)
     this.calls.start(cause)
   }
@@ -109,7 +110,8 @@ export class CallGate {
     const isRouted = hasPlan || call.shard !== null || call.shards !== undefined || call.batch !== undefined
     at.wait(() => {
       try {
-        if (isRouted && this.heldUnder !== this.doublings()) throw new RoundhouseError('DOUBLING', {})
+        if (isRouted && this.heldUnder !== this.sharding().shardEpoch)
+          throw new RoundhouseError('DOUBLING', {})
         start()
       } catch (error) {
         receiver.receive(error as Error)

@@ -1,3 +1,4 @@
+import type { Sharding } from '../../../base/api/slot.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
 import type { Random } from '../../../base/lib/prng.ts'
@@ -18,10 +19,11 @@ export interface ShardContext {
   readonly random: Random
   /** The commands of this release. */
   readonly commands: CommandTable
-  /** Null until this node has the cluster metadata. */
-  readonly shardCount: () => number | null
-  /** How often the shards have doubled. A shard's number is valid only under the value at which it was computed. */
-  readonly doublings: () => number
+  /**
+   * The same object until the shards double, so `===` tells whether the number of a shard still holds. Its count is 0 until this node has
+   * the cluster metadata.
+   */
+  readonly sharding: () => Sharding
   /** The other nodes with a replica of the shard, most likely leader first. */
   readonly candidates: (shard: number) => readonly string[]
   readonly addressOf: (node: string) => string | null

@@ -10,23 +10,23 @@ import { load } from '../../../core/commands/keys/load.ts'
 import { count } from '../../../core/commands/shared/replies.ts'
 
 /** The command that each shard runs. The reply of GEO.DELETE itself does not say how many IDs it covers. */
-export const partCommandOf = (command: Command, doublings: number): Command =>
-  command.name === geoDelete.name && doublings > 0 ? geoDeletePart : command
+export const partCommandOf = (command: Command, shardEpoch: number): Command =>
+  command.name === geoDelete.name && shardEpoch > 0 ? geoDeletePart : command
 
 /** Joins the parts that have the reply of a common ancestor. `shards` has the shard of each part. */
 export function joinInherited(
   command: Command,
   parts: readonly GatherPart[],
   shards: readonly number[],
-  doublings: number,
+  shardEpoch: number,
 ): readonly GatherPart[] {
-  if (doublings === 0 || (command.name !== geoDelete.name && command.name !== load.name)) return parts
+  if (shardEpoch === 0 || (command.name !== geoDelete.name && command.name !== load.name)) return parts
   const joined: GatherPart[] = []
   const left = new Set(parts.keys())
   for (const i of left) {
     const { reply, keys } = coverageOf(command, parts[i]!.reply)
     let { positions } = parts[i]!
-    for (let depth = 1; depth <= doublings && positions.length < keys; depth++) {
+    for (let depth = 1; depth <= shardEpoch && positions.length < keys; depth++) {
       const relatives = [...parts.keys()].filter(other => shards[other]! >> depth === shards[i]! >> depth)
       positions = relatives.flatMap(other => parts[other]!.positions).sort((a, b) => a - b)
       for (const other of relatives) left.delete(other)

@@ -29,8 +29,8 @@ export const severalShards = -1
 export interface LocatedCall extends Part {
   args: readonly Bytes[]
   readonly call: Call
-  /** The number of doublings under which `shard` was computed. */
-  readonly doublings: number
+  /** The shard epoch under which `shard` was computed. */
+  readonly shardEpoch: number
   readonly timeoutMs: number
   /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
   deadline: number
@@ -91,7 +91,7 @@ export function locate(
     args,
     request,
     call,
-    doublings: call.hops > 0 ? (call.doublings ?? 0) : routedUnder(),
+    shardEpoch: call.hops > 0 ? (call.shardEpoch ?? 0) : routedUnder(),
     timeoutMs,
     deadline: startedMs + timeoutMs,
     startLeftMs: startLimitOf(call, clock),

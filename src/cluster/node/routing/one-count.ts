@@ -1,3 +1,5 @@
+import type { Sharding } from '../../../base/api/slot.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext } from './context.ts'
 
 /**
@@ -5,16 +7,16 @@ import type { NodeContext } from './context.ts'
  * outcome of such an attempt is discarded, so the work must be harmless in the wrong shard, and safe to repeat.
  */
 export async function underOneCount<Result>(
-  { doublings }: Pick<NodeContext, 'doublings'>,
-  work: () => Promise<Result>,
+  node: Pick<NodeContext, 'sharding'>,
+  work: (sharding: Sharding) => Promise<Result>,
 ): Promise<Result> {
   for (;;) {
-    const before = doublings()
+    const sharding = requireSharding(node)
     try {
-      const result = await work()
-      if (doublings() === before) return result
+      const result = await work(sharding)
+      if (node.sharding() === sharding) return result
     } catch (error) {
-      if (doublings() === before) throw error
+      if (node.sharding() === sharding) throw error
     }
   }
 }

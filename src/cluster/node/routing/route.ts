@@ -1,7 +1,7 @@
 /** Decides where a call runs: key → slot → shard. `router.ts` has one function for each kind of route. */
 
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { shardOfSlot, slotsOfShard } from '../../../base/api/slot.ts'
+import { oneShard, type Sharding, shardOfSlot, slotsOfShard } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Command, Plan } from '../../../core/commands/command.ts'
@@ -15,7 +15,7 @@ import { checkSlots } from '../../../core/commands/table.ts'
 import { keysByShard, Split } from '../../../core/commands/transactions/split.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Call } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext } from './context.ts'
 import { partCommandOf } from './inherited-parts.ts'
 import type { Part } from './located-call.ts'
@@ -43,7 +43,7 @@ export const mayPause = ({ args, order, isAlone }: Call) =>
   needsPauses(args) && (order === undefined || isAlone === true)
 
 export class Routes {
-  private readonly cluster: Pick<NodeContext, 'shardCount' | 'doublings' | 'random'> &
+  private readonly cluster: Pick<NodeContext, 'sharding' | 'random'> &
     Pick<ReplicaCallsOptions, 'metadata' | 'commands'>
   /** Counts the accesses to each slot. */
   private readonly slotCalls: Uint32Array
@@ -60,7 +60,8 @@ export class Routes {
     if (database !== 0) return this.inDatabase(parsed, call, database)
     if (command.keys === 'catalogue') return { kind: 'catalog' }
     if (command.keys === 'none') return { kind: 'stateless' }
-    const shardCount = requireJoined(this.cluster.shardCount())
+    const sharding = requireSharding(this.cluster)
+    const { shardCount } = sharding
     if (call.shard !== null) {
       if (call.shard >= shardCount) throw invalid(`shard ${call.shard}`, `0 to ${shardCount - 1}`)
       return { kind: 'shard', shard: call.shard }
@@ -72,7 +73,7 @@ export class Routes {
     if (command.plan !== undefined) {
       // A read reaches some shards only in its later steps, so the calls behind it must wait in all of them.
       const isOrdered = call.order !== undefined && call.isAlone !== true && command.access === 'read'
-      const plan = this.planOf(parsed, call, shardCount, this.cluster.doublings())
+      const plan = this.planOf(parsed, call, sharding)
       return { kind: isOrdered ? 'orderedPlan' : 'plan', plan }
     }
     return this.byKeys(parsed, call, shardCount)
@@ -81,29 +82,24 @@ export class Routes {
   /** A database other than 0 has one shard, which runs the whole call. */
   private inDatabase(parsed: ResolvedCall, call: Call, database: number): Route {
     const { command } = parsed
-    const shardCount = requireJoined(this.cluster.shardCount())
-    const shard = shardOfDatabase(database, shardCount, this.cluster.doublings())
-    this.slotCalls[slotsOfShard(shard, shardCount).from]!++
+    const sharding = requireSharding(this.cluster)
+    const shard = shardOfDatabase(database, sharding)
+    this.slotCalls[slotsOfShard(shard, sharding.shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
     // A list or a filtered scan returns to the shard, where it must not see the calls behind it.
     const kind = call.keyFilter === undefined && command.name !== keyList.name ? 'plan' : 'orderedPlan'
-    return { kind, plan: inShard(this.planOf(parsed, call, 1, 0), shard) }
+    return { kind, plan: inShard(this.planOf(parsed, call, oneShard), shard) }
   }
 
-  private planOf(
-    { command, args }: ResolvedCall,
-    { keyFilter }: Call,
-    shardCount: number,
-    doublings: number,
-  ): Plan {
+  private planOf({ command, args }: ResolvedCall, { keyFilter }: Call, sharding: Sharding): Plan {
     const { random, metadata, commands } = this.cluster
     if (command.name === keyList.name) {
       rejectAbove(metadata(), [{ command: command.name }], commands)
-      return planList(args, shardCount, random, keyFilter)
+      return planList(args, sharding.shardCount, random, keyFilter)
     }
     return keyFilter === undefined
-      ? command.plan!(args, shardCount, random, undefined, doublings)
-      : filteredScan(args, shardCount, random, keyFilter, doublings)
+      ? command.plan!(args, sharding, random)
+      : filteredScan(args, sharding, random, keyFilter)
   }
 
   private byKeys(parsed: ResolvedCall, call: Call, shardCount: number): Route {
@@ -121,7 +117,7 @@ export class Routes {
     if (command.across !== undefined) return { kind: 'plan', plan: planAcross(command, args, shardCount) }
     const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
       shard,
-      command: partCommandOf(command, this.cluster.doublings()),
+      command: partCommandOf(command, this.cluster.sharding().shardEpoch),
       args: argsOfPart(command, args, positions),
       positions,
     }))

@@ -9,13 +9,11 @@ import {
 } from '../../../core/commands/shared/numeric-cursors.ts'
 import { callPeer } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext, OtherNodes } from './context.ts'
 import { underOneCount } from './one-count.ts'
 
-export interface ScanCursorsOptions
-  extends Pick<NodeContext, 'shardCount' | 'doublings' | 'timeoutMsMax'>,
-    OtherNodes {
+export interface ScanCursorsOptions extends Pick<NodeContext, 'sharding' | 'timeoutMsMax'>, OtherNodes {
   readonly execute: (call: Call) => Promise<CallResult>
   readonly cache: CursorCache
 }
@@ -31,29 +29,20 @@ export class ScanCursors {
   }
 
   encode(scan: Scan, position: Bytes): number {
-    return this.options.cache.issue(
-      scan,
-      requireJoined(this.options.shardCount()),
-      position,
-      this.options.doublings(),
-    )
+    return this.options.cache.issue(scan, requireSharding(this.options), position)
   }
 
   /** Returns the cursor's position if that takes no request, and otherwise null. */
   known(scan: Scan, cursor: number): Bytes | null {
-    const shardCount = this.options.shardCount()
-    const found =
-      shardCount === null
-        ? null
-        : this.options.cache.resolve(scan, shardCount, cursor, this.options.doublings())
+    const sharding = this.options.sharding()
+    const found = sharding.shardCount === 0 ? null : this.options.cache.resolve(scan, sharding, cursor)
     return found === null || 'pages' in found ? null : found
   }
 
   /** Returns the cursor's position, or an earlier one. */
   decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes> {
-    const { cache, shardCount, doublings } = this.options
-    return underOneCount(this.options, async () => {
-      const found = cache.resolve(scan, requireJoined(shardCount()), cursor, doublings())
+    return underOneCount(this.options, async sharding => {
+      const found = this.options.cache.resolve(scan, sharding, cursor)
       return 'pages' in found ? ((await this.recall(found.id)) ?? this.search(found, signal)) : found
     })
   }

@@ -171,8 +171,8 @@ export class ShardCalls {
   }
 
   /** Whether the call's shard has another meaning here than where it was computed. No replica may see such a call. */
-  private isOutdated({ doublings }: LocatedCall): boolean {
-    return doublings !== this.options.doublings()
+  private isOutdated({ shardEpoch }: LocatedCall): boolean {
+    return shardEpoch !== this.options.sharding().shardEpoch
   }
 
   /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
@@ -578,7 +578,7 @@ export class ShardCalls {
       forward: false,
       hops: 1,
       shard,
-      doublings: located.doublings,
+      shardEpoch: located.shardEpoch,
       timeoutMs,
       startWithinMs: located.startLeftMs?.(),
     }
@@ -589,7 +589,7 @@ export class ShardCalls {
   async serveBundle(call: Call): Promise<CallResult> {
     const shard = call.shard ?? 0
     const replica = this.options.host.group(shard)
-    if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
+    if (shard >= this.options.sharding().shardCount || replica?.isLeader !== true)
       throw new RoundhouseError('HOP_LIMIT', { shard })
     const bundle = decodeBundle(call).map(each => {
       const { command, args } = parseSpanningCall(
@@ -599,7 +599,11 @@ export class ShardCalls {
         false,
         each.database,
       )
-      return locate({ shard, command, args }, changedCall(each, { doublings: call.doublings }), this.options)
+      return locate(
+        { shard, command, args },
+        changedCall(each, { shardEpoch: call.shardEpoch }),
+        this.options,
+      )
     })
     // The writes get one response, so they wait for the same.
     for (const each of bundle) each.trace = call.trace

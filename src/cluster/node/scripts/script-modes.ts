@@ -20,7 +20,7 @@ interface Behavior {
 }
 
 export class ScriptModes {
-  private readonly options: Pick<ShardContext, 'commands' | 'shardCount'>
+  private readonly options: Pick<ShardContext, 'commands' | 'sharding'>
   /** By SHA-1. */
   private behaviors: LRUCache<string, Behavior> | null = null
 
@@ -42,7 +42,7 @@ export class ScriptModes {
 
   spansShards(keys: readonly Bytes[], database: number): boolean {
     if (keys.length < 2 || database !== 0) return false
-    const shardCount = this.options.shardCount() ?? 1
+    const shardCount = this.options.sharding().shardCount || 1
     const first = shardOfSlot(slotOf(keys[0]!), shardCount)
     return keys.some(key => shardOfSlot(slotOf(key), shardCount) !== first)
   }

@@ -8,7 +8,7 @@
  * applied at most once.
  */
 
-import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfKey } from '../../../base/api/databases.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../../../base/lib/bytes.ts'
@@ -37,7 +37,7 @@ import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { Channels } from '../pubsub/channels.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import { type CallOrder, KeptTicket, type Ticket } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -54,10 +54,7 @@ import { ScriptCall } from './script-call.ts'
 import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
-  extends Pick<
-    NodeContext,
-    'commands' | 'shardCount' | 'doublings' | 'metadata' | 'random' | 'clock' | 'subscribers'
-  > {
+  extends Pick<NodeContext, 'commands' | 'sharding' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
   /** See `Router.submit`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
@@ -178,7 +175,7 @@ export class Scripts {
     const { call, keys } = scriptCall
     const { order, callerTimeoutMs } = call
     const startLeftMs = callerTimeoutMs === undefined ? null : countdown(this.options.clock, callerTimeoutMs)
-    requireJoined(this.options.shardCount())
+    requireSharding(this.options)
     const position = { kept: new KeptTicket(), publishing: order?.followAll(), startLeftMs }
     let tickets: Ticket[] = []
     try {
@@ -231,9 +228,7 @@ export class Scripts {
   }
 
   private shardOf(key: Bytes, { database = 0 }: Call): number {
-    const shardCount = this.options.shardCount()!
-    if (database === 0) return shardOfSlot(slotOf(key), shardCount)
-    return shardOfDatabase(database, shardCount, this.options.doublings())
+    return shardOfKey(key, database, this.options.sharding())
   }
 
   /** Whether the call holds up the later ones in each shard that it names, instead of joining a bundle. */
@@ -246,7 +241,7 @@ export class Scripts {
   private async run(scriptCall: ScriptCall, position: Position, call: Call): Promise<CallResult> {
     const { scripts, keys } = scriptCall
     const { clock, random } = this.options
-    const shardCount = requireJoined(this.options.shardCount())
+    const { shardCount } = requireSharding(this.options)
     const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
     const shard = this.shardOf(routingKey, call)
     const state: ScriptState = {
@@ -392,7 +387,7 @@ export class Scripts {
           positions: state.positions,
           reportsReads: call.onRead !== undefined,
           shardCount,
-          doublings: this.options.doublings(),
+          shardEpoch: this.options.sharding().shardEpoch,
           caller,
           grants,
         }),

@@ -127,8 +127,7 @@ function backendOf(context: TrialContext): Backend {
     // Every other database is in one shard.
     database: 0,
     isDatabaseFull: context.isDatabaseFull,
-    shardCount: trial.shardCount,
-    doublings: trial.doublings,
+    sharding: trial.sharding,
     hasShortCursors: true,
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     may: access === undefined ? null : need => access.decide(need).verdict !== 'denied',

@@ -1,6 +1,6 @@
 /** Creates and changes streams through the meta shard. */
 
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { defaultPartitioner, partitionerField } from '../../../base/api/streams/partitioner.ts'
 import { hasCode, invalid, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
@@ -45,7 +45,7 @@ import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
 type Options = OwnCalls &
-  Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'decide' | 'leaderOf' | 'random'>
+  Pick<NodeContext, 'metadata' | 'sharding' | 'meta' | 'decide' | 'leaderOf' | 'random'>
 
 export class CatalogChanges {
   private readonly options: Options
@@ -179,7 +179,7 @@ export class CatalogChanges {
     const changed = this.names.note(response)
     const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
-      await underOneCount(this.options, () => this.revise(changed))
+      await underOneCount(this.options, sharding => this.revise(changed, sharding))
     return partitions === undefined ? changed : this.extend(changed, partitions, settings.force === true)
   }
 
@@ -187,8 +187,7 @@ export class CatalogChanges {
    * Resolves when no shard accepts a deletion under earlier settings (commands/streams/stream-settings.ts). A partition that
    * is added later needs no such entry, because no earlier revision has it.
    */
-  private async revise(stream: StreamRecord): Promise<void> {
-    const { shardCount } = requireJoined(this.options.metadata()).settings
+  private async revise(stream: StreamRecord, { shardCount }: Sharding): Promise<void> {
     const byShard = new Map<number, (Bytes | number)[]>()
     for (let partition = 0; partition < stream.partitions; partition++) {
       const key = partitionKey(stream, partition)

@@ -1,3 +1,4 @@
+import type { Sharding } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../core/metadata/metadata.ts'
@@ -15,7 +16,7 @@ import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import { named } from './names.ts'
 
-type Options = OwnCalls & Pick<NodeContext, 'metadata' | 'doublings' | 'meta' | 'leaderOf' | 'random'>
+type Options = OwnCalls & Pick<NodeContext, 'metadata' | 'sharding' | 'meta' | 'leaderOf' | 'random'>
 
 const positionReadsMax = 32
 
@@ -67,12 +68,11 @@ export class StreamStaging {
   }
 
   async publish(request: PublishRequest): Promise<void> {
-    const revisions = await underOneCount(this.options, () => this.revisions())
+    const revisions = await underOneCount(this.options, sharding => this.revisions(sharding))
     await this.change('META.STREAM.PUBLISH', { ...request, revisions } satisfies PublishEntry)
   }
 
-  private revisions(): Promise<number[]> {
-    const { shardCount } = requireJoined(this.options.metadata()).settings
+  private revisions({ shardCount }: Sharding): Promise<number[]> {
     // The offsets of the streams' groups can be in any shard.
     // The read waits for no transaction, and a shard serves it during a rewind.
     const read = async (shard: number) =>

@@ -1,7 +1,7 @@
 /** Finds what a call has used. Only an argument that is certainly a name becomes a label, because any other may be a secret. */
-import { shardOfDatabase } from '../../../base/api/databases.ts'
+import { shardOfKey } from '../../../base/api/databases.ts'
 import { isBlockingPop, parseBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Random } from '../../../base/lib/prng.ts'
 import type { Command } from '../../../core/commands/command.ts'
@@ -13,8 +13,7 @@ import type { Access, Label, SampledCall } from './ports.ts'
 
 export interface AccessContext {
   readonly random: Random
-  readonly shardCount: () => number | null
-  readonly doublings: () => number
+  readonly sharding: () => Sharding
   readonly streamName: (id: number) => string | undefined
 }
 
@@ -75,14 +74,11 @@ function statementsOf({ command: name, args }: Operation): Statement[] {
 
 function accessOf(context: AccessContext, statement: Statement, key: Bytes, database: number): Access {
   const { dataKind, access, isGuard } = statement.command
-  const shardCount = context.shardCount() ?? 1
+  const sharding = context.sharding()
   const isKey = dataKind === 'key'
   return {
     label: isKey ? named('key', key, database) : otherLabel(context, statement),
-    shard:
-      isKey && database > 0
-        ? shardOfDatabase(database, shardCount, context.doublings())
-        : shardOfSlot(slotOf(key), shardCount),
+    shard: sharding.shardCount === 0 ? 0 : shardOfKey(key, isKey ? database : 0, sharding),
     isWrite: access === 'write' && isGuard !== true,
   }
 }

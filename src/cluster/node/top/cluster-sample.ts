@@ -1,7 +1,7 @@
 import { type TopSort, topRows, topWaitMs } from '../../../base/api/top.ts'
 import { extended } from '../../../base/lib/extended.ts'
 import { queryNodes } from '../every-node.ts'
-import { requireJoined, requireShard } from '../require.ts'
+import { requireShard, requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { addCounts, HeavyRows, idOf, weightOf } from './heavy-rows.ts'
 import type { ClusterSample, Counts, Row, Sample, TopQuery } from './ports.ts'
@@ -13,7 +13,7 @@ export async function sampleCluster(
   own: Sampler,
   query: TopQuery,
 ): Promise<ClusterSample> {
-  if (query.shard !== undefined) requireShard(query.shard, requireJoined(context.shardCount()))
+  if (query.shard !== undefined) requireShard(query.shard, requireSharding(context).shardCount)
   const waitMs = topWaitMs(query.durationMs)
   const { responses, missing } = await queryNodes(context, 'top', query, waitMs, own.sample(query))
   return { ...merge(responses, query.sort, shard => context.leaderOf(shard)), missing }

@@ -1,5 +1,5 @@
 import type { CallSize, PlannedCall } from '../../../base/api/batch-planner.ts'
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import { isEvaluation } from '../../../core/commands/scripts/scripts.ts'
@@ -21,8 +21,8 @@ export interface Member extends PlannedCall {
   parsed: ResolvedCall | null
   /** It is a read whose result was out of order (reads.ts). */
   isRepeated: boolean
-  /** The count under which `shape` was found. */
-  shardCount: number | null
+  /** The sharding under which `shape` was found. */
+  sharding: Sharding | null
 }
 
 /** What decides with which other calls a call can run. Its `units` are those of commands/shared/work.ts. */
@@ -54,8 +54,8 @@ const unknownShape: Shape = {
 }
 
 export function shapeOf(member: Member, host: OrderHost): Shape {
-  if (member.shardCount !== host.shardCount()) member.shape = null
-  member.shardCount = host.shardCount()
+  if (member.sharding !== host.sharding()) member.shape = null
+  member.sharding = host.sharding()
   try {
     member.shape ??= findShape(member.call, host)
   } catch {
@@ -65,9 +65,9 @@ export function shapeOf(member: Member, host: OrderHost): Shape {
 }
 
 function findShape(call: Call, host: OrderHost): Shape {
-  const shardCount = host.shardCount()
+  const { shardCount } = host.sharding()
   const outer = host.commands.get(call.command)
-  if (shardCount === null || outer === undefined) return unknownShape
+  if (shardCount === 0 || outer === undefined) return unknownShape
   const shards: number[] = []
   let mayJoinBatch = outer.operations === undefined || outer === exec
   let hasScript = false

@@ -58,12 +58,12 @@ export function startReads(
 
 function isUnchanged(
   host: OrderHost,
-  { shape, shardCount }: Member,
+  { shape, sharding }: Member,
   start: Start,
   outcome: CallResult | Error,
 ): boolean {
   // An error does not say which revision it has seen.
-  if (outcome instanceof Error || shardCount !== host.shardCount()) return false
+  if (outcome instanceof Error || sharding !== host.sharding()) return false
   if (outcome.revision === start.revision) return true
   const replica = host.replicaOf(shape!.onlyShard!)
   if (replica === null || replica.revision < outcome.revision) return false

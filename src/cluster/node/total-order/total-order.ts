@@ -11,8 +11,10 @@
  * A batch takes what has arrived, and waits for more only after several in a row (`gather`). One that is rejected has applied nothing, so
  * its calls run again in smaller batches, and finally alone. They then get the results that they would have had without batches.
  */
+
 import { BatchPlanner } from '../../../base/api/batch-planner.ts'
 import type { SequenceNumber } from '../../../base/api/sessions.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { notReady, RoundhouseError } from '../../../base/errors.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { lightUnitsMax } from '../../../core/commands/shared/work.ts'
@@ -62,7 +64,7 @@ export class TotalOrder implements CallQueue {
   private running = 0
   private firstRunning: Member | null = null
   /** The count under which they have started. */
-  private runningCount: number | null = null
+  private runningUnder: Sharding | null = null
   /** The members of the running batch. */
   private batch: readonly Member[] | null = null
   private readonly planner = new BatchPlanner(orderedBatchLimits, lightUnitsMax)
@@ -86,7 +88,7 @@ export class TotalOrder implements CallQueue {
       receiver,
       shape: null,
       parsed: null,
-      shardCount: null,
+      sharding: null,
       mustRunAlone,
       isRepeated: false,
     })
@@ -183,7 +185,7 @@ export class TotalOrder implements CallQueue {
     const { waiting } = this
     const shard = shapeOf(this.firstRunning!, this.host!).onlyShard
     // After a doubling, the running calls may be in several shards.
-    if (shard === null || this.runningCount !== this.host!.shardCount()) return false
+    if (shard === null || this.runningUnder !== this.host!.sharding()) return false
     const end = waiting.findIndex(
       each => each.kind !== 'call' || shapeOf(each, this.host!).onlyShard !== shard,
     )
@@ -225,7 +227,7 @@ export class TotalOrder implements CallQueue {
   private startEach(members: readonly Member[]): void {
     this.remove(members)
     if (this.running === 0) this.firstRunning = members[0]!
-    this.runningCount = this.host!.shardCount()
+    this.runningUnder = this.host!.sharding()
     this.running += members.length
     for (const { call, receiver } of members) {
       const receive = (outcome: CallResult | Error) => {
@@ -285,13 +287,13 @@ export class TotalOrder implements CallQueue {
   private async runBatch(members: readonly BatchedCall[]): Promise<void> {
     const host = this.host!
     const startedMs = host.clock.now()
-    const shardCount = host.shardCount()
+    const sharding = host.sharding()
     this.batch = members
     const outcome = await runBatch(host, this.connection.takeSequence, members)
     this.batch = null
     this.resume()
     // The calls are planned again for the new shards.
-    if (outcome.kind !== 'ended' && shardCount !== host.shardCount()) return
+    if (outcome.kind !== 'ended' && sharding !== host.sharding()) return
     switch (outcome.kind) {
       case 'ended': {
         const tookMs = host.clock.now() - startedMs

@@ -11,7 +11,7 @@ import {
   encodePrepare,
   type Read,
   readResponse,
-  withDoublings,
+  withShardEpoch,
 } from '../../../core/commands/transactions/messages.ts'
 import { conflict } from '../../../core/commands/transactions/participant.ts'
 import type { Piece } from '../../../core/commands/transactions/piece.ts'
@@ -252,7 +252,7 @@ export class Attempt {
     const { id, transactionState } = this
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
     this.participants = participants
-    const note = withDoublings(request.note, this.steps.options.doublings())
+    const note = withShardEpoch(request.note, this.steps.options.sharding().shardEpoch)
     const args = encodeCommit(Object.assign({ id, participants }, request, { note }))
     const facts = { hasSession: session !== null, needsReplies: request.expected.length === 0 }
     transactionState.mayBeApplied = !request.isDry

@@ -156,7 +156,8 @@ export class Coordinator {
       const locksFirst = staysParallel && count >= parallelAttemptsMax
       if (locksFirst && run.isNodeWide === true) throw notReady('a key is locked')
       const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
-      const primary = hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.shardCount()!)
+      const primary =
+        hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.sharding().shardCount)
       const attempt = new Attempt(this.steps, this.finisher, state, primary)
       try {
         if (locksFirst) await this.lock(attempt, this.footprintOf(split))
@@ -342,7 +343,7 @@ export class Coordinator {
     keys: readonly Bytes[],
     start: (shards: Iterable<number>) => Attempt,
   ): Promise<void> {
-    const shardCount = this.steps.options.shardCount()!
+    const { shardCount } = this.steps.options.sharding()
     const shard = shardOfSlot(slotOf(keys[0]!), shardCount)
     const attempt = start([shard])
     await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))

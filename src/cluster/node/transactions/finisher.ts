@@ -132,7 +132,7 @@ export class Finisher implements HeldFinishes {
 
   /** Responds once the pieces are applied, so that the coordinator can replace a node that fails before. */
   async serveNotice({ args }: Call): Promise<CallResult> {
-    const { committed, shards } = decodeNotice(args, this.steps.options.shardCount() ?? 0)
+    const { committed, shards } = decodeNotice(args, this.steps.options.sharding().shardCount)
     return (await this.steps.during(this.hold(committed, shards))) ? accepted : failed
   }
 

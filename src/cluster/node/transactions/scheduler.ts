@@ -179,7 +179,7 @@ export class Scheduler {
 
   private async commit(jobs: readonly Job[]): Promise<boolean> {
     if (jobs.length === 0) return false
-    const { clock, shardCount } = this.options
+    const { clock, sharding } = this.options
     // The commit takes the deadline and the session of its most patient job. An earlier deadline would fail the others
     // with it, and the session of a call that has returned may be acknowledged while the commit still needs it.
     const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
@@ -191,7 +191,7 @@ export class Scheduler {
     const scope = { deadline, trace, batch, isNodeWide, patienceMs: this.patienceOf(jobs) }
     const startedMs = clock.now()
     const run = { jobs, owner, scope, failIfOver: this.failIfOver }
-    const failure = await runJobs(this.coordinator, run, shardCount()!).finally(() => {
+    const failure = await runJobs(this.coordinator, run, sharding().shardCount).finally(() => {
       for (const job of jobs) this.sharing.delete(job)
     })
     // Repeated waits for one lock or shard say nothing about the usual duration.

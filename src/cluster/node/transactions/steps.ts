@@ -41,7 +41,7 @@ import { levelIn } from '../../../core/metadata/feature-level.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import type { SizeCheckOptions } from '../eviction/size-check.ts'
 import { type BatchReport, type Call, type CallResult, plainCall, type Session } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import { isPatient } from '../routing/busy-shards.ts'
 import { applied, type CallOutcome, isWithoutLeader, notSent, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
@@ -271,7 +271,7 @@ export class Steps {
     const command = stepsByName.get(call.command)!
     if (
       shard === null ||
-      shard >= requireJoined(this.options.shardCount()) ||
+      shard >= requireSharding(this.options).shardCount ||
       args.length !== 1 ||
       call.read === 'stale'
     )

@@ -9,7 +9,7 @@ import { runToEnd } from '../../../base/lib/pausable.ts'
 import type { Reply } from '../../../core/commands/command.ts'
 import { repliesOf } from '../../../core/commands/server/atomic.ts'
 import type { ResolvedCall } from '../../../core/commands/shared/resolved-call.ts'
-import { committedIn, doublingsIn, unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
+import { committedIn, shardEpochIn, unwrapCommitted } from '../../../core/commands/transactions/messages.ts'
 import { decodeReplies } from '../../../core/commands/transactions/piece.ts'
 import { Split } from '../../../core/commands/transactions/split.ts'
 import type { Call } from '../ports.ts'
@@ -21,7 +21,7 @@ export function storedReplies(
   stored: Reply,
   parsed: ResolvedCall,
   call: Call,
-  cluster: Pick<ShardContext, 'shardCount' | 'doublings'>,
+  cluster: Pick<ShardContext, 'sharding'>,
 ): readonly Reply[] | null {
   const { command, statements } = parsed
   const committed = committedIn(stored)
@@ -34,7 +34,8 @@ export function storedReplies(
   if (committed === undefined)
     return whole(hasOperations && (statements.length > 1 || needsPacking(parsed, call)))
   if (committed.note.length === 0) return null
-  const split = new Split(statements, cluster.shardCount()! >> (cluster.doublings() - doublingsIn(committed)))
+  const { shardCount, shardEpoch } = cluster.sharding()
+  const split = new Split(statements, shardCount >> (shardEpoch - shardEpochIn(committed)))
   if (split.hasDataFlow) return whole(hasOperations)
   if (result.kind !== 'value' || committed.replies.length === 0) return null
   const all = [...decodeReplies(result.value), ...decodeReplies(committed.replies)]

@@ -271,7 +271,7 @@ export class Transactions {
     // Every release must choose the same primary shard, because its session recognizes a retry.
     const isStore = command.across === 'stored' || command.across === 'updated'
     const primary = isStore
-      ? shardOfSlot(slotOf(destinationOf(command, parsed.args)), this.options.shardCount()!)
+      ? shardOfSlot(slotOf(destinationOf(command, parsed.args)), this.options.sharding().shardCount)
       : primaryShard
     const replyIn = (stored: Reply) => {
       const replies = storedReplies(stored, parsed, call, this.options) ?? statements.map(() => done)
@@ -297,7 +297,7 @@ export class Transactions {
     const { operations, bytes } = sizeOf(statements ?? [], call)
     const { procedure, primary, keys = [], replyIn } = run
     const session = retriedSessionOf(call)
-    const shardCount = this.options.shardCount()!
+    const { shardCount } = this.options.sharding()
     return new Promise((resolve, reject) =>
       this.scheduler.add({
         kind: 'procedure',

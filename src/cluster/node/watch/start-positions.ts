@@ -8,14 +8,12 @@ import { writeKeyCursor } from '../../../core/commands/shared/cursor.ts'
 import type { Target } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { WatchOptions } from './ports.ts'
 import { cursorFrom, positionsUnder, shardsOf } from './target.ts'
 
-export interface StartPositionsOptions
-  extends OwnCalls,
-    Pick<NodeContext, 'clock' | 'shardCount' | 'doublings'> {
+export interface StartPositionsOptions extends OwnCalls, Pick<NodeContext, 'clock' | 'sharding'> {
   readonly host: Pick<Host, 'readable'>
 }
 
@@ -36,14 +34,15 @@ export async function startPositions(
   slot: number | null,
 ): Promise<Map<number, number>> {
   const { from, signal, isLenient, database = 0 } = options
-  const shardCount = requireJoined(node.shardCount())
+  const sharding = requireSharding(node)
+  const { shardCount } = sharding
   const isOtherDatabase = database !== 0 && database !== 'all'
   if (from === null)
     return current(node, shardsOf(slot, shardCount), signal, isLenient, isOtherDatabase ? null : target)
   // The cursor may be from a node that has seen a doubling before this one. A read then outlasts that doubling.
   if (typeof from !== 'number' && [...from.keys()].some(shard => shard >= shardCount))
     await current(node, [0], signal)
-  const cursor = cursorFrom(from, slot, shardCount, node.doublings())
+  const cursor = cursorFrom(from, slot, sharding)
   await check(node, positionsUnder(cursor, slot, shardCount), signal)
   return cursor
 }
@@ -64,7 +63,7 @@ async function current(
 ): Promise<Map<number, number>> {
   const timeoutMs = isLenient ? positionLimits.lenientMs : node.timeoutMsMax
   const positions = new Map<number, number>()
-  const shardCount = requireJoined(node.shardCount())
+  const { shardCount } = requireSharding(node)
   const { clock, host } = node
   await inParallel(shards.toReversed(), positionLimits.positionReadsMax, async shard => {
     const deadline = clock.now() + timeoutMs

@@ -1,5 +1,5 @@
 import { slotOfDatabase } from '../../../base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { limits } from '../../../core/keyspace/limits.ts'
@@ -67,8 +67,7 @@ export function positionsUnder(
 export function cursorFrom(
   from: NonNullable<WatchOptions['from']>,
   slot: number | null,
-  shardCount: number,
-  doublings: number,
+  { shardCount, shardEpoch }: Sharding,
 ): Map<number, number> {
   if (typeof from === 'number') {
     if (slot === null && shardCount > 1)
@@ -78,13 +77,13 @@ export function cursorFrom(
   const numbers = [...from.keys()]
   for (const shard of numbers)
     if (shard >= shardCount) throw invalid(`cursor: shard ${shard}`, `shards 0 to ${shardCount - 1}`)
-  const counts = Array.from({ length: doublings + 1 }, (_, times) => shardCount >> times)
+  const counts = Array.from({ length: shardEpoch + 1 }, (_, times) => shardCount >> times)
   const fits = (count: number) =>
     slot !== null && from.size === 1
       ? from.has(shardOfSlot(slot, count))
       : count === from.size && numbers.every(shard => shard < count)
   const issuedAt = counts.find(fits)
-  if (issuedAt === undefined && doublings > 0)
+  if (issuedAt === undefined && shardEpoch > 0)
     throw invalid(
       `cursor with ${from.size} shards`,
       'a cursor that this watch or a watch of all keys has returned',

@@ -13,7 +13,7 @@ import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
-import { requireJoined } from '../require.ts'
+import { requireSharding } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import {
@@ -144,10 +144,10 @@ export class Watches implements WatchService, WatchOwner, Part {
     if (options.initial !== undefined) return await InitialWatch.open(this.options, this, options)
     const { key, prefix, database = 0 } = options
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-    const shardCount = requireJoined(this.options.shardCount())
+    const { shardCount, shardEpoch } = requireSharding(this.options)
     const target: Target = { ...targetOf(key, prefix), ...(database === 0 ? {} : { database }) }
     if (database !== 0 && database !== 'all') checkDatabase(database)
-    const slot = slotOfWatch(options, shardCount >> this.options.doublings())
+    const slot = slotOfWatch(options, shardCount >> shardEpoch)
     const shards = shardsOf(slot, shardCount)
     const isCounted = options.isInternal !== true
     if (isCounted) this.reserve(shards.length)
@@ -158,7 +158,7 @@ export class Watches implements WatchService, WatchOwner, Part {
       )
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       const single = slot === null ? undefined : { slot, number: [...cursor.keys()][0]! }
-      const positions = positionsUnder(cursor, slot, this.options.shardCount()!)
+      const positions = positionsUnder(cursor, slot, this.options.sharding().shardCount)
       const watch = this.start({ target, single }, positions, options)
       if (isCounted) this.reserved.subscriptions += positions.size - shards.length
       if (isCounted) this.counted.add(watch)
@@ -219,7 +219,7 @@ export class Watches implements WatchService, WatchOwner, Part {
 
   reattach(watch: Watch): void {
     const { cursor, scope } = watch
-    const positions = positionsUnder(cursor, scope.single?.slot ?? null, this.options.shardCount()!)
+    const positions = positionsUnder(cursor, scope.single?.slot ?? null, this.options.sharding().shardCount)
     if (this.counted.has(watch)) this.reserved.subscriptions += positions.size - cursor.size
     watch.subscribe(positions)
     this.attach(watch)
@@ -282,8 +282,8 @@ export class Watches implements WatchService, WatchOwner, Part {
   private limitRing(ring: ChangeRing, rings: number): void {
     const total = this.options.ringsBytesMax ?? watchLimits.nodeBytesMax
     const bytesMin = (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax
-    const shardCount = this.options.shardCount()
-    ring.limit(total / rings, bytesMin, shardCount === null ? 1 : scaleFor(shardCount))
+    const { shardCount } = this.options.sharding()
+    ring.limit(total / rings, bytesMin, shardCount === 0 ? 1 : scaleFor(shardCount))
   }
 
   /** Resolves when the watches have sent their last cursors. With an older one, a client would need history that restarts erase. */
@@ -540,9 +540,9 @@ export class Watches implements WatchService, WatchOwner, Part {
   async serveRead(request: ChangesRequest, node: string): Promise<ChangesJson> {
     const { shard, after, target, isMirror = false } = request
     const { host, contact } = this.options
-    const doublings = this.options.doublings()
+    const sharding = this.options.sharding()
     const respond = () => {
-      if (doublings !== this.options.doublings()) throw new RoundhouseError('DOUBLING', {})
+      if (sharding !== this.options.sharding()) throw new RoundhouseError('DOUBLING', {})
       const replica = host.readable(shard)
       if (replica === null) throw notReady(`this node has no replica of shard ${shard}`)
       if (request.waitMs > 0 && contact.isBypassed(shard))

@@ -133,7 +133,7 @@ export class Children {
     const { replicas, state } = this.options
     await Promise.all(ids.map(id => replicas.markDestroyed(id, parent.group)))
     const states = [state.open(ids[0]), state.open(ids[1])] as const
-    const place = { shard: parent.group, shardCount, doublings: parent.doublings }
+    const place = { shard: parent.group, shardCount, shardEpoch: parent.shardEpoch }
     const histories = historiesOf(parent, place)
     let configurations: Configuration[]
     try {
@@ -307,7 +307,7 @@ function configurationOf(parent: Replica, named: ChildMembers, half: number): Co
     members.map(({ replica }) => replica + half).sort((a, b) => a - b)
   return {
     group: 2 * parent.group + half,
-    doublings: parent.doublings + 1,
+    doublings: parent.shardEpoch + 1,
     index: parent.appliedIndex,
     operation: 0,
     members: [...voters, ...learners].map(({ node, replica }) => ({ replica: replica + half, node })),

@@ -104,7 +104,7 @@ export class Recovery {
     const isWaiting = () => !this.loop.isStopped && this.replicas.unreadable.has(id)
     log.error('a replica cannot be read; retrying', { replica: id, why })
     const { group = null, doublings = 0 } = configuration === null ? {} : decodeConfiguration(configuration)
-    this.replicas.unreadable.set(id, { group, doublings, recovery, why })
+    this.replicas.unreadable.set(id, { group, shardEpoch: doublings, recovery, why })
     const retry = () => {
       if (!isWaiting()) return
       this.guard(recovery, () => {

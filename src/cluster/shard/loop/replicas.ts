@@ -22,16 +22,16 @@ export type StartingPoint = Pick<ReplicaOptions<Replica>, 'id' | 'configuration'
 /** A replica that must never participate again. `group` is null if its configuration is lost. */
 export interface Quarantined {
   readonly group: number | null
-  readonly doublings: number
+  readonly shardEpoch: number
   readonly reason: string
 }
 
 /** A replica, in any state, of a shard that has been doubled. */
-export type Parent = Pick<Replica, 'id' | 'group' | 'doublings'>
+export type Parent = Pick<Replica, 'id' | 'group' | 'shardEpoch'>
 
 export interface Unreadable {
   readonly group: number | null
-  readonly doublings: number
+  readonly shardEpoch: number
   readonly recovery: ReplicaRecovery
   readonly why: string
 }
@@ -54,8 +54,8 @@ export class Replicas {
   /** The replicas that `isCurrent`, and the newest of them in each group. */
   private readonly currentById = new Map<number, Replica>()
   private readonly byGroup = new Map<number, Replica>()
-  /** The number of doublings that the node's metadata shows. */
-  doublings = 0
+  /** The shard epoch that the node's metadata shows. */
+  shardEpoch = 0
   readonly quarantined = new Map<number, Quarantined>()
   /** Replicas whose files were unreadable at startup. They are retried (recovery.ts). */
   readonly unreadable = new Map<number, Unreadable>()
@@ -72,15 +72,15 @@ export class Replicas {
   }
 
   /** This node's replica of a group, the newest if there are two. */
-  ofGroup(group: number, doublings = this.doublings): Replica | undefined {
-    if (doublings === this.doublings) return this.byGroup.get(group)
-    return [...this.all()].findLast(each => each.group === group && each.doublings === doublings)
+  ofGroup(group: number, shardEpoch = this.shardEpoch): Replica | undefined {
+    if (shardEpoch === this.shardEpoch) return this.byGroup.get(group)
+    return [...this.all()].findLast(each => each.group === group && each.shardEpoch === shardEpoch)
   }
 
   /** Whether a replica's group number has the meaning that it has in the node's metadata. System groups never double. */
-  isCurrent({ group, doublings }: Pick<Quarantined, 'group' | 'doublings'>): boolean {
+  isCurrent({ group, shardEpoch }: Pick<Quarantined, 'group' | 'shardEpoch'>): boolean {
     return (
-      doublings === this.doublings ||
+      shardEpoch === this.shardEpoch ||
       group === null ||
       this.options.host.freeSpace?.isOfUsers(group) === false
     )
@@ -92,26 +92,26 @@ export class Replicas {
   }
 
   parents(): Parent[] {
-    if (this.doublings === 0) return []
-    const unopened = [...this.quarantined, ...this.unreadable].flatMap(([id, { group, doublings }]) =>
-      group === null || this.byId.has(id) ? [] : [{ id, group, doublings }],
+    if (this.shardEpoch === 0) return []
+    const unopened = [...this.quarantined, ...this.unreadable].flatMap(([id, { group, shardEpoch }]) =>
+      group === null || this.byId.has(id) ? [] : [{ id, group, shardEpoch }],
     )
     return [...this.all(), ...unopened].filter(
-      each => each.doublings < this.doublings && !this.isCurrent(each),
+      each => each.shardEpoch < this.shardEpoch && !this.isCurrent(each),
     )
   }
 
   /** Whether a parent on this node has the slots of the shard. Null stands for any shard. */
   hasAncestor(shard: number | null): boolean {
     return this.parents().some(
-      each => shard === null || shard >> (this.doublings - each.doublings) === each.group,
+      each => shard === null || shard >> (this.shardEpoch - each.shardEpoch) === each.group,
     )
   }
 
   /** Makes the replicas of that shard count the current ones. */
-  setDoublings(doublings: number): void {
-    if (doublings === this.doublings) return
-    this.doublings = doublings
+  setShardEpoch(shardEpoch: number): void {
+    if (shardEpoch === this.shardEpoch) return
+    this.shardEpoch = shardEpoch
     this.currentById.clear()
     this.byGroup.clear()
     for (const replica of this.all()) this.index(replica)
@@ -149,12 +149,12 @@ export class Replicas {
    * Creates a replica that waits for its group's leader. Given the group's `first` replica, it starts from the initial
    * configuration. It then needs no snapshot if the group's log is still uncompacted, as in a new cluster.
    */
-  async create(group: number, id: number, first: Member | null = null, doublings = 0): Promise<void> {
+  async create(group: number, id: number, first: Member | null = null, shardEpoch = 0): Promise<void> {
     if (this.has(id)) return
     // The log of a child starts at its parent's last entry, so it always needs a snapshot.
     const configuration =
-      first === null || doublings > 0
-        ? blankConfiguration(group, doublings)
+      first === null || shardEpoch > 0
+        ? blankConfiguration(group, shardEpoch)
         : initialConfiguration(group, first)
     await this.start(id, configuration, initialPosition(configuration))
   }
@@ -228,7 +228,7 @@ export class Replicas {
     const group = configuration?.group ?? null
     this.reportQuarantine(group, id, reason)
     this.unreadable.delete(id)
-    this.quarantined.set(id, { group, doublings: configuration?.doublings ?? 0, reason })
+    this.quarantined.set(id, { group, shardEpoch: configuration?.doublings ?? 0, reason })
     if (configuration === null || configuration.quarantined !== undefined) return
     const bytes = encodeConfiguration({ ...configuration, quarantined: reason })
     this.options.journal.add({ replica: id, hardState: null, entries: [], configuration: bytes })

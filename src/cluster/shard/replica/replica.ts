@@ -73,7 +73,7 @@ export class Replica {
   readonly id: number
   readonly group: number
   /** See `Configuration`. */
-  readonly doublings: number
+  readonly shardEpoch: number
   readonly state: ReplicaState
   /** Recent changes of keys, as of `revision`. */
   readonly changes = new ChangeRing()
@@ -142,7 +142,7 @@ export class Replica {
     this.options = options
     this.id = options.id
     this.group = options.configuration.group
-    this.doublings = options.configuration.doublings ?? 0
+    this.shardEpoch = options.configuration.doublings ?? 0
     this.state = options.state
     this.checkpointedAtMs = options.clock.now()
     this.configuration = options.configuration

@@ -27,7 +27,7 @@ export const geoDrop = write({
     if (after !== undefined) readElementCursor(after)
     if (revision !== undefined) revisionOf(revision)
   },
-  plan([namespace], shardCount) {
+  plan([namespace], { shardCount }) {
     let dropped = 0
     const planFor = (
       steps: readonly { readonly shard: number; readonly args: readonly Bytes[] }[],

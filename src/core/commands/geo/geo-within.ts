@@ -36,9 +36,9 @@ export const geoWithin = read({
     checkNamespace(namespace!)
     readAreaQuery(words)
   },
-  plan([namespace, ...words], shardCount, _random, _level, doublings = 0) {
+  plan([namespace, ...words], sharding) {
     const query = readAreaQuery(words)
-    return planScan(query.cursor, shardCount, doublings, (cursor, count) =>
+    return planScan(query.cursor, sharding, (cursor, count) =>
       planPage(namespace!, { ...query, cursor }, count),
     )
   },

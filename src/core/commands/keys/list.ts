@@ -14,7 +14,7 @@ export const keyList = read({
   since: featureLevels.keyLists,
   mayBeAtomic: false,
   check: args => void readListQuery(args),
-  plan: (args, shardCount, random) => planList(args, shardCount, random),
+  plan: (args, { shardCount }, random) => planList(args, shardCount, random),
   /** Returns one shard's keys, which the plan merges. */
   run: ({ keys }, args) => shardReply(listRows(keys, readListQuery(args)), keys.revision),
 })

@@ -36,7 +36,7 @@ export const keys = read({
     checkPattern(pattern!)
     if (cursor !== undefined) readElementCursor(cursor)
   },
-  plan([pattern], shardCount, _random, level) {
+  plan([pattern], { shardCount }, _random, level) {
     const isInScript = level !== undefined
     const budget = new ReplyBudget(hint, readLimits)
     const found = new ListBuilder()

@@ -32,7 +32,7 @@ export interface CallFields {
   readonly shard: number | null
   readonly database?: number | undefined
   readonly startWithinMs?: number | undefined
-  readonly doublings?: number | undefined
+  readonly shardEpoch?: number | undefined
 }
 
 export type Outcome =
@@ -68,17 +68,17 @@ const flagShard = 2
 const flagStale = 4
 const flagDatabase = 8
 const flagStartWithin = 16
-const flagDoublings = 32
+const flagShardEpoch = 32
 
 export function writeCall(writer: ByteWriter, call: CallFields): void {
-  const { command, args, session, read, shard, database = 0, startWithinMs, doublings = 0 } = call
+  const { command, args, session, read, shard, database = 0, startWithinMs, shardEpoch = 0 } = call
   writer.byte(
     (session === null ? 0 : flagSession) |
       (shard === null ? 0 : flagShard) |
       (read === 'stale' ? flagStale : 0) |
       (database === 0 ? 0 : flagDatabase) |
       (startWithinMs === undefined ? 0 : flagStartWithin) |
-      (doublings === 0 ? 0 : flagDoublings),
+      (shardEpoch === 0 ? 0 : flagShardEpoch),
   )
   if (session !== null) {
     writer.raw(session.id)
@@ -88,7 +88,7 @@ export function writeCall(writer: ByteWriter, call: CallFields): void {
   if (shard !== null) writer.varint(shard)
   if (database !== 0) writer.byte(database)
   if (startWithinMs !== undefined) writer.varint(startWithinMs)
-  if (doublings !== 0) writer.byte(doublings)
+  if (shardEpoch !== 0) writer.byte(shardEpoch)
   writer.sizedLatin1(command)
   writer.varint(args.length)
   for (const arg of args) writer.sized(arg)
@@ -100,7 +100,7 @@ export function readCall(
   timeoutMs: number,
 ): CallFields & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
   const flags = reader.byte()
-  if (flags > (flagSession | flagShard | flagStale | flagDatabase | flagStartWithin | flagDoublings))
+  if (flags > (flagSession | flagShard | flagStale | flagDatabase | flagStartWithin | flagShardEpoch))
     throw new Malformed(`flags ${flags}`)
   const session =
     (flags & flagSession) === 0
@@ -110,7 +110,7 @@ export function readCall(
   const shard = (flags & flagShard) === 0 ? null : reader.varint()
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const startWithinMs = (flags & flagStartWithin) === 0 ? undefined : reader.varint()
-  const doublings = (flags & flagDoublings) === 0 ? 0 : reader.byte()
+  const shardEpoch = (flags & flagShardEpoch) === 0 ? 0 : reader.byte()
   const command = reader.name()
   const count = reader.varint()
   if (count > commandLimits.framedArgumentsMax) throw new Malformed(`${count} arguments`)
@@ -118,7 +118,7 @@ export function readCall(
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
   const call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs } as const
-  if (doublings !== 0) return extended(call, { database, startWithinMs, doublings })
+  if (shardEpoch !== 0) return extended(call, { database, startWithinMs, shardEpoch })
   if (startWithinMs !== undefined) return extended(call, { database, startWithinMs })
   return database === 0 ? call : extended(call, { database })
 }

@@ -4,6 +4,7 @@
  */
 
 import { isBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { LimitError, RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../base/lib/bytes.ts'
@@ -43,9 +44,7 @@ export interface Backend {
   /** Whether it was full when the call started. Never true in an entry that every replica runs. */
   readonly isDatabaseFull: boolean
   /** The shards of that database. */
-  readonly shardCount: number
-  /** How often they have doubled. */
-  readonly doublings: number
+  readonly sharding: Sharding
   /** Whether every node understands cursors of 14 digits. */
   readonly hasShortCursors: boolean
   /** The time in ms since 1970. It does not advance during a run. */
@@ -240,15 +239,15 @@ export class ScriptCalls implements ScriptHost {
     // An entry that every replica runs must not depend on what a thread remembers.
     if (backend.level < featureLevels.effects || !/^[1-9]\d{13}$/.test(toLatin1(cursor)))
       return readDecimalCursor(cursor)
-    const found = threadCursors.resolve(scan, backend.shardCount, Number(toLatin1(cursor)), backend.doublings)
+    const found = threadCursors.resolve(scan, backend.sharding, Number(toLatin1(cursor)))
     return 'pages' in found ? backend.findPosition(found, meter) : found
   }
 
   private withCursor(scan: Scan, page: Reply): Reply {
     if (page.kind !== 'list' || page.cursor === undefined) return page
-    const { hasShortCursors, shardCount, doublings } = this.backend
+    const { hasShortCursors, sharding } = this.backend
     const cursor = hasShortCursors
-      ? threadCursors.issue(scan, shardCount, page.cursor, doublings)
+      ? threadCursors.issue(scan, sharding, page.cursor)
       : writeDecimalCursor(page.cursor)
     return { ...page, cursor: fromLatin1(String(cursor)) }
   }

@@ -4,7 +4,7 @@
  * ```
  *  a key that selects the shard | header | the body or its SHA-1 | KEYS… | ARGV…
  *
- *  header  flags 1 byte (see `flags`) · varint shards + 8,192 × doublings · varint number of KEYS · varint caller
+ *  header  flags 1 byte (see `flags`) · varint shards + 8,192 × shard epoch · varint number of KEYS · varint caller
  *          [varint count · each grant: action 1 byte, verdict 1 byte, sized name]
  *          [varint count · each cursor: sized ID in UTF-8, sized position]
  *          [1 byte: 1, if the outcome must have the undeclared keys that the script reads]
@@ -38,7 +38,7 @@ export interface ScriptRequest extends ScriptInput {
   readonly reportsReads?: boolean
   readonly shardCount: number
   /** Absent: 0. Any other value needs feature level 15. */
-  readonly doublings?: number
+  readonly shardEpoch?: number
   /** A random number that identifies the call at its node (outcome.ts). */
   readonly caller: number
   /** Null if the caller may do everything. */
@@ -74,7 +74,7 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
       (request.hasShortCursors === true ? flags.shortCursors : 0) |
       (grants === null ? 0 : flags.grants | (grants.isComplete ? flags.completeGrants : 0)),
   )
-  header.varint(request.shardCount + perDoubling * (request.doublings ?? 0))
+  header.varint(request.shardCount + perDoubling * (request.shardEpoch ?? 0))
   header.varint(keys.length)
   header.varint(request.caller)
   if (grants !== null) header.varint(grants.list.length)
@@ -115,8 +115,8 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
   const bits = header.byte()
   const has = (flag: number) => (bits & flag) !== 0
   const [shards, keyCount, caller] = [header.varint(), header.varint(), header.varint()]
-  const [shardCount, doublings] = [shards % perDoubling, Math.floor(shards / perDoubling)]
-  if (shardCount < 2 ** doublings || 3 + keyCount > args.length) throw new Malformed('header of a script')
+  const [shardCount, shardEpoch] = [shards % perDoubling, Math.floor(shards / perDoubling)]
+  if (shardCount < 2 ** shardEpoch || 3 + keyCount > args.length) throw new Malformed('header of a script')
   const list = Array.from({ length: has(flags.grants) ? header.count() : 0 }, () => {
     const [action, verdict] = [scriptActions[header.byte()], verdicts[header.byte()]]
     if (action === undefined || verdict === undefined) throw new Malformed('grant of a script')
@@ -138,7 +138,7 @@ export function readRequest(args: readonly Bytes[]): ScriptRequest {
     positions,
     ...(reportsReads && { reportsReads }),
     shardCount,
-    ...(doublings > 0 && { doublings }),
+    ...(shardEpoch > 0 && { shardEpoch }),
     caller,
     grants: has(flags.grants) ? { list, isComplete: has(flags.completeGrants) } : null,
   }

@@ -1,5 +1,5 @@
 /** Lua scripts as clients call them. A node translates EVAL and EVALSHA to the commands in run.ts (node/scripts). */
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sha1Hex } from '../../../base/lib/digest.ts'
@@ -115,7 +115,7 @@ function checkScript(args: readonly Bytes[]): void {
     rejectOptions('SCRIPT FLUSH only support SYNC|ASYNC option')
 }
 
-function planScript(args: readonly Bytes[], shardCount: number): Plan {
+function planScript(args: readonly Bytes[], { shardCount }: Sharding): Plan {
   const atOwner = (command: string, sha: string, ...rest: Bytes[]) => {
     const key = fromLatin1(sha)
     return { shard: shardOfSlot(slotOf(key), shardCount), command, args: [key, ...rest] }

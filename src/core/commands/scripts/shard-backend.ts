@@ -1,6 +1,6 @@
 /** Runs a script's commands in the shard that applies its entry. */
 
-import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
+import { oneShard, type Sharding, shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { RoundhouseError } from '../../../base/errors.ts'
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -35,8 +35,7 @@ export class ShardBackend implements Backend {
   readonly level: number
   readonly database: number
   readonly isDatabaseFull: boolean
-  readonly shardCount: number
-  readonly doublings: number
+  readonly sharding: Sharding
   readonly hasShortCursors: boolean
   readonly may: Backend['may']
   readonly declaredKeys: Backend['declaredKeys']
@@ -57,8 +56,8 @@ export class ShardBackend implements Backend {
     this.level = keyspace.level
     this.database = keyspace.database
     this.isDatabaseFull = inner.isDatabaseFull
-    this.shardCount = keyspace.database === 0 ? request.shardCount : 1
-    this.doublings = keyspace.database === 0 ? (request.doublings ?? 0) : 0
+    const { shardCount, shardEpoch = 0 } = request
+    this.sharding = keyspace.database === 0 ? { shardCount, shardEpoch } : oneShard
     this.hasShortCursors = request.hasShortCursors === true && this.level >= featureLevels.effects
     this.positions = request.positions
     this.declaredKeys = request.reportsReads === true ? request.keys : null
@@ -88,13 +87,10 @@ export class ShardBackend implements Backend {
     this.meter = meter
     try {
       this.commands.check(command, args, this.database, this.level)
-      if (this.shardCount > 1) this.checkShard(command, args)
+      if (this.sharding.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
       if (command.plan === undefined) return this.runLocally(command, args)
-      return this.follow(
-        command,
-        command.plan(args, this.shardCount, this.keyspace.random, this.level, this.doublings),
-      )
+      return this.follow(command, command.plan(args, this.sharding, this.keyspace.random, this.level))
     } catch (error) {
       if (!isRejection(error)) throw error
       return error
@@ -105,7 +101,10 @@ export class ShardBackend implements Backend {
     this.meter = meter
     let next = pages.next()
     // After a doubling, the search covers several shards.
-    if (key === null && (this.doublings > 0 || shardOfPage(next.value as readonly Bytes[]) !== this.shard))
+    if (
+      key === null &&
+      (this.sharding.shardEpoch > 0 || shardOfPage(next.value as readonly Bytes[]) !== this.shard)
+    )
       abortForRetry({ kind: 'across' })
     const { positions } = this
     const given = positions?.get(id)
@@ -121,7 +120,7 @@ export class ShardBackend implements Backend {
   }
 
   private shardOf(key: Bytes): number {
-    return this.shardCount === 1 ? 0 : shardOfSlot(slotOf(key), this.shardCount)
+    return this.sharding.shardCount === 1 ? 0 : shardOfSlot(slotOf(key), this.sharding.shardCount)
   }
 
   private checkShard(command: Command, args: readonly Bytes[]): void {

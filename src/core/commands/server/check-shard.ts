@@ -19,7 +19,7 @@ export const checkShard = read({
     amountOf(shard!, 'shard')
     cursorOf(cursor)
   },
-  plan(args, shardCount) {
+  plan(args, { shardCount }) {
     const shard = amountOf(args[0]!, 'shard')
     if (shard >= shardCount) throw invalid(`shard ${shard}`, `0 to ${shardCount - 1}`)
     return { request: [{ shard, args }], next: ([reply]) => reply! }

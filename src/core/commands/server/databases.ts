@@ -12,10 +12,8 @@ export const databaseSizes = read({
   keys: 'shard-by-shard',
   rights: { kind: 'names', of: 'database' },
   mayBeAtomic: false,
-  plan(_args, shardCount, _random, _level, doublings = 0) {
-    const shards = new Set(
-      singleShardDatabases.map(database => shardOfDatabase(database, shardCount, doublings)),
-    )
+  plan(_args, sharding) {
+    const shards = new Set(singleShardDatabases.map(database => shardOfDatabase(database, sharding)))
     return {
       request: [...shards].map(shard => ({ shard, args: [] })),
       next: replies => replyOf(replies.flatMap(reply => [...sizesIn(reply)]).sort(([a], [b]) => a - b)),

@@ -7,6 +7,7 @@
  * key, for which the node remembers how far it has read. A bookmark is a valid position on its own, so a node that does not know
  * it only reads the run again.
  */
+import type { Sharding } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { Random } from '../../../base/lib/prng.ts'
@@ -34,12 +35,11 @@ const randomBytes = 12
 
 export function filteredScan(
   args: readonly Bytes[],
-  shardCount: number,
+  sharding: Sharding,
   random: Random,
   filter: KeyFilter,
-  doublings = 0,
 ): Plan {
-  return planScan(args[0]!, shardCount, doublings, (cursor, count) =>
+  return planScan(args[0]!, sharding, (cursor, count) =>
     planPage(args.with(0, cursor), count, random, filter),
   )
 }

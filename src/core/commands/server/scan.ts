@@ -28,10 +28,8 @@ export const scan = read({
     readKeyCursor(args[0]!)
     parseKeyScan(args)
   },
-  plan: (args, shardCount, _random, level = readLevel, doublings = 0) =>
-    planScan(args[0]!, shardCount, doublings, (cursor, count) =>
-      planPage(args.with(0, cursor), count, level),
-    ),
+  plan: (args, sharding, _random, level = readLevel) =>
+    planScan(args[0]!, sharding, (cursor, count) => planPage(args.with(0, cursor), count, level)),
   /** Returns one shard's page. After its last key, the cursor is the start of the next shard, even if there is none. */
   run(keyspace, args) {
     const { shard, after } = readKeyCursor(args[0]!)

@@ -96,7 +96,7 @@ const randomkey = read({
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'generic', reply: 'bulk', arity: { min: 0, max: 0 } },
   check: ([seed]) => void (seed === undefined || parseSeed(seed)),
-  plan([given], shardCount, random, level = readLevel) {
+  plan([given], { shardCount }, random, level = readLevel) {
     const seed = given === undefined ? random.below(seedMax) : parseSeed(given)
     const args = [integerBytes(seed)]
     const shards = Array.from({ length: shardCount }, (_, shard) => shard)
@@ -154,7 +154,7 @@ const flushall = write({
   destroys: true,
   mayBeAtomic: false,
   check,
-  plan(_args, shardCount) {
+  plan(_args, { shardCount }) {
     const planFor = (shards: readonly number[]): Plan => ({
       request: shards.map(shard => ({ shard, args: [] })),
       next(replies): Plan | Reply {

@@ -19,13 +19,13 @@ export interface KeyCursor {
   readonly shard: number
   /** null means the start of the shard. */
   readonly after: Bytes | null
-  /** The number of doublings under which `shard` counts. Absent: 0. */
-  readonly doublings?: number
+  /** The shard epoch under which `shard` counts. Absent: 0. */
+  readonly shardEpoch?: number
 }
 
-export function writeKeyCursor({ shard, after, doublings = 0 }: KeyCursor): Bytes {
+export function writeKeyCursor({ shard, after, shardEpoch = 0 }: KeyCursor): Bytes {
   return fromLatin1(
-    `${doublings === 0 ? '' : `${doublings}:`}${shard}.${after === null ? '' : base64url(after)}`,
+    `${shardEpoch === 0 ? '' : `${shardEpoch}:`}${shard}.${after === null ? '' : base64url(after)}`,
   )
 }
 
@@ -33,10 +33,10 @@ export function writeKeyCursor({ shard, after, doublings = 0 }: KeyCursor): Byte
 export function readKeyCursor(text: Bytes): KeyCursor {
   const chars = toLatin1(text)
   if (chars === '0') return { shard: 0, after: null }
-  const [, doublings, shard, name] =
+  const [, shardEpoch, shard, name] =
     /^(?:([1-9]|1[0-2]):)?(0|[1-9][0-9]{0,4})\.([A-Za-z0-9_-]*)$/.exec(chars) ?? rejectCursor(text)
   const cursor = { shard: Number(shard), after: name === '' ? null : fromBase64url(name!, text) }
-  return doublings === undefined ? cursor : { ...cursor, doublings: Number(doublings) }
+  return shardEpoch === undefined ? cursor : { ...cursor, shardEpoch: Number(shardEpoch) }
 }
 
 export function writeElementCursor(after: Bytes): Bytes {

@@ -19,7 +19,7 @@
  * work between the releases in both directions.
  */
 import { LRUCache } from 'lru-cache'
-import { descendantsOf } from '../../../base/api/slot.ts'
+import { descendantsOf, type Sharding } from '../../../base/api/slot.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { sha1Hex } from '../../../base/lib/digest.ts'
 import { rowNameOfBytes } from '../../keyspace/rows/element-names.ts'
@@ -72,7 +72,7 @@ export function scanOf(command: Scan['command'], args: readonly Bytes[], databas
 /** The index of the cursor among the arguments. */
 export const cursorIndexOf = (command: Scan['command']): number => (command === 'SCAN' ? 0 : 1)
 
-/** Issues cursors and remembers the recent ones. The shard count and the doublings matter only for SCAN in database 0. */
+/** Issues cursors and remembers the recent ones. The sharding matters only for SCAN in database 0. */
 export class CursorCache {
   private bytesMax: number | undefined
   private positions: LRUCache<string, string> | null = null
@@ -83,13 +83,18 @@ export class CursorCache {
     this.positions = null
   }
 
-  issue(scan: Scan, shardCount: number, position: Bytes, doublings = 0): number {
+  issue(scan: Scan, { shardCount, shardEpoch }: Sharding, position: Bytes): number {
     if (equalBytes(position, scanEnd)) return 0
     const text = toLatin1(position)
-    const { shard = 0, doublings: since = 0 } = scan.key === null ? readKeyCursor(position) : {}
+    const { shard = 0, shardEpoch: since = 0 } = scan.key === null ? readKeyCursor(position) : {}
     // Never reassign a cursor that maps to another position, because that scan could skip ahead.
     for (let salt = 0; ; salt++) {
-      const cursor = cursorOf(position, shard >> since, spansShards(scan) ? shardCount >> doublings : 1, salt)
+      const cursor = cursorOf(
+        position,
+        shard >> since,
+        spansShards(scan) ? shardCount >> shardEpoch : 1,
+        salt,
+      )
       const id = idOf(scan, cursor)
       if ((this.get(id) ?? text) !== text) continue
       this.remember([[id, text]])
@@ -98,18 +103,18 @@ export class CursorCache {
   }
 
   /** Returns the position if that takes no request. */
-  resolve(scan: Scan, shardCount: number, cursor: number, doublings = 0): Bytes | CursorSearch {
+  resolve(scan: Scan, { shardCount, shardEpoch }: Sharding, cursor: number): Bytes | CursorSearch {
     if (!Number.isSafeInteger(cursor) || cursor < counterEnd) return scanEnd
     const id = idOf(scan, cursor)
     const known = this.get(id)
     if (known !== null) return fromLatin1(known)
-    const [shards, times] = spansShards(scan) ? [shardCount >> doublings, doublings] : [1, 0]
+    const [shards, times] = spansShards(scan) ? [shardCount >> shardEpoch, shardEpoch] : [1, 0]
     const shard = cursor % shards
     const isWanted = (position: Bytes) => cursorOf(position, shard, shards) === cursor
     if (scan.key !== null) return { ...scan, id, pages: searchElements(scan.command, scan.key, isWanted) }
     for (let since = 0; since <= times; since++)
       for (const each of descendantsOf([shard], since)) {
-        const start = writeKeyCursor({ shard: each, after: null, doublings: since })
+        const start = writeKeyCursor({ shard: each, after: null, shardEpoch: since })
         if (isWanted(start)) return start
       }
     return { ...scan, id, pages: searchKeys(shard, times, isWanted) }
@@ -148,8 +153,8 @@ const isPage = (reply: Reply): reply is Reply & { kind: 'list'; cursor: Bytes } 
   reply.kind === 'list' && reply.cursor !== undefined && rejectionIn(reply) === undefined
 
 /** Searches the descendants of one of the first shards, for a position under any count that the cluster has had. */
-function* searchKeys(ancestor: number, doublings: number, isWanted: IsWanted): CursorSearch['pages'] {
-  for (const shard of descendantsOf([ancestor], doublings))
+function* searchKeys(ancestor: number, shardEpoch: number, isWanted: IsWanted): CursorSearch['pages'] {
+  for (const shard of descendantsOf([ancestor], shardEpoch))
     for (
       let at = writeKeyCursor({ shard, after: null });
       !equalBytes(at, scanEnd) && shardOfPage([at]) === shard;
@@ -157,11 +162,11 @@ function* searchKeys(ancestor: number, doublings: number, isWanted: IsWanted): C
       const page = yield [at, ...countOption()]
       if (!isPage(page)) break
       for (const { key } of page.items)
-        for (let since = doublings; since >= 0; since--) {
+        for (let since = shardEpoch; since >= 0; since--) {
           const position = writeKeyCursor({
-            shard: shard >> (doublings - since),
+            shard: shard >> (shardEpoch - since),
             after: key!,
-            doublings: since,
+            shardEpoch: since,
           })
           if (isWanted(position)) return position
         }

@@ -5,7 +5,7 @@
  * each descendant has returned its names up to the same one. The scan therefore stays under the old count, and reads such a shard by
  * merging the pages of its descendants. It changes to the current count when a cursor is at the start of a shard.
  */
-import { descendantsOf } from '../../../base/api/slot.ts'
+import { descendantsOf, type Sharding } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, equalBytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import type { ListItem, Plan, Reply } from '../command.ts'
@@ -14,8 +14,8 @@ import { type KeyCursor, scanEnd, writeKeyCursor } from './cursor.ts'
 import { rejectCursor } from './errors.ts'
 
 /** Returns the shards that hold the rest of the cursor's shard. Throws INVALID_ARGUMENT. */
-export function shardsOfCursor(cursor: KeyCursor, shardCount: number, doublings: number): number[] {
-  const since = doublings - (cursor.doublings ?? 0)
+export function shardsOfCursor(cursor: KeyCursor, { shardCount, shardEpoch }: Sharding): number[] {
+  const since = shardEpoch - (cursor.shardEpoch ?? 0)
   if (since < 0 || cursor.shard >= shardCount >> since) rejectCursor(writeKeyCursor(cursor))
   return descendantsOf([cursor.shard], since)
 }
@@ -23,15 +23,15 @@ export function shardsOfCursor(cursor: KeyCursor, shardCount: number, doublings:
 /** `planFrom` plans a page as if the cluster had always had that many shards. The cursor is that of a scan or an area query. */
 export function planScan(
   text: Bytes,
-  shardCount: number,
-  doublings: number,
+  sharding: Sharding,
   planFrom: (cursor: Bytes, shardCount: number) => Plan,
 ): Plan {
   const cursor = readAreaCursor(text)
-  const [first] = shardsOfCursor(cursor, shardCount, doublings)
-  if (doublings === 0) return planFrom(text, shardCount)
-  const since = cursor.after === null ? 0 : doublings - (cursor.doublings ?? 0)
-  const start = writeAreaCursor({ ...cursor, shard: first! >> since, doublings: 0 })
+  const { shardCount, shardEpoch } = sharding
+  const [first] = shardsOfCursor(cursor, sharding)
+  if (shardEpoch === 0) return planFrom(text, shardCount)
+  const since = cursor.after === null ? 0 : shardEpoch - (cursor.shardEpoch ?? 0)
+  const start = writeAreaCursor({ ...cursor, shard: first! >> since, shardEpoch: 0 })
   const width = 2 ** since
   const adapted = ({ request, next }: Plan): Plan => ({
     request: request.flatMap(part => descendantsOf([part.shard], since).map(shard => ({ ...part, shard }))),
@@ -42,7 +42,7 @@ export function planScan(
       if (step.kind !== 'list' || equalBytes(step.cursor!, scanEnd)) return step
       return {
         ...step,
-        cursor: writeAreaCursor({ ...readAreaCursor(step.cursor!), doublings: doublings - since }),
+        cursor: writeAreaCursor({ ...readAreaCursor(step.cursor!), shardEpoch: shardEpoch - since }),
       }
     },
   })

@@ -380,16 +380,16 @@ export function unwrapCommitted(reply: Reply): Reply {
   return result
 }
 
-/** Appends the number of doublings to a note, because the division of a transaction into pieces depends on it. */
-export function withDoublings(note: Bytes, doublings: number): Bytes {
-  if (doublings === 0 || note.length === 0) return note
+/** Appends the shard epoch to a note, because the division of a transaction into pieces depends on it. */
+export function withShardEpoch(note: Bytes, shardEpoch: number): Bytes {
+  if (shardEpoch === 0 || note.length === 0) return note
   const writer = new ByteWriter()
   writer.raw(note)
-  writer.raw(encodeReplies([nil, count(doublings)]))
+  writer.raw(encodeReplies([nil, count(shardEpoch)]))
   return writer.finish()
 }
 
-export function doublingsIn({ note }: Committed): number {
+export function shardEpochIn({ note }: Committed): number {
   const last = decodeReplies(note).slice(2).at(-1)
   return last?.kind === 'count' ? Number(last.count) : 0
 }

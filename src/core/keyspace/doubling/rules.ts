@@ -3,7 +3,7 @@
  * system row does not compile without a rule.
  */
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { slotCount, slotOf } from '../../../base/api/slot.ts'
+import { type Sharding, slotCount, slotOf } from '../../../base/api/slot.ts'
 import { BrokenInvariant } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
 import { producerKeys } from '../producers/rows.ts'
@@ -13,10 +13,8 @@ import { decodePartition } from '../streams/partitions.ts'
 import { decodeOutcome, encodeOutcome } from '../transactions/rows.ts'
 
 /** The parent's position before the doubling. */
-export interface Parent {
+export interface Parent extends Sharding {
   readonly shard: number
-  readonly shardCount: number
-  readonly doublings: number
 }
 
 /** A set of children: bit 0 stands for the one with the lower slots. */
@@ -31,13 +29,17 @@ export interface Divider {
   ofGeneration(generation: string): Sides
 }
 
-export function dividerOf({ shardCount, doublings }: Parent, ofGeneration: Divider['ofGeneration']): Divider {
-  const slotsPerChild = slotCount / (2 * shardCount)
+export function dividerOf(
+  { shardCount, shardEpoch }: Parent,
+  ofGeneration: Divider['ofGeneration'],
+): Divider {
+  const children = { shardCount: 2 * shardCount, shardEpoch: shardEpoch + 1 }
+  const slotsPerChild = slotCount / children.shardCount
   const ofKey = (key: Bytes) => ((slotOf(key) & slotsPerChild) === 0 ? 1 : 2)
   return {
     ofKey,
     ofName: name => ofKey(fromLatin1(name)),
-    ofDatabase: database => 1 << (shardOfDatabase(database, 2 * shardCount, doublings + 1) % 2),
+    ofDatabase: database => 1 << (shardOfDatabase(database, children) % 2),
     ofGeneration,
   }
 }

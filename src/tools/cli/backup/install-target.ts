@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { InstallTarget, Layout } from '../../../backup/restore/image-upload.ts'
-import { slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
+import type { InstallTarget } from '../../../backup/restore/image-upload.ts'
+import { type Sharding, slotsOfShard, tagOfSlot } from '../../../base/api/slot.ts'
 import { isErrorCode, RemoteError } from '../../../base/errors.ts'
 import {
   AdminClient,
@@ -21,7 +21,7 @@ const timeAttemptsMax = 15
 const dataTag = (4 << 3) | 2
 
 /** `recorded` returns the layout under which the cluster has recorded the restore, once it has. */
-export function installTargetOf(nodes: Nodes, recorded: () => Layout | null): InstallTarget {
+export function installTargetOf(nodes: Nodes, recorded: () => Sharding | null): InstallTarget {
   const { timeoutMs, signal } = nodes
   // Each image that is being installed has a call that listens to the signal.
   setMaxListeners(0, signal)
@@ -43,13 +43,18 @@ export function installTargetOf(nodes: Nodes, recorded: () => Layout | null): In
   }
   const connections = new BulkConnections(nodes)
   // The map lists every shard, so reading it for each would take quadratic time.
-  let known: { readonly layout: Layout; readonly timeMs: number; readonly atMs: number } | undefined
+  let known: { readonly layout: Sharding; readonly timeMs: number; readonly atMs: number } | undefined
   const describe = async () => {
     for (let attempt = 1; known === undefined; attempt++) {
       // A node that has just started may not know the time yet.
       const { shardCount, doublings = 0, timeMs } = await nodes.admin('map', {})
       if (timeMs === 0n && attempt < timeAttemptsMax) await pause(retryMs)
-      else known = { layout: { shardCount, doublings }, timeMs: Number(timeMs), atMs: performance.now() }
+      else
+        known = {
+          layout: { shardCount, shardEpoch: doublings },
+          timeMs: Number(timeMs),
+          atMs: performance.now(),
+        }
     }
     const { layout, timeMs, atMs } = known
     return { ...(recorded() ?? layout), timeMs: timeMs && timeMs + Math.floor(performance.now() - atMs) }

@@ -1,6 +1,6 @@
 import { isWritten } from '../../../backup/import/streams/reads.ts'
-import type { Layout } from '../../../backup/restore/image-upload.ts'
 import type { RestoreTarget } from '../../../backup/restore/restore.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { AdminClient, RestoreRequest } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../../base/gen/roundhouse/v1/streams.ts'
@@ -33,7 +33,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>): RestoreTa
   const clientOf = async (database: number) =>
     database === 0 ? client : (await nodes.inDatabase(database)).connected()
   const { run, streams } = targetOf(nodes, client)
-  let layout: Layout | null = null
+  let layout: Sharding | null = null
   return {
     run,
     streams,
@@ -60,7 +60,7 @@ export function restoreTargetOf(nodes: Nodes, client: Client<Buffer>): RestoreTa
       const { shardCount, doublings = 0 } = await afterDoubling(nodes, () =>
         nodes.call('write', AdminClient, admin => admin.restore, { ...rest, note, replacedStreams }),
       )
-      if (shardCount !== undefined) layout = { shardCount, doublings }
+      if (shardCount !== undefined) layout = { shardCount, shardEpoch: doublings }
     },
   }
 }

@@ -1,5 +1,5 @@
-import type { Layout } from '../../../backup/restore/image-upload.ts'
 import type { StreamsTarget } from '../../../backup/restore/streams/ports.ts'
+import type { Sharding } from '../../../base/api/slot.ts'
 import { isErrorCode, RemoteError } from '../../../base/errors.ts'
 import type { Client } from '../../../client/client.ts'
 import { CallError } from '../../../client/core/call-error.ts'
@@ -12,7 +12,7 @@ const optionalBigInt = (value: number | null | undefined) =>
 export function streamsTargetOf(
   nodes: Nodes,
   client: Client<Buffer>,
-  recorded: () => Layout | null,
+  recorded: () => Sharding | null,
 ): StreamsTarget {
   return {
     ...installTargetOf(nodes, recorded),

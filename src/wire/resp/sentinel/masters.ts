@@ -2,8 +2,10 @@
  * Decides which node a master name leads to. Every node serves every key, so no choice is wrong unless the node cannot
  * serve. The choice depends only on the cluster status and on recent failures, so nodes that have seen the same agree.
  */
+
 import { createHash } from 'node:crypto'
 import { shardOfDatabase, singleShardDatabases } from '../../../base/api/databases.ts'
+import { shardingOf } from '../../../base/api/slot.ts'
 import type { ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { NodeView, SentinelSettings } from '../../shared/options.ts'
 
@@ -87,9 +89,9 @@ export class Masters {
   /** Returns null if this node knows none that can serve. */
   masterOf(name: string): NodeStatus | null {
     const database = databaseNames.get(name)
-    const { shards, shardCount, doublings = 0 } = this.status
+    const { shards } = this.status
     const shard =
-      database === undefined ? undefined : shards[shardOfDatabase(database, shardCount, doublings)]
+      database === undefined ? undefined : shards[shardOfDatabase(database, shardingOf(this.status))]
     const leader = this.candidates.find(({ nodeId }) => nodeId === shard?.leader)
     if (leader !== undefined) return leader
     // A node that has just started or frozen looks alive in gossip, but leads no shard.

@@ -11,7 +11,7 @@ import {
 } from '../../../../src/backup/restore/keys/restore-keys.ts'
 import { addToReport, emptyReport } from '../../../../src/backup/restore/report.ts'
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { reportedKeysMax } from '../../../../src/core/keyspace/keyspace.ts'
@@ -28,7 +28,7 @@ import { sourceOf, targetOver } from './shards.ts'
 const shardOf = (key: string, database: number, count: number) =>
   database === 0
     ? shardOfSlot(slotOf(Buffer.from(key, 'latin1')), count)
-    : shardOfDatabase(database, count, 0)
+    : shardOfDatabase(database, shardingOf({ shardCount: count }))
 
 const linesOf = (rows: RowStore) => [...dump(rows, new Map(), { keys: 0, places: 0, records: 0, groups: 0 })]
 const keysOf = (rows: RowStore, namespace: string) =>
@@ -58,7 +58,9 @@ function randomShard(random: Prng, number: number, count: number): Shard {
   const names = Array.from({ length: 14 * count }, (_, i) => `key:${i}`).filter(
     key => shardOf(key, 0, count) === number,
   )
-  for (const database of [0, 3].filter(each => each === 0 || shardOfDatabase(each, count, 0) === number)) {
+  for (const database of [0, 3].filter(
+    each => each === 0 || shardOfDatabase(each, shardingOf({ shardCount: count })) === number,
+  )) {
     shard.database = database
     // A flush of many keys leaves their rows.
     shard.call('MSET', ...Array.from({ length: reportedKeysMax }, (_, i) => [`{${names[0]}}${i}`, '']).flat())

@@ -52,7 +52,7 @@ export function targetOver(shards: readonly Shard[]): KeyTarget {
     run: async (command, args) =>
       shards[shardOfSlot(slotOf(toBytes(args[0]!)), shards.length)]!.call(command, ...args),
     images: {
-      describe: async () => ({ shardCount: shards.length, doublings: 0, timeMs: shards[0]!.nowMs }),
+      describe: async () => ({ shardCount: shards.length, shardEpoch: 0, timeMs: shards[0]!.nowMs }),
       close: () => {},
       isVacant: async shard => shards[shard]!.machine.accepts(nothing, 0),
       nodeFor: async shard => {

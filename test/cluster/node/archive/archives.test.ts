@@ -13,7 +13,7 @@ it('a move waits at most 30 s for an archive, however many members it removes', 
   const clock = new ManualClock()
   const metadata = () => ({ archives: [{ id: 'a' }], settings: { shardCount: 1 } })
   const archives = new Archives({ clock, metadata } as unknown as NodeContext, {} as Journal)
-  const leader = { group: 0, doublings: 0, raft: { firstIndex: 50 }, configuration: { index: 60 } }
+  const leader = { group: 0, shardEpoch: 0, raft: { firstIndex: 50 }, configuration: { index: 60 } }
   const waits = (operation: number) => archives.delaysRemoval(leader as unknown as Replica, operation)
   assert.equal(waits(1), true)
   await clock.pass(29_999)
@@ -57,9 +57,9 @@ it('a doubling waits for an archive until that has reached the children, or has 
 it('a position in a parent frees nothing of the child with the same number', async () => {
   const { archives, report } = doubled()
   const replicas = [
-    { group: 0, doublings: 0 },
-    { group: 0, doublings: 1 },
-    { group: metaGroup, doublings: 0 },
+    { group: 0, shardEpoch: 0 },
+    { group: 0, shardEpoch: 1 },
+    { group: metaGroup, shardEpoch: 0 },
   ]
   const archived = () => replicas.map(each => archives.archivedIndex(each))
   assert.deepEqual(archived(), [0, 0, 0])

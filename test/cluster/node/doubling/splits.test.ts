@@ -22,14 +22,14 @@ async function destroyed(parents: readonly Parent[]): Promise<number[]> {
 }
 
 describe('the parents of a doubling', () => {
-  const first = { id: 1, group: 3, doublings: 1 }
-  const second = { id: 2, group: 0, doublings: 1 }
+  const first = { id: 1, group: 3, shardEpoch: 1 }
+  const second = { id: 2, group: 0, shardEpoch: 1 }
 
   it('are destroyed one at a time', async () => {
     assert.deepEqual(await destroyed([first, second]), [1])
   })
 
   it('do not wait for their turn if a child is a parent too, which they would start again after its end', async () => {
-    assert.deepEqual(await destroyed([first, { id: 3, group: 0, doublings: 0 }, second]), [1, 3])
+    assert.deepEqual(await destroyed([first, { id: 3, group: 0, shardEpoch: 0 }, second]), [1, 3])
   })
 })

@@ -13,6 +13,7 @@ import { MovementRing, movementsOf } from '../../../../src/core/keyspace/geo/mov
 import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { ChangeRing } from '../../../../src/core/keyspace/watch/changes.ts'
 import { targetOf } from '../../../support/call-target.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 
 /** One shard, its change ring, and a watch that reads the whole ring from a given position. */
 class Bench {
@@ -35,8 +36,7 @@ class Bench {
     const seen: string[] = []
     const geoWatches = new GeoWatches({
       clock: systemClock,
-      shardCount: () => 1,
-      doublings: () => 0,
+      sharding: fixedSharding(1),
       timeoutMsMax: 1_000,
       router: targetOf(async ({ command, args }: Call) => {
         const found = this.machine.read(commands.get(command)!, args, { wallNowMs: null })

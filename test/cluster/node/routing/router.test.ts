@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import {
   type ErrorCode,
   type FactsOf,
@@ -151,8 +151,7 @@ class Bench {
       random: new Prng(1),
       commands: new Map([...commands, [younger.name, younger]]),
       metadata: () => ({ level: this.level, nodes: this.nodes }),
-      shardCount: () => this.shardCount,
-      doublings: () => 0,
+      sharding: () => shardingOf({ shardCount: this.shardCount ?? 0 }),
       candidates: () => this.candidates,
       leaderTerm: () => this.leaderTerm,
       hasQuorum: () => this.hasQuorum,

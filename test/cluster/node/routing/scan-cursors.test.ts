@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { shardingOf } from '../../../../src/base/api/slot.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { parsePeerRequest } from '../../../../src/cluster/node/peer-methods.ts'
@@ -9,6 +10,7 @@ import { encodeEnvelope } from '../../../../src/core/commands/machine/envelope.t
 import { CursorCache, type Scan, shardOfPage } from '../../../../src/core/commands/shared/numeric-cursors.ts'
 import { parseCall } from '../../../../src/core/commands/table.ts'
 import { Shard } from '../../../core/commands/shard.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 
 const { signal } = new AbortController()
 const key = fromLatin1('big')
@@ -39,8 +41,7 @@ class Nodes {
     const cache = new CursorCache()
     cache.reset(cacheBytesMax)
     return new ScanCursors({
-      shardCount: () => 1,
-      doublings: () => 0,
+      sharding: fixedSharding(1),
       timeoutMsMax: 1_000,
       cache,
       others: () => ['0', '1', '2'].filter(other => other !== String(id)),
@@ -132,12 +133,15 @@ describe('a foreign cursor', () => {
     const cache = new CursorCache()
     for (const shards of [2, 64, 4_096]) {
       const cursor = 2 ** 32 + 987_654_321 * shards + 1
-      const found = cache.resolve(scans[0]!, shards, cursor)
+      const found = cache.resolve(scans[0]!, shardingOf({ shardCount: shards }), cursor)
       assert.deepEqual('pages' in found && [shardOfPage(found.pages.next().value as Bytes[]), found.id], [
         1,
         `${cursor} `,
       ])
-      assert.equal((cache.issue(scans[0]!, shards, fromLatin1('1.YQ')) - 2 ** 32) % shards, 1)
+      assert.equal(
+        (cache.issue(scans[0]!, shardingOf({ shardCount: shards }), fromLatin1('1.YQ')) - 2 ** 32) % shards,
+        1,
+      )
     }
   })
 

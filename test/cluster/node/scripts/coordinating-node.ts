@@ -12,6 +12,7 @@ import { commands } from '../../../../src/core/commands/table.ts'
 import { readPiece } from '../../../../src/core/commands/transactions/commands.ts'
 import { decodeRead } from '../../../../src/core/commands/transactions/messages.ts'
 import { ScriptedNode } from '../../../core/commands/scripts/harness.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 
 export class CoordinatingNode extends ScriptedNode {
   /** The rounds of concurrent reads at leaders, and the commands in them. */
@@ -51,8 +52,7 @@ export class CoordinatingNode extends ScriptedNode {
         readable: replicaOf,
         delays: { shortestWaitMs: 0 },
       },
-      shardCount: () => shardCount,
-      doublings: () => 0,
+      sharding: fixedSharding(shardCount),
       nodeId: 'coordinator',
       candidates: () => [],
       peers: { onRefused: () => {} },

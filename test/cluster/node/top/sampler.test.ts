@@ -10,6 +10,7 @@ import type { Sample, TopQuery } from '../../../../src/cluster/node/top/ports.ts
 import { prefixOf } from '../../../../src/cluster/node/top/prefix.ts'
 import { Sampler } from '../../../../src/cluster/node/top/sampler.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
 function setUp() {
@@ -18,8 +19,7 @@ function setUp() {
   const sampler = new Sampler({
     clock,
     random,
-    shardCount: () => 8,
-    doublings: () => 0,
+    sharding: fixedSharding(8),
     streamName: () => undefined,
   })
   const watch = (query: Partial<TopQuery> = {}) =>

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { type Bytes, fromLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
@@ -58,8 +58,7 @@ class TwoShards {
         readable: (shard: number) => (shard === 0 ? this.replica : null),
         delays: { shortestWaitMs: 0 },
       },
-      shardCount: () => this.shards.length,
-      doublings: () => 0,
+      sharding: () => shardingOf({ shardCount: this.shards.length }),
       metadata: () => ({ level: 4, nodes: [] }),
       timeoutMsMax: 5_000,
       nodeId: 'node1',

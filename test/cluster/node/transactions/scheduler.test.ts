@@ -10,6 +10,7 @@ import type { Steps } from '../../../../src/cluster/node/transactions/steps.ts'
 import type { Trial } from '../../../../src/cluster/node/transactions/trial/ports.ts'
 import { stalledError } from '../../../../src/cluster/shard/jobs/stalls.ts'
 import { nil } from '../../../../src/core/commands/shared/replies.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 
 const timeoutMs = 5_000
 
@@ -19,7 +20,12 @@ function scheduling() {
   const state = { nowMs: 0, resume: (_: CallOutcome) => {}, events: [] as string[] }
   const coordinator = { runProcedure: run => new Promise(end => commits.push({ run, end })) } as Coordinator
   const host = { delays: { shortestWaitMs: 0 } }
-  const options = { clock: { now: () => state.nowMs }, timeoutMsMax: timeoutMs, shardCount: () => 8, host }
+  const options = {
+    clock: { now: () => state.nowMs },
+    timeoutMsMax: timeoutMs,
+    sharding: fixedSharding(8),
+    host,
+  }
   const awaitWritable = () => new Promise(resume => Object.assign(state, { resume }))
   const scheduler = new Scheduler(coordinator, { options, awaitWritable } as unknown as Steps, {
     isLockedFor: () => false,

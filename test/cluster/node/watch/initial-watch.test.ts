@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { oneShard } from '../../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
@@ -65,7 +66,8 @@ class Node {
       return result.reply
     }
     const submit: OwnCalls['router']['submit'] = ({ command, args }, receiver) => {
-      let step: Plan | Reply = commands.get(command)!.plan?.(args, 1, new Prng(1)) ?? read(command, args)
+      let step: Plan | Reply =
+        commands.get(command)!.plan?.(args, oneShard, new Prng(1)) ?? read(command, args)
       while ('request' in step) step = step.next(step.request.map(part => read(command, part.args)))
       receiver.receive({ reply: step, revision: 0, lagMs: 0 })
     }

@@ -9,7 +9,7 @@ const slot = 7_000
 /** Returns the cursor that a watch keeps and its start positions, after two shards have doubled twice. */
 function resumed(text: string, slot: number | null): string[] {
   const from = new Map(Object.entries(parseCursor(text)!).map(([shard, index]) => [Number(shard), index]))
-  const cursor = cursorFrom(from, slot, 8, 2)
+  const cursor = cursorFrom(from, slot, { shardCount: 8, shardEpoch: 2 })
   return [cursor, positionsUnder(cursor, slot, 8)].map(cursorText)
 }
 

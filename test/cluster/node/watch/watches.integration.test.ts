@@ -16,6 +16,7 @@ import { MemoryRows } from '../../../../src/core/keyspace/rows/memory-rows.ts'
 import { encodeHeader, prefixes } from '../../../../src/core/keyspace/rows/rows.ts'
 import { type Change, ChangeRing, changeLimits } from '../../../../src/core/keyspace/watch/changes.ts'
 import { targetOf } from '../../../support/call-target.ts'
+import { fixedSharding } from '../../../support/fixed-sharding.ts'
 import { ManualClock, settle } from '../../../support/manual-clock.ts'
 import { WorkClock } from '../../../support/work-clock.ts'
 
@@ -77,8 +78,7 @@ class Bench {
           const revision = Math.max(...this.copies.map(each => each?.revision ?? 0))
           return { reply: { kind: 'count', count: 0 }, revision, lagMs: 0 }
         }),
-        shardCount: () => 1,
-        doublings: () => 0,
+        sharding: fixedSharding(1),
         candidates: () => [0, 1, 2].filter(each => each !== self && this.copies[each] !== null).map(String),
         addressOf: node => node,
         isSilent: node => this.isSilent[Number(node)]!,

@@ -1,4 +1,5 @@
 /** The ways in which a shard arrives at its rows: as a leader, from its journal, from a snapshot, and from an archive. */
+
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
@@ -7,6 +8,7 @@ import { archiveFormat, withHeader } from '../../../../src/backup/archive/format
 import { fileName } from '../../../../src/backup/archive/names.ts'
 import { RollForward } from '../../../../src/backup/archive/roll-forward.ts'
 import { directoryStorage } from '../../../../src/backup/objects/storage.ts'
+import { oneShard } from '../../../../src/base/api/slot.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { emptyBytes } from '../../../../src/base/lib/bytes.ts'
 import { crc32 } from '../../../../src/base/lib/crc.ts'
@@ -64,7 +66,7 @@ export async function lead(shard: StoredShard, rounds: readonly Round[]): Promis
       if (operation.command === 'TXN.PREPARE') return await prepareAndFinish(operation)
       let step: Plan | Reply | undefined = commands
         .get(operation.command)!
-        .plan?.(operation.args, 1, random, supportedLevel)
+        .plan?.(operation.args, oneShard, random, supportedLevel)
       if (step === undefined) return await send([operation])
       while ('request' in step) {
         const replies: Reply[] = []

@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { oneShard, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
@@ -75,7 +75,7 @@ function rowsOnMainThread(stored: RowStore, line: string, isInTransaction = fals
   const options = { machine, clock, log: silentLogger, level: () => supportedLevel }
   if (isInTransaction && (command.access === 'write' || command.mayBeAtomic === false)) return 0
   if (command.access === 'read' && !isInTransaction) {
-    const [step] = command.plan?.(args, 1, new Prng(1)).request ?? []
+    const [step] = command.plan?.(args, oneShard, new Prng(1)).request ?? []
     const result = new ShortReads(0, options).run(command, step?.args ?? args, { wallNowMs: nowMs })
     if (result.kind === 'rejected') throw result.error
     return clock.now() / msPerRow

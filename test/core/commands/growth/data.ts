@@ -1,5 +1,5 @@
 /** Two shards with data of a given size, on which calls run as the router and the coordinator run them. */
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { fromLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
@@ -92,7 +92,7 @@ export class Data {
     const operation = { command: command.name, args }
     if (command.keys === 'every-shard' || command.keys === 'none') return this.run(0, operation)
     if (command.plan !== undefined) {
-      let step: Plan | Reply = command.plan(args, 2, this.random)
+      let step: Plan | Reply = command.plan(args, shardingOf({ shardCount: 2 }), this.random)
       while ('request' in step)
         step = step.next(step.request.map(part => this.run(part.shard, { ...operation, ...part })))
       return step

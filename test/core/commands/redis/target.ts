@@ -1,4 +1,4 @@
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { isError } from '../../../../src/base/errors.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
@@ -59,7 +59,8 @@ export class PureRedis implements RedisTarget {
 
   private routed(command: Command, args: readonly Bytes[]): Reply {
     const { length } = this.shards
-    if (command.plan !== undefined) return this.follow(command, command.plan(args, length, this.random))
+    if (command.plan !== undefined)
+      return this.follow(command, command.plan(args, shardingOf({ shardCount: length }), this.random))
     const keys = keysOf(command, args)
     const shardIndexes = keys.map(key => shardOfSlot(slotOf(key), length))
     const shards =

@@ -1,7 +1,7 @@
 /** A node's script service on top of pure state machines, without Raft or a network. */
 
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { oneShard, shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import { isError } from '../../../../src/base/errors.ts'
 import { supportedLevel } from '../../../../src/base/feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
@@ -50,9 +50,8 @@ export class ScriptedNode implements RedisTarget {
       subscribers: { channel: new Map(), pattern: new Map(), sharded: new Map() },
       random: this.random,
       clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
-      shardCount: () => this.shards.length,
-      doublings: () => 0,
-      gate: new CallGate(systemClock, () => 0),
+      sharding: () => shardingOf({ shardCount: this.shards.length }),
+      gate: new CallGate(systemClock, () => oneShard),
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),
       interact: interaction => this.interact(interaction),
@@ -115,10 +114,11 @@ export class ScriptedNode implements RedisTarget {
     if (command.plan === undefined || call.shard !== null) {
       const [key] = keysOf(command, args)
       const byKey = key === undefined ? 0 : shardOfSlot(slotOf(key), length)
-      const shard = call.shard ?? (database === 0 ? byKey : shardOfDatabase(database, length, 0))
+      const shard =
+        call.shard ?? (database === 0 ? byKey : shardOfDatabase(database, shardingOf({ shardCount: length })))
       return { reply: this.runOn(this.shards[shard]!, command, call), revision: 0, lagMs: 0 }
     }
-    let step: Plan | Reply = command.plan(args, length, this.random)
+    let step: Plan | Reply = command.plan(args, shardingOf({ shardCount: length }), this.random)
     while ('request' in step)
       step = step.next(
         step.request.map(

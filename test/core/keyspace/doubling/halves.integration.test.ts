@@ -120,7 +120,7 @@ describe('the halves of a shard', () => {
           call.operations.flatMap(({ command, args }) => {
             const definition = commands.get(command)!
             if (ofWholeShard.test(command)) return [0, 1]
-            if (call.database !== 0) return [shardOfDatabase(call.database, 2, 1)]
+            if (call.database !== 0) return [shardOfDatabase(call.database, { shardCount: 2, shardEpoch: 1 })]
             const keys = keysOf(definition, args)
             return keys.length === 0 ? [0, 1] : keys.map(childOf)
           }),
@@ -186,12 +186,14 @@ describe('the halves of a shard', () => {
     const parent = new Shard()
     for (parent.database = 0; parent.database < 16; parent.database++) parent.call('SADD', low, ...many)
     const grandchildren = splitAtOnce(parent).flatMap((child, shard) =>
-      splitAtOnce(child, { ...only, shard, shardCount: 2, doublings: 1 }),
+      splitAtOnce(child, { ...only, shard, shardCount: 2, shardEpoch: 1 }),
     )
     for (let database = 1; database < 16; database++)
       assert.deepEqual(
         grandchildren.map(shard => Object.assign(shard, { database }).call('SCARD', low)),
-        [0, 1, 2, 3].map(shard => (shard === shardOfDatabase(database, 4, 2) ? many.length : 0)),
+        [0, 1, 2, 3].map(shard =>
+          shard === shardOfDatabase(database, { shardCount: 4, shardEpoch: 2 }) ? many.length : 0,
+        ),
       )
     sweepAll(grandchildren, parent.nowMs)
     assert.deepEqual(dividedRows(...grandchildren), dividedRows(parent))

@@ -6,7 +6,7 @@ import { Halves, splitRows } from '../../../../src/core/keyspace/doubling/halves
 import { Workload } from '../../../cluster/shard/small-limits/workload.ts'
 import { Shard } from '../../commands/shard.ts'
 
-export const only = { shard: 0, shardCount: 1, doublings: 0 }
+export const only = { shard: 0, shardCount: 1, shardEpoch: 0 }
 export const childOf = (key: Bytes | string) => slotOf(typeof key === 'string' ? fromLatin1(key) : key) >> 13
 
 export type Pair = readonly [Shard, Shard]

@@ -1,6 +1,6 @@
 /** What both halves of the queues suite need to know about Roundhouse and Redis. */
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
-import { shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
+import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import type { OwnCluster, OwnNode } from '../../../../src/tools/bench/own-cluster.ts'
 import { RealRedis } from '../../../core/commands/redis/real-redis.ts'
 
@@ -10,7 +10,7 @@ export async function leaderOfQueue(cluster: OwnCluster, db: number, queue: stri
   const shard =
     db === 0
       ? shardOfSlot(slotOf(Buffer.from(`bull:${queue}:wait`)), shards.length)
-      : shardOfDatabase(db, shards.length, 0)
+      : shardOfDatabase(db, shardingOf({ shardCount: shards.length }))
   return cluster.node(shards.find(({ shardId }) => shardId === shard)!.leader)
 }
 

@@ -1,6 +1,8 @@
 /** Real Sentinel clients while their node is killed, restarted, cut off and frozen. */
+
 import { after, before, describe, it, type TestContext } from 'node:test'
 import { shardOfDatabase } from '../../../../src/base/api/databases.ts'
+import { shardingOf } from '../../../../src/base/api/slot.ts'
 import { Prng } from '../../../../src/base/lib/prng.ts'
 import { type Member, Members } from '../../../chaos/members.ts'
 import { fastFlags } from '../../../support/cluster-harness.ts'
@@ -31,7 +33,7 @@ describe('Sentinel clients with the addresses of three nodes', {
   async function start(t: TestContext, hasTimeouts = false): Promise<[Applications, Member, Member[]]> {
     await members.settled(settleMsMax)
     const { shards } = await members.client.status(members.pick())
-    const { leader } = shards[shardOfDatabase(1, shardCount, 0)]!
+    const { leader } = shards[shardOfDatabase(1, shardingOf({ shardCount }))]!
     const master = members.all.find(({ id }) => id === leader)!
     const others = members.all.filter(member => member !== master)
     const applications = new Applications(

@@ -16,7 +16,7 @@ export async function combineInThread({ options }: Steps, args: readonly Bytes[]
   const command = options.commands.get(combineName)!
   const read = { command, args, deadline: Number.POSITIVE_INFINITY }
   try {
-    for (let shard = 0; shard < options.shardCount()!; shard++) {
+    for (let shard = 0; shard < options.sharding().shardCount; shard++) {
       const replica = options.host.group(shard)
       if (replica?.rules.read !== 'go') continue
       try {

@@ -3,6 +3,7 @@
  * Ordinary commands then check them, so every key in a reply exists at that point of the transaction.
  */
 
+import type { Sharding } from '../../../../base/api/slot.ts'
 import { firstWhere } from '../../../../base/lib/bisect.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
@@ -26,8 +27,7 @@ export interface KeyScan {
 }
 
 export interface ScannedPass {
-  readonly shardCount: number
-  readonly doublings: number
+  readonly sharding: Sharding
   /** Returns undefined if the page has yet to be fetched. The pass then does not count. */
   pageAt(scan: KeyScan, shard: number, after: string): NamePage | undefined
   writtenKeysOf(shard: number): ReadonlySet<string>
@@ -35,19 +35,14 @@ export interface ScannedPass {
 }
 
 /** `args` have passed the command's check. Throws INVALID_ARGUMENT. */
-export function keyScanOf(
-  name: string,
-  args: readonly Bytes[],
-  shardCount: number,
-  doublings: number,
-): KeyScan {
+export function keyScanOf(name: string, args: readonly Bytes[], sharding: Sharding): KeyScan {
   if (name === 'KEYS') {
     const count = Number.POSITIVE_INFINITY
     return { pattern: toLatin1(args[0]!), type: null, count, isWhole: true, shard: 0, after: '' }
   }
   const cursor = readKeyCursor(args[0]!)
   // If the cursor's shard has split, the scan may repeat keys, because only the first descendant continues at `after`.
-  const shard = shardsOfCursor(cursor, shardCount, doublings)[0]!
+  const shard = shardsOfCursor(cursor, sharding)[0]!
   const { after } = cursor
   const { count, type } = parseScanOptions(args, 1, ['MATCH', 'COUNT', 'TYPE'])
   const at = args.findLastIndex((arg, i) => i % 2 === 1 && toUpperName(arg) === 'MATCH')
@@ -68,7 +63,7 @@ export class KeyScans {
     const { pass } = this
     const items: { key: Bytes }[] = []
     let { shard, after, count: left } = scan
-    while (shard < pass.shardCount && left > 0) {
+    while (shard < pass.sharding.shardCount && left > 0) {
       const page = pass.pageAt(scan, shard, after)
       if (page === undefined)
         return scan.isWhole ? { kind: 'list', items } : { kind: 'list', items, cursor: scanEnd }
@@ -88,7 +83,8 @@ export class KeyScans {
     return {
       kind: 'list',
       items,
-      cursor: shard === pass.shardCount ? scanEnd : positionOf(shard, after, pass.doublings),
+      cursor:
+        shard === pass.sharding.shardCount ? scanEnd : positionOf(shard, after, pass.sharding.shardEpoch),
     }
   }
 

@@ -53,7 +53,7 @@ export class Listings {
     scope: StepScope,
   ): Promise<void> {
     if (this.bytes > listedBytesMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'memory' })
-    const shardCount = this.steps.options.shardCount()!
+    const { shardCount } = this.steps.options.sharding()
     let left = this.readAhead.get(pattern) ?? (isWhole ? readAheadFactor * shardCount : 1)
     this.readAhead.set(pattern, readAheadFactor * left)
     let next = first
@@ -84,6 +84,6 @@ export class Listings {
   }
 }
 
-export function positionOf(shard: number, after: string, doublings = 0): Bytes {
-  return writeKeyCursor({ shard, doublings, after: after === '' ? null : fromLatin1(after) })
+export function positionOf(shard: number, after: string, shardEpoch = 0): Bytes {
+  return writeKeyCursor({ shard, shardEpoch, after: after === '' ? null : fromLatin1(after) })
 }

@@ -1,6 +1,6 @@
 /** One run of a procedure (trial.ts). It splits commands by shard, and records them with the replies that the commit expects. */
 
-import { shardOfSlot, slotOf } from '../../../../base/api/slot.ts'
+import { type Sharding, shardOfSlot, slotOf } from '../../../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
@@ -85,8 +85,7 @@ const empty = new Keyspace(new MemoryRows())
 export class Pass implements Trial {
   readonly nowMs: number
   readonly level: number
-  readonly shardCount: number
-  readonly doublings: number
+  readonly sharding: Sharding
   readonly pieces = new Map<number, TrialPiece>()
   /** An error that has passed through the procedure, but is not its result. */
   failure: unknown = null
@@ -105,8 +104,7 @@ export class Pass implements Trial {
   constructor(scope: TrialScope, sources: Sources) {
     this.scope = scope
     this.sources = sources
-    this.shardCount = scope.steps.options.shardCount()!
-    this.doublings = scope.steps.options.doublings()
+    this.sharding = scope.steps.options.sharding()
     this.nowMs = sources.nowMs
     this.level = sources.level
   }
@@ -165,14 +163,13 @@ export class Pass implements Trial {
     let scan: KeyScan
     try {
       parseSpanningCall(name, args, this.scope.steps.options.commands)
-      scan = keyScanOf(name, args, this.shardCount, this.doublings)
+      scan = keyScanOf(name, args, this.sharding)
     } catch (error) {
       if (!isRejection(error)) throw error
       return errorReply(error)
     }
     this.scans ??= new KeyScans({
-      shardCount: this.shardCount,
-      doublings: this.doublings,
+      sharding: this.sharding,
       pageAt: (scan, shard, after) => this.sources.pageAt(scan, shard, after),
       writtenKeysOf: shard => this.pieces.get(shard)?.writtenKeys ?? noKeys,
       request: (request, guess) => this.request(request, guess),
@@ -203,7 +200,7 @@ export class Pass implements Trial {
   }
 
   shardOf(key: Bytes): number {
-    return shardOfSlot(slotOf(key), this.shardCount)
+    return shardOfSlot(slotOf(key), this.sharding.shardCount)
   }
 
   private *sequenceOf(name: string, args: readonly Bytes[], mayPause = false): Sequence {
@@ -214,12 +211,13 @@ export class Pass implements Trial {
       checkAllowed(statement)
       if ((command === keyRevision || command.name === 'GETREV') && this.hasWritten(args[0]!))
         return yield* readOwnRevision(args[0]!, command !== keyRevision)
-      const isInOneShard = command.keys === 'first' || keysByShard(statement, this.shardCount).size === 1
+      const isInOneShard =
+        command.keys === 'first' || keysByShard(statement, this.sharding.shardCount).size === 1
       return isInOneShard
         ? (yield [{ command: command.name, args }])[0]!
         : yield* sequenceOf(
             statement,
-            this.shardCount,
+            this.sharding.shardCount,
             mayPause ? this.pacingOf(statement) : null,
             this.nowMs,
           )

@@ -1,3 +1,4 @@
+import type { Sharding } from '../../../../base/api/slot.ts'
 import type { Bytes } from '../../../../base/lib/bytes.ts'
 import type { Command, Reply } from '../../../../core/commands/command.ts'
 import type { Operation } from '../../../../core/commands/machine/envelope.ts'
@@ -11,8 +12,7 @@ export interface Trial {
   readonly nowMs: number
   /** The feature level at which its commands run. */
   readonly level: number
-  readonly shardCount: number
-  readonly doublings: number
+  readonly sharding: Sharding
   /** False while the paused procedures of this node hold too much memory. */
   readonly mayPause: boolean
   /** The following commands are one call of a stepwise batch (commands/server/stepwise.ts). */
