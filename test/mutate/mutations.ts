@@ -865,7 +865,7 @@ export const mutations: readonly Mutation[] = [
     reason:
       'Cluster time follows wall clock steps immediately: a one-minute jump of all clocks expires every TTL.',
     file: 'src/cluster/node/control/cluster-clock.ts',
-    find: 'if (!isTrusted && nowMs - this.step.sinceMs < holdMs) return',
+    find: 'if (this.options.jumpMsMax !== 0 && nowMs - this.step.sinceMs < holdMs) return',
     replace: '',
   },
   {

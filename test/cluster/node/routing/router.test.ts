@@ -409,7 +409,7 @@ describe('a call for several shards', () => {
       reply.items.map(({ value }) => toUtf8(value!)),
       keys.map(key => `of ${key}`),
     )
-    assert.equal(revision, 13, 'the highest of its parts')
+    assert.equal(revision, 0, 'the revision of one shard says nothing about the keys of another')
     assert.equal(bench.here.length, 3, 'one part a shard')
   })
 
@@ -432,7 +432,7 @@ describe('a call for several shards', () => {
       lagMs: 0,
     })
     const { reply, revision } = await bench.run('DBSIZE', [])
-    assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 7])
+    assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 0])
     assert.deepEqual(
       bench.remote.map(({ call }) => call.shard),
       [1, 2, 3],
