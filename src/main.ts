@@ -98,29 +98,32 @@ const args = process.argv.slice(2)
 /** The first signal asks the subcommand to stop, and a second one exits at once. Signals this close count as one. */
 const sameSignalMsMax = 1_000
 
-function endingSignals(): Pick<Shell, 'signal' | 'abandoned'> {
+function endingSignals(): Pick<Shell, 'signal' | 'abandoned' | 'useNodeSignals'> {
   const [controller, abandoned] = [new AbortController(), new AbortController()]
   const abandon = (reason: Interrupted) => {
     for (const each of [abandoned, controller]) each.abort(reason)
   }
-  // As in Redis, a logout or a log rotation does not stop a node. Any subcommand ignores SIGUSR1, at which Node.js would open
-  // its debugger's port.
-  const isNode = args[0] === 'serve'
-  const ignored = isNode ? (['SIGUSR1', 'SIGUSR2', 'SIGHUP'] as const) : (['SIGUSR1'] as const)
-  const ending = ['SIGINT', 'SIGTERM', isNode ? 'SIGQUIT' : 'SIGHUP'] as const
-  for (const name of ignored) process.on(name, () => {})
   let endingSinceMs = 0
-  for (const name of ending)
-    process.on(name, () => {
-      const reason = new Interrupted(constants.signals[name], name)
-      // Under npm, one Ctrl-C arrives twice: the terminal signals the whole foreground group, and npm forwards its
-      // copy.
-      const isSecond = controller.signal.aborted && performance.now() - endingSinceMs > sameSignalMsMax
-      if (isSecond) exitNow(reason.exitCode)
-      if (!controller.signal.aborted) endingSinceMs = performance.now()
-      if (name === 'SIGHUP') abandon(reason)
-      else controller.abort(reason)
-    })
+  const end = (name: NodeJS.Signals) => {
+    const reason = new Interrupted(constants.signals[name], name)
+    // Under npm, one Ctrl-C arrives twice: the terminal signals the whole foreground group, and npm forwards its
+    // copy.
+    const isSecond = controller.signal.aborted && performance.now() - endingSinceMs > sameSignalMsMax
+    if (isSecond) exitNow(reason.exitCode)
+    if (!controller.signal.aborted) endingSinceMs = performance.now()
+    if (name === 'SIGHUP') abandon(reason)
+    else controller.abort(reason)
+  }
+  const ignore = () => {}
+  // At SIGUSR1, Node.js would open its debugger's port.
+  process.on('SIGINT', end).on('SIGTERM', end).on('SIGHUP', end).on('SIGUSR1', ignore)
+  // As in Redis, a logout or a log rotation does not stop a node. Without any listener, even for a moment, SIGHUP would kill it.
+  const useNodeSignals = () => {
+    if (process.listeners('SIGHUP').includes(ignore)) return
+    process.on('SIGHUP', ignore).off('SIGHUP', end).on('SIGUSR2', ignore).on('SIGQUIT', end)
+  }
+  // This also covers the time in which `serve` is loaded. If flags precede it, only the parser can find it.
+  if (args[0] === 'serve') useNodeSignals()
   const { SIGHUP, SIGTERM } = constants.signals
   if (process.env.ROUNDHOUSE_SUPERVISED === '1') {
     // The parent holds the other end of the pipe, so the pipe closes however the parent dies.
@@ -128,7 +131,7 @@ function endingSignals(): Pick<Shell, 'signal' | 'abandoned'> {
     process.stdin.on('end', abort).on('close', abort).on('error', abort).resume()
   }
   whenNpxEnds(process.env, launchers, () => abandon(new Interrupted(SIGTERM, 'npx exited')))
-  return { signal: controller.signal, abandoned: abandoned.signal }
+  return { signal: controller.signal, abandoned: abandoned.signal, useNodeSignals }
 }
 
 // A node that has failed must end, or nothing restarts it. A short command does not pay for loading the C library.

@@ -6,7 +6,7 @@ describe('a node that receives a signal', () => {
   const test = Cluster.shared({ nodes: 1, shardCount: 1 })
 
   it(
-    'ignores those of a logout or a log rotation, and names the one that stops it',
+    'ignores those of a logout or a log rotation, and names the one that stops it, also if flags precede the subcommand',
     test(async cluster => {
       const node = cluster.node(1)
       for (const ending of ['SIGTERM', 'SIGINT', 'SIGQUIT']) {
@@ -19,7 +19,7 @@ describe('a node that receives a signal', () => {
         const output = node.output.slice(from)
         assert.deepEqual(output.match(/SIG[A-Z]+\d?/g), [ending])
         assert.doesNotMatch(output, /debugger|inspector/i)
-        node.start()
+        node.start({ isAfterFlags: ending === 'SIGINT' })
         await cluster.settled()
       }
     }),

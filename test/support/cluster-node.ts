@@ -75,10 +75,15 @@ export class NodeProcess {
     return this.child?.ended ?? Promise.resolve({ code: null, signal: null })
   }
 
-  start(): this {
+  start({ isAfterFlags = false } = {}): this {
     if (this.isRunning) throw new Error(`${this.id} runs already`)
     const own = ['--node-id', this.id, '--host', '127.0.0.1', '--port', String(this.port)]
-    const args = ['serve', ...own, '--data-dir', this.dataDir, ...this.flags]
+    const args = [
+      ...(isAfterFlags ? [...own, 'serve'] : ['serve', ...own]),
+      '--data-dir',
+      this.dataDir,
+      ...this.flags,
+    ]
     this.earlierOutput = this.output.slice(-outputCharsMax)
     this.isFrozen = false
     this.child = new OwnProcess({

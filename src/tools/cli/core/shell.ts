@@ -18,6 +18,8 @@ export interface Shell {
   readonly signal: AbortSignal
   /** Also aborts if the cause is that the caller is gone, as after a hangup, so that nobody will see the exit status. */
   readonly abandoned?: AbortSignal
+  /** Makes the process ignore SIGHUP and SIGUSR2, and treat SIGQUIT like SIGTERM. */
+  readonly useNodeSignals?: () => void
   /** The command that starts this program, without a subcommand: `[node, …, main.js]`. */
   readonly program: readonly string[]
   /** The listener receives an uncaught error just before the process exits with status 1. */

@@ -45,6 +45,7 @@ export function serveSubcommand(
       'directory, configuration file. SIGTERM, SIGINT or SIGQUIT stops the node cleanly within 8 s, and a second one stops it ' +
       'immediately. The node ignores SIGHUP, SIGUSR1 and SIGUSR2.',
     async run(input, shell) {
+      shell.useNodeSignals?.()
       const files = readFiles(input.options, shell.env, shell.directory)
       const settings = readSettings(input.options, shell.env, input.problems, files)
       const logger = buildLogger({
