@@ -9,6 +9,8 @@ import {
   replicationFactorMax,
 } from '../../base/api/placement.ts'
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
+import { featureLevels } from '../../base/feature-levels.ts'
+import { rejectionOf } from '../core/call.ts'
 import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
 import type { AdminOf } from './admin.ts'
 
@@ -154,12 +156,17 @@ export class Placement {
       { allowUnderReplicated: flag, force: flag },
       'LEAVE',
     )
-    await this.admin('LEAVE').leave({
-      nodeId: argument('LEAVE', 'node', text, node),
-      otherNodeIds: others.map(other => argument('LEAVE', 'node', text, other)),
-      allowUnderReplicated,
-      force,
-    })
+    const nodeId = argument('LEAVE', 'node', text, node)
+    const otherNodeIds = others.map(other => argument('LEAVE', 'node', text, other))
+    const admin = this.admin('LEAVE')
+    // A node of the previous release would remove only the first, and report success.
+    if (others.length > 0 && (await admin.status()).featureLevel < featureLevels.jointLeaves)
+      throw rejectionOf(
+        'LEAVE',
+        'LEVEL_TOO_LOW',
+        `several nodes need feature level ${featureLevels.jointLeaves}: finish the upgrade, or remove one node at a time`,
+      )
+    await admin.leave({ nodeId, otherNodeIds, allowUnderReplicated, force })
   }
 
   /** Keeps a node that is leaving. It rejects once the node has left. */
