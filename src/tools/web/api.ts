@@ -36,6 +36,11 @@ export function isConflict(problem: Problem): boolean {
   return problem instanceof Failure && problem.code === 'KEY_CHANGED'
 }
 
+/** Whether a command needs a feature level that the cluster has not reached. */
+export function awaitsUpgrade(problem: Problem): boolean {
+  return problem instanceof Failure && problem.code === 'LEVEL_TOO_LOW'
+}
+
 /** Whether an edit was rejected because it deletes data in bulk, and the user has not confirmed that. */
 export function isUnconfirmed(error: unknown): boolean {
   return error instanceof Failure && error.code === 'UNCONFIRMED'

@@ -75,6 +75,21 @@ describe('the web UI in a browser', { skip }, () => {
     }),
   )
 
+  it('says why it lists no keys during an upgrade, and opens a key by its name', () =>
+    Cluster.with({ nodes: 1, shardCount: 1, flags: ['--feature-level-max', '15'] }, async cluster => {
+      const { address } = cluster.node(1)
+      await request(address, 'POST', '/command', { command: ['SET', 'a/b', 'stored'] })
+      const page = await open(address, '#/keys')
+      await page.getByText(/^Keys can be listed once the upgrade/).waitFor()
+      await page.getByText(/upgrade node1 \(15\), or remove feature_level_max/).waitFor()
+      await page.getByLabel('Key prefix').fill('a/b')
+      await page.getByRole('link', { name: 'Open this key' }).click()
+      await page.getByRole('heading', { name: 'a/b' }).waitFor()
+      await page.getByRole('button', { name: 'Save' }).waitFor()
+      assert.equal(await page.getByLabel('Value', { exact: true }).inputValue(), 'stored')
+      await end(page, /Failed to load resource/)
+    }))
+
   it('shows a doubling, and then the new shards', () =>
     Cluster.with({ nodes: 1, shardCount: 2 }, async cluster => {
       const { address } = cluster.node(1)

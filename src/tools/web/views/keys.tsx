@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import { databaseCount } from '../../../base/api/databases.ts'
 import type { JsonBytes } from '../../../base/api/json/bytes.ts'
 import { amount } from '../../../base/lib/plural.ts'
-import { type Problem, problemOf, run, selectedDatabase } from '../api.ts'
+import { awaitsUpgrade, type Problem, problemOf, run, selectedDatabase } from '../api.ts'
 import { durationText } from '../format.ts'
 import { Bytes, ErrorMessage } from '../parts.tsx'
 import { keyAddress } from '../text.ts'
@@ -132,6 +132,12 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
             searchAgain()
           }}
         />
+        {problem !== null && awaitsUpgrade(problem) && (
+          <p>
+            Keys can be listed once the upgrade of all nodes is complete. Until then, enter the whole name of
+            a key to open it. {prefix !== '' && <a href={keyAddress(prefix)}>Open this key</a>}
+          </p>
+        )}
         {problem !== null && <ErrorMessage problem={problem} />}
         <p class="caption" role="status">
           {isSearching ? 'Searching…' : problem === null && countOf(found)}
