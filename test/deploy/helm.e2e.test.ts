@@ -63,8 +63,8 @@ function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Recor
   }
 }
 
-/** Renders an upgrade, with a fake API server that has these objects. Returns the YAML of all objects. */
-async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: string[]): Promise<string> {
+/** Starts a fake API server that has these objects, and returns a function that runs Helm against it. */
+async function helmWith(t: TestContext, existing: readonly Manifest[]) {
   const kinds = {
     v1: ['Pod', 'Secret', 'Service'],
     'apps/v1': ['StatefulSet'],
@@ -103,13 +103,26 @@ async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: 
   t.after(() => api.close())
   await once(api, 'listening')
   const server = `--kube-apiserver=http://127.0.0.1:${(api.address() as AddressInfo).port}`
-  const mode = ['--is-upgrade', '--dry-run=server', '--disable-openapi-validation', '--kube-version=1.35']
-  const args = ['template', 'store', chart, server, ...mode, ...flags]
   // Helm caches the responses in its home directory, or else in the working directory.
   const home = mkdtempSync(join(tmpdir(), 'roundhouse-helm-'))
   t.after(() => rmSync(home, { recursive: true }))
   const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null', HOME: home }
-  return (await promisify(execFile)('helm', args, { env })).stdout
+  return async (args: readonly string[], values?: object) => {
+    const release = { name: 'store', namespace: 'default', version: 1, info: { status: 'deployed' } }
+    const path = join(home, 'releases.yaml')
+    writeFileSync(
+      path,
+      stringify([{ ...release, chart: { metadata: { name: 'roundhouse' } }, config: values }]),
+    )
+    const installed = values && { HELM_DRIVER: 'memory', HELM_MEMORY_DRIVER_DATA: path }
+    return (await promisify(execFile)('helm', [...args, server], { env: { ...env, ...installed } })).stdout
+  }
+}
+
+/** Renders an upgrade in a cluster that has these objects. Returns the YAML of all objects. */
+async function upgrade(t: TestContext, existing: readonly Manifest[], ...flags: string[]): Promise<string> {
+  const mode = ['--is-upgrade', '--dry-run=server', '--disable-openapi-validation', '--kube-version=1.35']
+  return (await helmWith(t, existing))(['template', 'store', chart, ...mode, ...flags])
 }
 
 /** The job of an upgrade from three replicas. */
@@ -188,8 +201,25 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     )
   })
 
-  it('removes a setting that is null', () => {
-    assert.deepEqual(render('settings: { JOURNAL_BUDGET: null, ZONE: null, AFTER_LEAVE: null }'), render())
+  it('removes a setting that is null or empty, and keeps 0 and false', () => {
+    for (const none of ['null', '""'])
+      assert.deepEqual(
+        render(`settings: { JOURNAL_BUDGET: ${none}, ZONE: ${none}, AFTER_LEAVE: ${none} }`),
+        render(),
+      )
+    const env = environmentOf(render('settings: { ZERO: 0, FLAG: false }'), 0)
+    assert.deepEqual([env.ZERO, env.FLAG], ['0', 'false'])
+  })
+
+  it('removes a setting of the installed release as the manual says', async t => {
+    const manual = readFileSync(join(chart, '../../../docs/operations/kubernetes.md'), 'utf8')
+    const [recipe] = manual.match(/--reuse-values --set settings\.JOURNAL_BUDGET\S*/)!
+    const defaults = parse(readFileSync(join(chart, 'values.yaml'), 'utf8'))
+    const installed = { ...defaults, settings: { JOURNAL_BUDGET: '1GiB', LOG_LEVEL: 'warn' } }
+    const helm = await helmWith(t, [credentials])
+    const text = await helm(['upgrade', 'store', chart, '--dry-run=client', ...recipe.split(' ')], installed)
+    assert.match(text, /name: LOG_LEVEL/)
+    assert.doesNotMatch(text, /name: JOURNAL_BUDGET/)
   })
 
   it('drains nodes before any rollback, and before an upgrade that removes pods', async t => {
@@ -203,36 +233,45 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     const [program, ...args] = (await leaveJob(t, 3)).spec.template.spec.containers[0].command as string[]
     const bin = mkdtempSync(join(tmpdir(), 'roundhouse-chart-'))
     t.after(() => rmSync(bin, { recursive: true }))
-    const cli = '#!/bin/sh\nif [ "$1" = nodes ]; then [ -n "$NODES" ] && echo "$NODES"; else echo "$@"; fi'
+    const cli =
+      '#!/bin/sh\nif [ "$1" = nodes ]; then [ "$NODES" != "[]" ] && echo "$NODES"; else echo "$@"; fi'
     writeFileSync(join(bin, 'roundhouse'), cli, { mode: 0o755 })
     const dns =
       'require("dns").lookup = (_, done) => done(process.env.DNS ? { code: process.env.DNS } : null)'
     writeFileSync(join(bin, 'dns.cjs'), dns)
-    const run = (pods: readonly number[], DNS = '') => {
-      const NODES = pods.map(pod => JSON.stringify({ node_id: `store-roundhouse-${pod}` })).join()
+    const run = (pods: readonly number[], DNS = '', level = 16) => {
+      const NODES = JSON.stringify(
+        pods.map(pod => ({ node_id: `store-roundhouse-${pod}`, feature_level: level })),
+      )
       const env = { PATH: `${bin}:${process.env.PATH}`, NODE_OPTIONS: `-r ${bin}/dns.cjs`, NODES, DNS }
       const { status, stdout } = spawnSync(program!, args, { env, encoding: 'utf8' })
       return `${status} ${stdout}`.trim()
     }
     assert.equal(run([0, 1, 2, 3, 10]), '0 leave store-roundhouse-3 store-roundhouse-10')
+    assert.equal(run([0, 1, 2, 3, 4], '', 15), '0 leave store-roundhouse-3\nleave store-roundhouse-4')
     assert.deepEqual(
       [run([0, 1, 2]), run([], 'ENOTFOUND'), run([], 'EAI_AGAIN'), run([])],
       ['0', '0', '1', '1'],
     )
   })
 
-  it('gives all its pods the resources, the selector and the tolerations', async t => {
+  it('gives all its pods resources, the selector and the tolerations', async t => {
     const values = { nodeSelector: { pool: 'data' }, tolerations: [{ key: 'data', operator: 'Exists' }] }
     const objects = render(stringify(values))
     const flags = Object.entries(values).map(([key, value]) => `--set-json=${key}=${JSON.stringify(value)}`)
     const { resources } = parse(readFileSync(join(chart, 'values.yaml'), 'utf8'))
-    for (const { nodeSelector, tolerations, containers, initContainers = [] } of [
-      parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec,
-      parse(objects.get('Pod store-roundhouse-test')!).spec,
-      (await leaveJob(t, 2, ...flags)).spec.template.spec,
+    // The CLI must fit beside a node that fills its machine.
+    const small = { requests: { cpu: '100m', memory: '128Mi' }, limits: { cpu: '500m', memory: '512Mi' } }
+    const own = { requests: { cpu: '1' } }
+    const changed = render(stringify({ ...values, cliResources: own }))
+    for (const [{ nodeSelector, tolerations, containers, initContainers = [] }, expected] of [
+      [parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec, resources],
+      [parse(objects.get('Pod store-roundhouse-test')!).spec, small],
+      [parse(changed.get('Pod store-roundhouse-test')!).spec, own],
+      [(await leaveJob(t, 2, ...flags)).spec.template.spec, small],
     ]) {
       assert.deepEqual({ nodeSelector, tolerations }, values)
-      for (const each of [...containers, ...initContainers]) assert.deepEqual(each.resources, resources)
+      for (const each of [...containers, ...initContainers]) assert.deepEqual(each.resources, expected)
     }
   })
 
@@ -409,7 +448,7 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
 
   it('renders without the values that --reuse-values leaves out', () => {
     const absent =
-      'rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null\nnetworkPolicy: null'
+      'rollout: null\nbackup: null\nserviceAccount: null\nclusterDomain: null\nnetworkPolicy: null\ncliResources: null'
     assert.deepEqual(render(absent), render())
   })
 

@@ -15,7 +15,7 @@ imagePullSecrets: []
 shardCount: null
 
 # More settings as environment variables (docs/reference/configuration.md), such as JOURNAL_BUDGET: 1GiB. They override the
-# chart's own.
+# chart's own. An empty value counts as unset.
 settings: {}
 
 persistence:
@@ -50,11 +50,14 @@ rollout:
   # Lets `helm upgrade` proceed even though it would restart a ready pod while another pod is not ready.
   force: false
 
-# The memory limit also becomes the node's `--memory` setting, which must be at least 256Mi. The job that drains nodes and the
-# pod of `helm test` get the same resources, nodeSelector and tolerations.
+# The memory limit also becomes the node's `--memory` setting, which must be at least 256Mi.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 4Gi }
+
+# For the job that drains nodes and the pod of `helm test`, which also get the nodes' nodeSelector and tolerations. If this is
+# empty, they request 100m of CPU and 128Mi of memory, with limits of 500m and 512Mi.
+cliResources: {}
 
 # Mutual TLS. The secret contains ca.crt, POD.crt and POD.key for each pod, and admin.crt and admin.key for administration.
 # docs/operations/kubernetes.md shows how to create it.

@@ -113,14 +113,16 @@ containers:
       - { name: TLS_CA_PATH, value: /tls/ca.crt }
       {{- end }}
       {{- include "roundhouse.adminPassword" . | nindent 6 }}
-    resources: {{- toYaml .Values.resources | nindent 6 }}
+    {{- /* With the nodes' requests, it would fit on no machine that is sized for one node. A quota can require all four values. */}}
+    {{- $small := dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "cpu" "500m" "memory" "512Mi") }}
+    resources: {{- toYaml (.Values.cliResources | default $small) | nindent 6 }}
     securityContext: {{- include "roundhouse.rights" . | nindent 6 }}
     volumeMounts: {{- include "roundhouse.mounts" . | nindent 6 }}
 {{- end }}
 
 {{- /* Whether nodes must query Kubernetes for their machine's zone. From 1.35, pods have it as a label. */}}
 {{- define "roundhouse.asksForZone" -}}
-{{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (kindIs "invalid" .Values.settings.ZONE) }}true{{ end }}
+{{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (has .Values.settings.ZONE (list nil "")) }}true{{ end }}
 {{- end }}
 
 {{- define "roundhouse.hasAccount" -}}

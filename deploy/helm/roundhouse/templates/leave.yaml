@@ -35,7 +35,12 @@ spec:
                 case $known in *"\"$name-$pod\""*) surplus="$surplus $name-$pod" ;; esac
                 pod=$((pod + 1))
               done
-              [ -z "$surplus" ] || roundhouse leave $surplus
+              [ -n "$surplus" ] || exit 0
+              # While a node is at feature level 15, as those of 0.15.0 are, `leave` takes only one node.
+              case $known in
+                *'"feature_level":15'*) for node in $surplus; do roundhouse leave "$node" || exit; done ;;
+                *) roundhouse leave $surplus ;;
+              esac
             - leave
             - {{ $name }}
             - {{ quote .Values.replicas }}

@@ -49,10 +49,10 @@
 {{- fail (printf "pod %s is not ready, so a rolling update would take down a second pod; wait for it, or set rollout.force=true" .) }}
 {{- end }}
 {{- end }}
-{{- /* Helm passes on the null with which `--set settings.NAME=null` removes a setting. */}}
+{{- /* An empty setting is unset. Null is too, but with --reuse-values, Helm replaces it with the earlier value. */}}
 {{- $given := dict }}
 {{- range $key, $value := .Values.settings }}
-{{- if not (kindIs "invalid" $value) }}{{ $_ := set $given $key $value }}{{ end }}
+{{- if not (has $value (list nil "")) }}{{ $_ := set $given $key $value }}{{ end }}
 {{- end }}
 {{- $settings := dict
   "PORT" "8080"
