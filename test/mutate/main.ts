@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { compile, root } from '../sim/compile.ts'
-import { isDoublingSeed } from '../sim/mix.ts'
+import { isDoublingSeed, isListSeed } from '../sim/mix.ts'
 import { isTransactionSeed } from '../sim/swarm.ts'
 import { applyMutation } from './apply.ts'
 import { type Mutation, mutations } from './mutations.ts'
@@ -142,7 +142,8 @@ async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const seeds = hint === undefined ? [] : [hint]
   const isUseful = (seed: number) =>
     (!mutation.needsTransactions || isTransactionSeed(seed)) &&
-    (!mutation.needsDoubling || isDoublingSeed(seed))
+    (!mutation.needsDoubling || isDoublingSeed(seed)) &&
+    (!mutation.needsLists || isListSeed(seed))
   for (let seed = from; seed < end; seed++) if (seed !== hint && isUseful(seed)) seeds.push(seed)
   if (sampleSize !== null) seeds.splice(sampleLimits.runsMax)
   const failure = await search(program, seeds)

@@ -240,6 +240,7 @@ export const mixMutations: readonly Mutation[] = [
   // --- Lists of keys ----------------------------------------------------------------------------------------------------
   {
     name: 'list-passes-unread-shard',
+    needsLists: true,
     reason: 'A page takes keys beyond the one at which a shard has stopped, and so skips keys of that shard.',
     file: 'src/core/commands/keys/list-plan.ts',
     find: 'first !== undefined && this.compare(name, first.next) >= 0',
@@ -247,6 +248,7 @@ export const mixMutations: readonly Mutation[] = [
   },
   {
     name: 'load-repeats-changes',
+    needsLists: true,
     reason: 'A watch passes on a change that its page has included, so an older value follows a newer one.',
     file: 'src/cluster/node/watch/initial-watch.ts',
     find: 'return index > (',
@@ -254,6 +256,7 @@ export const mixMutations: readonly Mutation[] = [
   },
   {
     name: 'list-ignores-transactions',
+    needsLists: true,
     reason: 'A page does not wait for an acknowledged transaction that a shard has yet to finish.',
     file: 'src/cluster/node/transactions/all-keys.ts',
     find: 'key >= from && key < to',

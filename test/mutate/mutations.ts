@@ -29,6 +29,8 @@ export interface Mutation {
   readonly needsTransactions?: boolean
   /** Only the seeds that double the shards can catch it. */
   readonly needsDoubling?: true
+  /** Only the seeds that list keys can catch it. */
+  readonly needsLists?: true
 }
 
 export const mutations: readonly Mutation[] = [

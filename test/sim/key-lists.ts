@@ -15,7 +15,11 @@ import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { pause, unless } from './watchers.ts'
 
 const prefix = 'listed:'
-const names = Array.from({ length: 16 }, (_, i) => `${prefix}${i.toString(16)}`)
+/** One shard has a run of them, so that it holds more than its share of a page. */
+const names = Array.from(
+  { length: 16 },
+  (_, i) => `${prefix}${i.toString(16)}${i >= 2 && i < 11 ? '{run}' : ''}`,
+)
 const finishMs = 30_000
 
 interface Write {

@@ -78,6 +78,7 @@ const lastPlainSeed = 9
 const orderedSeeds = [2, 4, 8, 26, 32, 34]
 /** Remainders by 40 with which few mutations are recorded. Two of them double the shards. */
 const listSeeds = [0, 3, 23, 27, 37, 39]
+export const isListSeed = (seed: number) => listSeeds.includes(seed % 40)
 
 export const seedsPerDoubling = 5
 export const isDoublingSeed = (seed: number) => seed > lastPlainSeed && seed % seedsPerDoubling === 3
@@ -108,7 +109,7 @@ export function drawMix(seed: number): Mix {
     // These seeds shrink no limit, which could turn such a write into a job.
     slicesWrites: seed % 40 === 31,
     ordersConnections: orderedSeeds.includes(seed % 40),
-    listsKeys: listSeeds.includes(seed % 40),
+    listsKeys: isListSeed(seed),
     doubles: isDoublingSeed(seed),
   }
 }
