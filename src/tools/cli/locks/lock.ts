@@ -1,15 +1,16 @@
+import { constants } from 'node:os'
 import { formatDuration, parseDuration } from '../../../base/lib/units.ts'
 import type { Client } from '../../../client/client.ts'
 import { leaseLimits } from '../../../client/locks/acquire.ts'
 import type { Lock } from '../../../client/locks/lock.ts'
 import { connectionOptions, databaseOption, withDatabase } from '../core/connection.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
-import { Child } from './child.ts'
+import { Child, hasOwnGroup } from './child.ts'
 
 /** A holder learns of a loss a tenth of the lease before its end (client/locks/lock.ts). The command gets half of that time. */
 const graceShare = 1 / 20
 const waitMsMax = 24 * 86_400_000
-const sigint = 2
+const { SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM } = constants.signals
 
 export const lockSubcommand: Subcommand = {
   path: ['lock'],
@@ -99,16 +100,23 @@ async function runHolding(
 ): Promise<number> {
   if (shell.signal.aborted) throw interrupted(shell.signal)
   lock.signal.throwIfAborted()
+  // Ctrl-Z does not reach another group, and would stop only the renewals. The handler must exist before the command does.
+  const suspend = () => {
+    child.signal(SIGSTOP)
+    process.kill(process.pid, SIGSTOP)
+    if (lock.isHeld) child.signal(SIGCONT)
+  }
+  if (hasOwnGroup(shell)) process.on('SIGTSTP', suspend)
   const child = new Child(command, { ROUNDHOUSE_LOCK_TOKEN: String(lock.token) }, shell)
   const passSignal = () => {
     const number = interrupted(shell.signal).exitCode - 128
     // The terminal has already sent Ctrl-C to the whole process group.
-    if (child.hasOwnGroup || number !== sigint) child.signal(number)
+    if (hasOwnGroup(shell) || number !== SIGINT) child.signal(number)
   }
   let killTimer: NodeJS.Timeout | undefined
   const stop = () => {
-    child.signal('SIGTERM')
-    killTimer = setTimeout(() => child.signal('SIGKILL'), graceMs)
+    child.signal(SIGTERM)
+    killTimer = setTimeout(() => child.signal(SIGKILL), graceMs)
   }
   shell.signal.addEventListener('abort', passSignal)
   lock.signal.addEventListener('abort', stop)
@@ -116,10 +124,11 @@ async function runHolding(
   const { isHeld } = lock
   shell.signal.removeEventListener('abort', passSignal)
   lock.signal.removeEventListener('abort', stop)
+  process.off('SIGTSTP', suspend)
   clearTimeout(killTimer)
+  // A signal may have ended a script but not its children, which would continue beside the next holder.
+  await child.close(!isHeld || shell.signal.aborted)
   if (isHeld) return status
-  // Its own children may have ignored SIGTERM.
-  child.signal('SIGKILL')
   shell.stderr.write(`error: ${(lock.signal.reason as Error).message}; the command was stopped\n`)
   return exitCodes.tryAgain
 }

@@ -32,10 +32,13 @@ describe('lock and del in the CLI', () => {
   const read = (name: string) =>
     existsSync(join(directory, name)) ? readFileSync(join(directory, name), 'utf8') : ''
 
-  function start(...args: string[]) {
+  const start = (...args: string[]) => startIn(false, args)
+
+  function startIn(isTerminal: boolean, args: string[]) {
     const controller = new AbortController()
     const fake = fakeShell(env())
-    const exit = runCli(args, { ...fake, signal: controller.signal }, [lockSubcommand, delSubcommand])
+    const shell = { ...fake, stdin: { ...fake.stdin, isTerminal }, signal: controller.signal }
+    const exit = runCli(args, shell, [lockSubcommand, delSubcommand])
     return { exit, controller, out: () => fake.stdout.text(), err: () => fake.stderr.text() }
   }
 
@@ -103,14 +106,26 @@ describe('lock and del in the CLI', () => {
     await held.release()
   })
 
-  it('stops the command and its children when the lock is lost', async () => {
-    const holder = start('lock', 'lost', '--ttl', '3s', '--', ...stubborn('lost'))
-    const pid = await pidIn('lost')
-    await client.del('lock:lost')
-    assert.equal(await holder.exit, 75)
-    assert.match(holder.err(), /"lock:lost" was lost.*the command was stopped/)
-    await until('the child has ended', () => hasEnded(pid))
-  })
+  for (const isTerminal of [false, true]) {
+    const where = isTerminal ? 'in a terminal' : 'in a script'
+
+    it(`stops the command and its children when the lock is lost, ${where}`, async () => {
+      const holder = startIn(isTerminal, ['lock', 'lost', '--ttl', '3s', '--', ...stubborn(`lost ${where}`)])
+      const pid = await pidIn(`lost ${where}`)
+      await client.del('lock:lost')
+      assert.equal(await holder.exit, 75)
+      assert.match(holder.err(), /"lock:lost" was lost.*the command was stopped/)
+      await until('the child has ended', () => hasEnded(pid))
+    })
+
+    it(`leaves no child running if a signal has ended the command, ${where}`, async () => {
+      const holder = startIn(isTerminal, ['lock', 'ended', '--', ...stubborn(`ended ${where}`)])
+      const pid = await pidIn(`ended ${where}`)
+      holder.controller.abort(new Interrupted(15))
+      assert.equal(await holder.exit, 143)
+      await until('the child has ended', () => hasEnded(pid))
+    })
+  }
 
   it('passes a signal on, and holds the lock until the command has ended', async () => {
     const cleanUp = 'echo >"$D/signaled"; until [ -e "$D/go" ]; do sleep 0.05; done; exit 0'
@@ -125,11 +140,22 @@ describe('lock and del in the CLI', () => {
     assert.equal(await client.get('lock:slow'), null)
   })
 
-  it('does not leave the command running if it is killed itself', async () => {
+  it('suspends the command with itself, and does not leave it running if it is killed', async () => {
     const args = [programPath(), 'lock', 'killed', '--', ...stubborn('killed')]
     const holder = spawn(process.execPath, args, { env: env(), stdio: 'ignore' })
-    const pid = await pidIn('killed').finally(() => holder.kill('SIGKILL'))
-    await until('the child has ended', () => hasEnded(pid))
+    const isStopped = (pid: number) => / T /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
+    try {
+      const pid = await pidIn('killed')
+      if (process.platform === 'linux') {
+        holder.kill('SIGTSTP')
+        await until('both are stopped', () => isStopped(pid) && isStopped(holder.pid!))
+        holder.kill('SIGCONT')
+        await until('the child continues', () => !isStopped(pid))
+      }
+    } finally {
+      holder.kill('SIGKILL')
+    }
+    await until('the child has ended', () => hasEnded(Number(read('killed'))))
   })
 
   it('deletes keys of any type, and counts those that existed', async () => {
