@@ -60,6 +60,8 @@ export function listRows(keys: Keys, options: ListOptions): ListedRows {
   const from = prefixes.header + range.from
   const to = range.to === noEnd ? endOf(prefixes.header) : prefixes.header + range.to
   const cursor = isReversed ? new Backward(keys.rows, from, to) : keys.rows.range(from, to)
+  // One more row names the key at which to continue.
+  cursor.willRead(keysMax + 1)
   let bytesLeft = bytesMax ?? Number.POSITIVE_INFINITY
   let skippedRows = 0
   let skippedBytes = 0

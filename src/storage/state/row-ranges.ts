@@ -124,6 +124,10 @@ export class ChunkCursor extends Cursor {
     this.end = to.length > keyBytesMax ? `${to.slice(0, keyBytesMax)}\x00` : to
   }
 
+  override willRead(rows: number): void {
+    this.rowsMax = Math.min(rows, rangeRowsMax)
+  }
+
   next(): Row | null {
     if (this.index === this.count && this.start < this.end)
       this.around(this.start, this.end, this.rowsMax, () => this.readChunk())

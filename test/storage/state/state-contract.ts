@@ -93,6 +93,14 @@ export function stateContract(name: string, create: () => StateHarness): void {
         }
         const check = (rows: RowStore) => {
           const keys = rows.range(prefix, endOf(prefix)).map(row => row.key)
+          for (const count of [1, 21, 1_001]) {
+            const announced = rows.range(prefix, endOf(prefix))
+            announced.willRead(count)
+            assert.deepEqual(
+              announced.map(row => row.key),
+              keys,
+            )
+          }
           const backward: string[] = []
           for (let key = rows.lastIn!(prefix, endOf(prefix)); key !== null; key = rows.lastIn!(prefix, key))
             if (rows.get(key) !== undefined) backward.push(key)

@@ -71,6 +71,9 @@ export abstract class Cursor implements Iterable<readonly [key: string, value: B
     return 0
   }
 
+  /** Announces that the caller will take about this many rows, so that a store can read them at once. It affects only speed. */
+  willRead(_rows: number): void {}
+
   *[Symbol.iterator](): Iterator<readonly [key: string, value: Bytes]> {
     for (let row = this.next(); row !== null; row = this.next()) yield [row.key, row.value]
   }
@@ -113,6 +116,10 @@ class Filtered extends Cursor {
     this.source = source
     this.visit = visit
     this.end = end
+  }
+
+  override willRead(rows: number): void {
+    this.source.willRead(rows)
   }
 
   next(): Row | null {
@@ -169,6 +176,10 @@ class Merged extends Cursor {
     this.upper = upper
     this.lower = lower
     this.onSkip = onSkip
+  }
+
+  override willRead(rows: number): void {
+    this.lower.willRead(rows)
   }
 
   next(): Row | null {

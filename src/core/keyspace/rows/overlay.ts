@@ -68,6 +68,10 @@ class MeteredRows extends Cursor {
     return this.rows.expected
   }
 
+  override willRead(rows: number): void {
+    this.rows.willRead(rows)
+  }
+
   next(): Row | null {
     const row = this.rows.next()
     if (row !== null) this.meter.read(row.keyLength + row.valueLength)
