@@ -19,16 +19,21 @@ export class PacedWriter {
     call.once('cancelled', () => this.wake())
   }
 
-  /** Returns null if more may be written at once, and otherwise a promise to wait for first. */
-  write(message: Buffer, isShared = false): Promise<void> | null {
+  /**
+   * Returns null if more may be written at once, and otherwise a promise to wait for first. Other calls may hold a `shared` message too,
+   * and a `reply` counts in the node's budget of replies (reply-budget.ts).
+   */
+  write(message: Buffer, kind: 'own' | 'shared' | 'reply' = 'own'): Promise<void> | null {
     const { call } = this
     const bytes = message.length
     this.unsentBytes += bytes
-    if (isShared) call.memory.holdShared(message)
+    if (kind === 'shared') call.memory.holdShared(message)
+    else if (kind === 'reply') call.memory.addResponse(bytes)
     else call.memory.add(bytes)
     call.write(message, () => {
       this.unsentBytes -= bytes
-      if (isShared) call.memory.releaseShared(message)
+      if (kind === 'shared') call.memory.releaseShared(message)
+      else if (kind === 'reply') call.memory.addResponse(-bytes)
       else call.memory.add(-bytes)
       this.wake()
     })

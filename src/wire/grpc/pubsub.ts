@@ -62,7 +62,7 @@ export function pubsubHandlers(serving: Serving): Handlers<typeof pubsubMethods>
     await writer.write(emptyMessage)
     while (!signal.aborted) {
       const { bytes, isShared } = await subscription.next(keepAliveMs)
-      await writer.write(bytes, isShared)
+      await writer.write(bytes, isShared ? 'shared' : 'own')
     }
   })
 

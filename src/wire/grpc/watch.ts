@@ -14,7 +14,7 @@ import type { Service } from '../../cluster/node/service.ts'
 import type { OpenWatch, WatchOptions, WatchResult } from '../../cluster/node/watch/ports.ts'
 import type { Handlers } from './call.ts'
 import { rawMethods } from './method.ts'
-import { PacedWriter } from './paced-writer.ts'
+import { aheadBytesMax, PacedWriter } from './paced-writer.ts'
 import type { Serving } from './serving.ts'
 
 export const watchMethods = rawMethods(WatchContract)
@@ -164,7 +164,9 @@ class Watching {
 
   /** Waits while the client does not read. */
   private async write(update: NonNullable<WatchResponse['news']>): Promise<void> {
-    await this.writer.write(encodeMessage(WatchResponse, { news: update }))
+    const message = encodeMessage(WatchResponse, { news: update })
+    // Only a value from a shard makes a message this large. Counted as a reply, it delays the reads of other watches while it is unsent.
+    await this.writer.write(message, message.length > aheadBytesMax ? 'reply' : 'own')
   }
 
   /** Returns the positions that the client has not been sent yet, or all of them if `isWhole`. */

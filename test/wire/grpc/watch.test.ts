@@ -46,6 +46,31 @@ describe('roundhouse.v1.Watch', () => {
     await h.close()
   })
 
+  it('counts a large value in the budget of replies until it is sent', async t => {
+    const charges: number[] = []
+    const replies = {
+      charge: (bytes: number) => void charges.push(bytes),
+      noteEncoding() {},
+      setReaders() {},
+    }
+    const own = await startServer(5000, {}, { replies })
+    const reader = new WatchClient(own.address, credentials.createInsecure())
+    t.after(() => {
+      reader.close()
+      return own.close()
+    })
+    const results = [entry(1, 1, 100), entry(2, 1, 2_000_000)]
+    own.service.watches.onNext = () => results.shift() ?? null
+    const target = { $case: 'prefix', value: Buffer.from('k') } as const
+    reader
+      .watch(WatchRequest.fromPartial({ target, values: true }))
+      .on('error', () => {})
+      .resume()
+    await until('it is sent', () => charges.length === 2)
+    assert.ok(charges[0]! > 2_000_000)
+    assert.equal(charges[1], -charges[0]!)
+  })
+
   it('stops reading when the client does not read', async () => {
     let reads = 0
     h.service.watches.onNext = () => entry(++reads, 8, 64 * 1024)

@@ -20,6 +20,7 @@ import { listLimits } from '../../../core/commands/keys/list-query.ts'
 import { noEnd } from '../../../core/keyspace/list.ts'
 import type { Change, ChangedType } from '../../../core/keyspace/watch/changes.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
+import { Trace } from '../slow-log/trace.ts'
 import type { OpenWatch, WatchOptions, WatchResult, WatchService } from './ports.ts'
 
 export const initialLimits = {
@@ -204,7 +205,9 @@ export class InitialWatch implements OpenWatch {
     const { database = 0, signal } = this.options
     this.calls++
     try {
-      return await runCommand(this.node, command, words, { database: database as number, signal })
+      // A trace marks the read of a client, whose large reply waits for memory (routing/reply-budget.ts).
+      const trace = new Trace()
+      return await runCommand(this.node, command, words, { database: database as number, signal, trace })
     } finally {
       this.calls--
     }

@@ -65,7 +65,8 @@ class Node {
       assert.ok(result.kind === 'reply')
       return result.reply
     }
-    const submit: OwnCalls['router']['submit'] = ({ command, args }, receiver) => {
+    const submit: OwnCalls['router']['submit'] = ({ command, args, trace }, receiver) => {
+      assert.ok(trace !== undefined, 'only a read with a trace waits for memory')
       let step: Plan | Reply =
         commands.get(command)!.plan?.(args, oneShard, new Prng(1)) ?? read(command, args)
       while ('request' in step) step = step.next(step.request.map(part => read(command, part.args)))
