@@ -37,7 +37,7 @@ const connectMsMax = 1_500
  * seconds to fail. It continues in the background.
  */
 const reconnectMarginMs = 100
-/** A node accepts 1,000 calls per connection. Further calls would wait forever behind the long-lived ones. */
+/** A proxy or a node of 0.15.0 has a fixed limit of calls per connection. Further calls would wait forever behind the long-lived ones. */
 const openCallsMax = 500
 /** A connection that has pending requests and stays silent for this long is abandoned. */
 const silentMsMin = 1_000

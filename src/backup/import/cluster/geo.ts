@@ -28,7 +28,7 @@ import { fencesOf, idsOf, namespacesOf, objectsOf, reorderingOf } from './reads.
 export type Context = Sides & StreamsContext
 
 const geoLimits = {
-  /** Each has a watch, and a connection allows 1,000 concurrent calls. */
+  /** Each has a watch, and a source of 0.15.0 allows only 1,000 concurrent calls per connection. */
   namespacesMax: 500,
   /** The changed objects of all namespaces. A namespace whose changes do not fit is compared as a whole. */
   changedMax: 200_000,
