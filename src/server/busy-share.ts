@@ -1,5 +1,5 @@
-import { readFileSync } from 'node:fs'
 import { sum } from '../base/lib/lists.ts'
+import { tryReadText } from '../base/lib/read-text.ts'
 
 /**
  * Returns a function that measures how busy the node has been since the previous call, from 0 to 1. A node is as busy as its main
@@ -20,8 +20,8 @@ export function busyShareMeter(): () => number {
 
 /** The first line of proc_stat(5). `os.cpus()` would read several files per processor, which stalls a node on a large machine. */
 function machineTicks(): { readonly busy: number; readonly all: number } {
-  if (process.platform !== 'linux') return { busy: 0, all: 0 }
-  const ticks = readFileSync('/proc/stat', 'latin1').split(/\s+/, 9).slice(1).map(Number)
+  // Only Linux has the file, and a sandbox may hide it, as systemd does with ProcSubset=pid.
+  const ticks = (tryReadText('/proc/stat') ?? '').split(/\s+/, 9).slice(1).map(Number)
   const [idle = 0, waitingForDisk = 0] = ticks.slice(3)
   return { busy: sum(ticks) - idle - waitingForDisk, all: sum(ticks) }
 }
