@@ -1,6 +1,7 @@
 /** Replaces what the nodes learn about their machine, and their random numbers, so that every run takes the same course. */
 import nodeCrypto from 'node:crypto'
 import dns from 'node:dns/promises'
+import fs from 'node:fs'
 import { isIP } from 'node:net'
 import os from 'node:os'
 import vm from 'node:vm'
@@ -59,10 +60,21 @@ function shiftCertificates(): void {
   }
 }
 
+/** Nodes gossip how busy they are, so the load of the real machine would change their messages and move their leaders. */
+function simulateIdleProcessors(): void {
+  const { readFileSync } = fs
+  Object.assign(fs, {
+    readFileSync: (...args: Parameters<typeof readFileSync>) =>
+      args[0] === '/proc/stat' ? 'cpu 0 0 0 0 0 0 0 0' : readFileSync(...args),
+  })
+  performance.eventLoopUtilization = () => ({ idle: nowMs(), active: 0, utilization: 0 })
+}
+
 /** Call it before the nodes' code is loaded. */
 export function simulateMachine(): void {
   simulateRandom()
   shiftCertificates()
+  simulateIdleProcessors()
   Object.assign(os, {
     hostname: () => 'simulated',
     availableParallelism: () => 2,
