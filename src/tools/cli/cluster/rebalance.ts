@@ -137,7 +137,8 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
     moved === 0
       ? 'nothing left to move'
       : `${amount(moved, 'replica')} moved in ${secondsText(watchedMs / 1_000)} of watching`
-  const outcome = recent === null ? watched : recentSummary(colors, recent)
+  const [headline, ...routes] = (recent === null ? watched : recentSummary(colors, recent)).split('\n')
+  const outcome = [`${headline}${gatheredNote(last)}`, ...routes].join('\n')
   printResult(
     input,
     shell,
@@ -148,7 +149,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
       verdict,
       nodes: last.nodes.map(nodeJson),
     },
-    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}${gatheredNote(last)}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
+    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, last.nodes, columnsOf(shell.stdout))}\n\n${verdictText(colors, verdict)}`,
   )
 }
 

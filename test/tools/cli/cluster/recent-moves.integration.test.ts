@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { ListEventsResponse } from '../../../../src/base/gen/roundhouse/v1/admin.ts'
+import { ListEventsResponse, RebalanceStatus } from '../../../../src/base/gen/roundhouse/v1/admin.ts'
 import { connect } from '../../../../src/client/entry.ts'
 import { startCluster } from '../../../../src/testing.ts'
 import { rebalanceSubcommand } from '../../../../src/tools/cli/cluster/rebalance.ts'
@@ -80,6 +80,20 @@ it('rebalance --watch names each kind of change, for an hour of cluster time', a
   ])
   timeMs += 3_600_000n
   assert.match(await watch(node.address, '--nodes', '1'), /^balanced on 1 node: nothing left to move\n\nNODE/)
+})
+
+it('rebalance --watch says above the table of moves that the leaders stay together', async t => {
+  const events = [{ kind: 'move', message: 'shard 0 was copied to n2 in 3s', timeMs: 100_000n }]
+  const rebalance = RebalanceStatus.create({ state: 'idle', gatheredOn: 'n1' })
+  const node = await fakeNode({
+    status: () => statusOf({ n1: 'a:1' }, { timeMs: 220_000n, rebalance }),
+    events: () => ListEventsResponse.fromPartial({ events }),
+  })
+  t.after(() => node.close())
+  assert.match(
+    await watch(node.address, '--nodes', '1'),
+    /ago; the leaders stay together on n1.*\n\nFROM.*\n- +n2 +1 +0\n\n/,
+  )
 })
 
 it('rebalance --watch waits for the size of a new node', async t => {
