@@ -102,6 +102,38 @@ describe('the leaders of three simulated nodes', () => {
       assert.ok(moves.size === 1 && [...moves][0]! <= (order[0] === 0 ? 2 : 1), `${[...moves]} moves`)
     })
 
+  it('get successors before an election timeout if each survivor ranks itself first', async () => {
+    const cluster = await boot()
+    const [victim, ...survivors] = cluster.machines
+    for (const { node, nodeId } of survivors) node!.gathering.order = () => [nodeId, 'node2', 'node3']
+    victim!.crash()
+    cluster.network.resetConnections(victim!.endpoint)
+    assert.ok(await wait(cluster, 400, () => haveLeaders(survivors)))
+  })
+
+  for (const index of [0, 2])
+    it(`spread while node${index + 1} does not balance by load, and every node calls that settled`, async () => {
+      const cluster = await boot()
+      const machine = cluster.machines[index]!
+      for (const balancesByLoad of [false, true]) {
+        await finish(cluster, machine.stop())
+        machine.balancesByLoad = balancesByLoad
+        void machine.start()
+        assert.ok(await wait(cluster, 30_000, () => cluster.isSettled(3)))
+        assert.equal(await unsettledLeaders(cluster), null)
+        assert.equal(leadingNodes(cluster).length, balancesByLoad ? 1 : 3)
+      }
+    })
+
+  it('stay if all disks become slow while another node is too busy to measure its own', async () => {
+    const cluster = await boot()
+    await write(cluster, 12_000)
+    cluster.machines[1]!.busyShare = 0.8
+    for (const { diskDelay } of cluster.machines) diskDelay.minMs = 20
+    await write(cluster, 15_000)
+    assert.deepEqual(leadingNodes(cluster), ['node1'])
+  })
+
   it('leave a node with a slow disk, and do not elect it', async () => {
     const cluster = await boot()
     const [slow] = cluster.machines

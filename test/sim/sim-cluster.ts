@@ -166,9 +166,11 @@ export class SimMachine {
   overAtFrame = Number.POSITIVE_INFINITY
   /** The clock faults of each future process. */
   readonly clockFaults: ClockFaults = { ...goodClock }
-  /** The sync latency of the disk: a minimum, and the mean of the extra delay. */
   /** How much of its processors the node believes that it uses. */
   busyShare = 0
+  /** False overrides the cluster's settings for each future process. */
+  balancesByLoad = true
+  /** The sync latency of the disk: a minimum, and the mean of the extra delay. */
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
   /** How fast it verifies and installs snapshots. */
   diskBytesPerSecond = Number.POSITIVE_INFINITY
@@ -360,7 +362,7 @@ export class SimMachine {
       ...(settings.sizedBytesMin !== null && { sizedBytesMin: settings.sizedBytesMin }),
       ...(settings.surveySpeedup !== null && {
         surveySpeedup: settings.surveySpeedup,
-        busyLoadMin: 100,
+        ...(this.balancesByLoad && { busyLoadMin: 100 }),
         busyShare: () => this.busyShare,
       }),
       ...(this.capacityBytes !== null && { spareBytes: () => this.capacityBytes! - this.checkpointedBytes }),

@@ -157,7 +157,7 @@ export interface MemberDetails {
   readonly pace?: PaceReport | null
   /** Null or absent on an idle node. */
   readonly work?: WorkReport | null
-  /** When its process started, in ms since 1970 by its own clock. */
+  /** When its process started, in ms since 1970 by its own clock. Absent if it does not balance by load. */
   readonly startedMs?: number
   /** How much of its processors it has really used for a few seconds. Measured only where leaders gather (node/control/gathering.ts). */
   readonly busyPercent?: number

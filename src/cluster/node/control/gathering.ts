@@ -42,14 +42,16 @@ export class Gathering implements Part {
     return [every(LoadMeter.sampleMs / (this.options.node.surveySpeedup ?? 1), () => this.sample())]
   }
 
-  /** The members, if all of them hold every shard and the cluster balances by load. Otherwise none. */
+  /** The members, if all of them hold every shard and balance by load. Otherwise none. */
   private get members(): readonly string[] {
-    const { node, isLost } = this.options
+    const { node, isLost, detector } = this.options
     const metadata = this.options.metadata()
     // A meta leader of the previous release would spread the leaders again.
     if (node.busyLoadMin === undefined || levelIn(metadata) < featureLevels.gatheredLeaders) return []
     const members = memberIdsOf(metadata!.nodes).filter(each => !isLost(each))
-    return members.length <= metadata!.settings.replicationFactor ? members : []
+    if (members.length > metadata!.settings.replicationFactor) return []
+    // Every node must expect the same placement as the meta leader, or its status would wait for transfers that never come.
+    return members.some(each => spreadsLeaders(detector.view.member(each))) ? [] : members
   }
 
   /** Whether the leaders gather whenever no loads are recorded. */
@@ -108,9 +110,16 @@ export class Gathering implements Part {
     const isMeasured = this.isPossible && loadMeter.hasCalls
     const share = isMeasured ? Math.min(1, Math.max(node.busyShare?.() ?? 0, loadMeter.threadShare)) : 0
     this.busyShares = [...this.busyShares, share].slice(-busySamples)
-    if (host.syncMs > 0 && share <= calmShareMax)
-      this.syncsMs = [...this.syncsMs, host.syncMs].slice(-syncSamples)
+    if (host.syncMs === 0) return
+    // Samples from a calmer time would make a busy node seem to have the best disk.
+    this.syncsMs =
+      share > calmShareMax ? this.syncsMs.slice(1) : [...this.syncsMs, host.syncMs].slice(-syncSamples)
   }
+}
+
+/** Only a node that balances by load reports its start. A record without a heartbeat has no details yet. */
+function spreadsLeaders(record: MemberRecord | undefined): boolean {
+  return record !== undefined && record.heartbeat > 0 && record.startedMs === undefined
 }
 
 /** A node that has not measured its delay yet is neither slow nor the best. Otherwise every restarted node would take the leaders. */

@@ -21,6 +21,8 @@ interface Vacancy {
   /** Ticks until the next campaign, and from that one to the next. */
   ticks: number
   retryTicks: number
+  /** Ticks since it was opened. */
+  ageTicks: number
   term: number
   /** Whether it has left the current attempt to a better candidate. */
   hasYielded: boolean
@@ -68,7 +70,7 @@ export class Elections {
 
   private open(replica: Replica, ticks: number, isOwn: boolean): Vacancy {
     const retryTicks = Math.max(ticks, firstRetryTicks)
-    const vacancy = { ticks, retryTicks, term: replica.raft.term, hasYielded: false, isOwn }
+    const vacancy = { ticks, retryTicks, ageTicks: 0, term: replica.raft.term, hasYielded: false, isOwn }
     this.vacancies.set(replica, vacancy)
     return vacancy
   }
@@ -129,7 +131,9 @@ export class Elections {
     if (request.from === raft.leader) raft.forgetLeader()
     const vacancy = this.vacancies.get(replica)
     if (vacancy === undefined || raft.leader !== none) return true
-    if (isBetter(request, replica, this.options.successorOrder?.() ?? [])) {
+    // The order comes from gossip, so two survivors may each rank itself first. The order of IDs ends that stalemate.
+    const order = vacancy.ageTicks < firstRetryTicks ? this.options.successorOrder?.() : undefined
+    if (isBetter(request, replica, order ?? [])) {
       raft.withdraw()
       vacancy.hasYielded = true
       return true
@@ -146,6 +150,7 @@ export class Elections {
   tick(): void {
     for (const [replica, vacancy] of this.vacancies) {
       const { lead, term } = replica.raft
+      vacancy.ageTicks++
       if (lead !== none || replica.halted !== null) this.vacancies.delete(replica)
       else if (term !== vacancy.term) {
         // The vote itself has started, and another campaign would only interrupt it.
