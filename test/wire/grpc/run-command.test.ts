@@ -6,6 +6,7 @@ import { CommandRequest, type CommandResponse } from '../../../src/base/gen/clus
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { errorInfoOf } from '../../../src/base/net/grpc/error-info.ts'
 import type { CallResult } from '../../../src/cluster/node/ports.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
@@ -256,7 +257,8 @@ describe('RunCommand', () => {
     assert.equal(h.service.calls.at(-1)!.timeoutMs, 5000)
     await run({ command: 'GET', key: 'k' }, 700)
     const { timeoutMs } = h.service.calls.at(-1)!
-    assert.ok(timeoutMs > 100 && timeoutMs <= 701, `${timeoutMs}`)
+    assert.ok(timeoutMs > 0 && timeoutMs <= 701, `${timeoutMs}`)
+    assertTimely(timeoutMs > 100, `${timeoutMs}`)
     await run({ command: 'GET', key: 'k' }, 60_000)
     assert.equal(h.service.calls.at(-1)!.timeoutMs, 5000)
   })

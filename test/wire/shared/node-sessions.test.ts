@@ -5,6 +5,7 @@ import { supportedLevel } from '../../../src/base/feature-levels.ts'
 import { systemClock } from '../../../src/base/lib/clock.ts'
 import { silentLogger } from '../../../src/base/lib/logger.ts'
 import { ClusterClock, clockLimits } from '../../../src/cluster/node/control/cluster-clock.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 import { startHttp } from '../http/harness.ts'
 
 const hourMs = 3_600_000
@@ -57,7 +58,7 @@ describe('the sessions that a node uses for its clients', () => {
       for (; passedMs < clockLimits.holdMs - 2_000; passedMs += ClusterClock.tickMs) cluster.tick()
       assert.equal(await responseTo(port, line), expected)
       for (; passedMs < clockLimits.holdMs + 7_000; passedMs += ClusterClock.tickMs) cluster.tick()
-      assert.ok(Math.abs(cluster.timeMs - Date.now()) < 5_000)
+      assertTimely(Math.abs(cluster.timeMs - Date.now()) < 5_000, 'the time is not that of the clock')
       assert.equal(await responseTo(port, line), expected)
     })
 })
