@@ -3,6 +3,8 @@
  *
  * An offset that the import has not written belongs to consumers that have moved, and stays. If the source's has changed too, the
  * group reads on both sides, and only the operator knows which position is right.
+ *
+ * A source that has lost its offsets looks like one whose groups were deleted. Their copies therefore stay, as those of streams do.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -50,7 +52,7 @@ export class GroupsCopy {
 
   /** Offsets in other streams than those of `mirrors` are left out. */
   async write(all: ReadonlyMap<string, Offsets>, mirrors: readonly StreamMirror[]): Promise<void> {
-    const { target, failures, onCopied } = this.context
+    const { target, failures, onCopied, vanished } = this.context
     const copies = mirrors.map(({ copy }) => copy)
     const parts = new Map(mirrors.flatMap(each => each.parts.map(part => [part.name, part])))
     const ids = new Map(copies.map(({ name, id }) => [name, id]))
@@ -75,8 +77,14 @@ export class GroupsCopy {
         here !== undefined && !this.own.of(key).includes(offsetText(here))
       const moved = pairs.filter(hasMoved)
       // Consumers that have moved also need the offsets that they have not committed again, when those expire at the source.
-      const own = pairs.filter(each => !hasMoved(each) && (each.wanted || moved.length === 0))
-      return { group, name: Buffer.from(group, 'latin1'), moved, own }
+      const mayDelete = vanished === 'delete' && moved.length === 0
+      const own = pairs.filter(each => !hasMoved(each) && (each.wanted || mayDelete))
+      const name = Buffer.from(group, 'latin1')
+      if (moved.length === 0 && own.length < pairs.length)
+        failures.note(
+          `the deletion of offsets of the group ${quote(name)}; --vanished delete deletes them here too`,
+        )
+      return { group, name, moved, own }
     })
     const changing = plans.flatMap(({ own }) => own.filter(differs))
     await this.own.set(

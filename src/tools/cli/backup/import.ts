@@ -77,7 +77,7 @@ export const importSubcommand: Subcommand = {
       kind: 'text',
       choices: ['keep', 'delete'],
       describe:
-        'Keep or delete the copies of what the source has lost: streams, records, and keys after a flush or restart',
+        'Keep or delete the copies of what the source has lost: streams, records, offsets, and keys after a flush or restart',
     },
     ...selectionOptions,
     prefix: { kind: 'list', describe: 'Only keys or Kafka topics with this prefix' },

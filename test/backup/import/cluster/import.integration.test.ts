@@ -269,6 +269,7 @@ it('an import after a completed one deletes no stream, and only what the source 
     'extra stream "before"',
     'extra stream "during"',
     'extra group "before"',
+    'extra group "during"',
     'extra geo object "before": in fleet',
     'extra fence "before"',
   ])

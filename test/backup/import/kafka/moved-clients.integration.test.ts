@@ -120,6 +120,21 @@ it('an import follows the offsets of a group until its consumers commit here, an
   assert.deepEqual(await offsets(), expected)
 })
 
+it('an import keeps the offsets that its source has lost, unless --vanished delete is given', async t => {
+  const { source, target, run, exits } = await pairOf(t)
+  await source.create('orders')
+  await source.send('orders', batchOf(['a', 'b', 'c']))
+  const offsetOf = (group: string) => new RawMember(target.kafka, group, ['orders']).offsets([0])
+  for (const group of ['lost', 'returning']) await source.commit(group, 'orders', 2)
+  await run('--follow').prints(/^following/m)
+  for (const group of ['lost', 'returning']) await source.client.run('GROUP.DELETE', group)
+  assert.match(await exits(0, '--finish'), /the deletion of offsets of the group "lost"/)
+  assert.deepEqual([await offsetOf('lost'), await offsetOf('returning')], ['orders/0=2', 'orders/0=2'])
+  await source.commit('returning', 'orders', 3)
+  await exits(0, '--overwrite', '--vanished', 'delete')
+  assert.deepEqual([await offsetOf('lost'), await offsetOf('returning')], ['orders/0=-1', 'orders/0=3'])
+})
+
 it('a drain fails while a group has members at the source that read a selected topic', async t => {
   const { source, target, exits } = await pairOf(t)
   for (const name of ['orders', 'other']) await source.create(name)
