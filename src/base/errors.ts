@@ -356,9 +356,9 @@ const definitions = {
   ),
   /** The change is committed, but some shards have not applied it yet. */
   NOT_EVERYWHERE: define<{ what: string; shards: string; why: string }>(
-    'unavailable',
+    'outcome_unknown',
     f =>
-      `${f.what} has not reached shard ${f.shards} yet: ${f.why}. It is applied once the shard has a leader; repeat the call to wait for that`,
+      `outcome unknown: ${f.what} has not reached shard ${f.shards} yet: ${f.why}. It is applied once the shard has a leader; repeat the call to wait for that`,
   ),
   CROSS_SHARD: define<{ first: string; firstSlot: number; other: string; otherSlot: number }>(
     'invalid',
@@ -594,6 +594,9 @@ export function hasCode(
   const isExpected = error instanceof RoundhouseError || error instanceof RemoteError
   return isExpected && (codes.length === 0 || codes.includes(error.code))
 }
+
+/** What clients see of an unexpected error. It can strike at any point of a call, so a write may have been applied. */
+export const unexpectedErrorText = 'outcome unknown: internal error; this node logged the cause'
 
 export const invalid = (what: string, accepted: string) =>
   new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

@@ -257,9 +257,8 @@ export function lateFailure(text: string): Failure {
 
 function unknownText({ code, text, isFromNode }: Failure): string {
   // The node's message already says that the outcome is unknown.
-  return isErrorCode(code) && kindOf(code) === 'outcome_unknown' && isFromNode
-    ? text
-    : withOutcome(text, 'unknown')
+  const isSaid = code === 'INTERNAL' || (isErrorCode(code) && kindOf(code) === 'outcome_unknown')
+  return isSaid && isFromNode ? text : withOutcome(text, 'unknown')
 }
 
 function withOutcome(text: string, outcome: Outcome): string {

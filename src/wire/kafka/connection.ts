@@ -2,7 +2,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
-import { hasCode } from '../../base/errors.ts'
+import { hasCode, unexpectedErrorText } from '../../base/errors.ts'
 import { Malformed } from '../../base/lib/byte-reader.ts'
 import { fromUtf8, toLatin1 } from '../../base/lib/bytes.ts'
 import { turnBudgetOf } from '../../base/lib/turn-budget.ts'
@@ -294,7 +294,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.options.onUnexpected(error)
     return {
       errorCode: errorCodes.UNKNOWN_SERVER_ERROR,
-      errorMessage: 'internal error: this node logged the cause',
+      errorMessage: unexpectedErrorText,
     }
   }
 }

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { isBlockingRead } from '../../base/api/redis-streams/read-arguments.ts'
 import { type SequenceNumber, Sessions } from '../../base/api/sessions.ts'
 import { slotOf } from '../../base/api/slot.ts'
-import { hasCode, isError } from '../../base/errors.ts'
+import { hasCode, isError, unexpectedErrorText } from '../../base/errors.ts'
 import { type Bytes, toName } from '../../base/lib/bytes.ts'
 import { type Call, execute } from '../../cluster/node/ports.ts'
 import type { SlowLog } from '../../cluster/node/slow-log/slow-log.ts'
@@ -288,7 +288,7 @@ export class Dispatcher {
     if (error instanceof RespError) return error.message
     if (hasCode(error)) return redisError(error)
     this.options.onUnexpected(error)
-    return 'ERR internal error: this node logged the cause'
+    return `ERR ${unexpectedErrorText}`
   }
 }
 

@@ -15,3 +15,10 @@ it('retries every error of an unavailable node, and none of the state machine', 
   const retried = ['DOUBLING', 'NO_MAJORITY', 'STALLED', 'NOT_EVERYWHERE', 'OVERLOADED', 'DEADLINE']
   assert.deepEqual([...retried, 'WRONG_TYPE', 'DISK_FULL', 'DENIED'].filter(isRetried), retried)
 })
+
+it('does not report a change that is or may be committed as refused', () => {
+  for (const code of ['NOT_EVERYWHERE', 'INTERNAL', 'STORAGE_FAILED', 'DEADLINE', 'OUTCOME_UNKNOWN']) {
+    const { outcome } = inBandFailure({ code, error: '', leader: '' } as Parameters<typeof inBandFailure>[0])
+    assert.equal(outcome, 'unknown', code)
+  }
+})

@@ -17,6 +17,7 @@ export type Outcome =
   | 'too-large'
   | 'overloaded'
   | 'unavailable'
+  | 'unknown'
   | 'closed'
 
 export interface Client {
@@ -139,6 +140,7 @@ const outcomeOfText: readonly (readonly [RegExp, Outcome])[] = [
   [/too large|invalid query/, 'too-large'],
   [/max number of clients|too many connections/, 'overloaded'],
   [/LOADING/, 'unavailable'],
+  [/outcome unknown/, 'unknown'],
 ]
 
 function errorOutcome(line: string): Outcome {

@@ -12,6 +12,7 @@ import {
   kindOf,
   RemoteError,
   type RoundhouseError,
+  unexpectedErrorText,
 } from '../../errors.ts'
 import { statusDetailsKey } from './error-info.ts'
 import { encodeRichStatus } from './rich-status.ts'
@@ -60,7 +61,7 @@ export function factsOf(error: unknown): ErrorFacts {
   if (!hasCode(error)) {
     return {
       code: '',
-      text: 'internal error: this node logged the cause',
+      text: unexpectedErrorText,
       leader: '',
       status: status.INTERNAL,
     }
@@ -103,11 +104,7 @@ export function statusOf(error: unknown): GrpcStatus {
 }
 
 export function plainTrailers(code: ErrorCode | 'INTERNAL'): Metadata {
-  const isUnknown =
-    code === 'INTERNAL' ||
-    code === 'STORAGE_FAILED' ||
-    code === 'NOT_EVERYWHERE' ||
-    kindOf(code) === 'outcome_unknown'
+  const isUnknown = code === 'INTERNAL' || code === 'STORAGE_FAILED' || kindOf(code) === 'outcome_unknown'
   const metadata = new Metadata()
   metadata.set(errorTrailer, code)
   metadata.set(outcomeTrailer, isUnknown ? 'unknown' : 'rejected')

@@ -117,7 +117,11 @@ export class Fences implements Part {
 
   /** Resolves when every shard has the current fences. Throws NOT_EVERYWHERE, which lists the shards that do not. */
   private async sendToAllShards(what: string, knownIds: readonly number[] = []): Promise<void> {
-    const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
+    const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {}).catch((error: Error) => {
+      // The change is committed, which an error such as NO_META_LEADER would deny.
+      const why = `${what} may not have reached the shards yet (${error.message})`
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why, advice: 'repeat the call to wait for that' })
+    })
     if (catalog.version === 0) return
     const { settings } = requireJoined(this.options.metadata())
     const ids = new Set(catalog.fences.map(({ id }) => id))

@@ -28,6 +28,8 @@ class Bench {
   readonly reported = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
   readonly fences: Fences
   sentBytes = 0
+  /** The meta shard loses its leader right after a change. */
+  losesLeader = false
   private readonly shards = Array.from({ length: shardCount }, () => new Shard())
 
   constructor() {
@@ -42,7 +44,10 @@ class Bench {
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
       log: silentLogger,
       metadata: () => this.meta.metadata,
-      meta: async (command, request) => this.meta.run(command, request),
+      meta: async (command, request) => {
+        if (this.losesLeader) throw new RoundhouseError('NO_META_LEADER', { waitedMs: 1 })
+        return this.meta.run(command, request)
+      },
       decide: async (_, plan) => {
         const planned = await plan()
         const response =
@@ -111,6 +116,16 @@ describe('the fence catalog', () => {
     assert.deepEqual([bench.reported.size, bench.reported.get(5)![0]], [shardCount, 1])
     await bench.run(create)
     assert.equal(bench.meta.metadata.fences!.version, 1, 'the same again is no other fence')
+  })
+
+  it('reports no committed change as one that was not applied', async () => {
+    const bench = new Bench()
+    const unknown = { kind: 'outcome_unknown', message: /^outcome unknown: / }
+    bench.down.add(2)
+    await assert.rejects(bench.run(create), unknown)
+    bench.losesLeader = true
+    await assert.rejects(bench.run('GEO.FENCE.DELETE fleet depot'), unknown)
+    assert.deepEqual(bench.meta.metadata.fences!.fences, [])
   })
 
   it('sends only what has changed, and everything to a shard that has missed a change', async () => {
