@@ -163,6 +163,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
   const splits = new Splits({
     ...context,
     spareBytes: () => options.spareBytes?.() ?? Number.POSITIVE_INFINITY,
+    memoryBytes: () => options.memoryBytes ?? Number.POSITIVE_INFINITY,
     hasCopies: () => copies.isInUse,
   })
   const callPause = new CallPause({ ...context, gate: router.gate, longCalls: router.longCalls, splits })

@@ -236,6 +236,21 @@ describe('a doubling', () => {
     assert.equal(node.controller.metadata!.doubling, undefined)
   })
 
+  it('waits for memory if it is automatic', async () => {
+    const cluster = await boot(2)
+    const node = cluster.machines[1]!.node!
+    Object.assign(node.options, { memoryBytes: 1.9 * 1024 * 1024 })
+    await finish(cluster, node.placement.setShardCount('auto'))
+    await wait(cluster, 10_000)
+    assert.equal(
+      node.controller.metadata!.doubling?.waitsFor,
+      `more memory or fewer replicas on ${node.nodeId}`,
+    )
+    assert.deepEqual(node.splits.children, [])
+    Object.assign(node.options, { memoryBytes: 2 * 1024 * 1024 })
+    assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 4)))
+  })
+
   it('leaves nothing behind if it is canceled', async () => {
     const cluster = await boot()
     const { node } = cluster.machines[0]!

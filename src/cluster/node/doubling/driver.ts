@@ -136,7 +136,7 @@ export class Driver implements Part {
     const startsOver =
       metadata.isPaused ||
       metadata.restore !== undefined ||
-      [...reports.values()].some(each => each.lackingBytes > 0)
+      [...reports.values()].some(each => each.lackingBytes > 0 || each.lacksMemory === true)
     const percent = startsOver ? measured : Math.max(measured, metadata.doubling!.percent)
     await this.record(metadata, percent, obstacle, lacksIds)
   }
@@ -160,6 +160,7 @@ export class Driver implements Part {
       const report = reports.get(node)
       if (report === undefined) return `a response from ${node}`
       if (report.lackingBytes > 0) return `${bytesText(report.lackingBytes)} of disk space on ${node}`
+      if (report.lacksMemory === true) return `more memory or fewer replicas on ${node}`
       if (report.hasCopies) return 'a backup to finish'
     }
     const [moving] = unsplit(metadata, reports).find(([, record]) => record.operation !== null) ?? []

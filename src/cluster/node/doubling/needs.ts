@@ -18,7 +18,7 @@ export const doublingBytes = (rowBytes: number, progress = 0): number =>
  * An idle replica takes about 64 KiB, and the parents run until their children do. The replicas thus get a fifth of the limit, and
  * leave the rest to the runtime and to the shares in server/memory-plan.ts.
  */
-const memoryBytesPerReplica = 512 * 1024
+export const memoryBytesPerReplica = 512 * 1024
 
 /** The rules that a doubling to `count` shards would break for good. Disk space is not among them, because the doubling waits for it. */
 export function rulesBrokenByCount(

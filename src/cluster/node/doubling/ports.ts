@@ -11,6 +11,8 @@ export interface DoublingReport {
   readonly started: readonly number[]
   /** The disk space that the node lacks for the children, or 0. */
   readonly lackingBytes: number
+  /** The children would outgrow the node's memory. Absent in release 0.15.0. */
+  readonly lacksMemory?: boolean
   /** A backup is reading from the node. */
   readonly hasCopies: boolean
 }

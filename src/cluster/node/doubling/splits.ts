@@ -18,12 +18,13 @@ import type { Parent } from '../../shard/loop/replicas.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { every, type Part, promptMs } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
-import { doublingBytes } from './needs.ts'
+import { doublingBytes, memoryBytesPerReplica } from './needs.ts'
 import type { DoublingReport } from './ports.ts'
 
 export interface SplitsOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'clock' | 'log' | 'metadata'> {
   /** What can be written before the disk is nearly full. */
   readonly spareBytes: () => number
+  readonly memoryBytes: () => number
   readonly hasCopies: () => boolean
   readonly onFatal: (error: Error) => void
 }
@@ -41,6 +42,7 @@ export class Splits implements Part {
   private readonly proposed = new WeakMap<Replica, string>()
   private sinceMs = 0
   private lackingBytes = 0
+  private lacksMemory = false
   private retryAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: SplitsOptions) {
@@ -83,6 +85,7 @@ export class Splits implements Part {
       ended: replicas.filter(hasEnded).map(each => each.group),
       started: replicas.filter(each => each.appliedIndex > 0).map(each => each.id),
       lackingBytes: this.lackingBytes,
+      lacksMemory: this.lacksMemory,
       hasCopies: hasCopies(),
     }
   }
@@ -164,7 +167,7 @@ export class Splits implements Part {
   }
 
   private build(metadata: ClusterMetadata, wanted: ReadonlyMap<Replica, number>): void {
-    const { clock, spareBytes } = this.options
+    const { clock, spareBytes, memoryBytes } = this.options
     // Clients need the space more than a doubling that can still wait.
     const isPreparing = metadata.doubling?.phase === 'preparing'
     let neededBytes = 0
@@ -172,12 +175,15 @@ export class Splits implements Part {
       neededBytes += doublingBytes(state.storedBytes - state.recordBytes, this.building.get(id)?.progress)
     this.lackingBytes =
       isPreparing && wanted.size > 0 ? Math.max(0, Math.floor(neededBytes - spareBytes()) + 1) : 0
+    // Shards never merge. Only an operator's request is checked beforehand, and the node may have gained replicas since.
+    this.lacksMemory = isPreparing && 2 * wanted.size * memoryBytesPerReplica > memoryBytes()
+    const mustWait = this.lackingBytes > 0 || this.lacksMemory
     for (const children of this.building.values()) {
-      const isShort = this.lackingBytes > 0 && children.parent.children === null
+      const isShort = mustWait && children.parent.children === null
       if (wanted.get(children.parent) !== children.firstId || isShort) children.drop()
       else if (children.parent.children !== null) children.hurry()
     }
-    if (this.lackingBytes > 0) this.retryAtMs = clock.now() + retryMs
+    if (mustWait) this.retryAtMs = clock.now() + retryMs
     if (clock.now() < this.retryAtMs) return
     // Only one pair is filled at a time, which bounds their memory.
     if ([...this.building.values()].some(each => !each.isFilled)) return
