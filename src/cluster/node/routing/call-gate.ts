@@ -121,7 +121,11 @@ export class CallGate {
 
   /** Runs a caller of several calls that keeps the numbers of shards between them. It counts as one call, and starts at once if it can. */
   async keepCount<Result>(run: () => Promise<Result>): Promise<Result> {
-    while (this.isClosed) await this.routes.released()
+    // It must start within `open`, because the later calls at the other scopes do.
+    if (this.isClosed)
+      return await new Promise((resolve, reject) => {
+        this.routes.wait(() => void this.keepCount(run).then(resolve, reject))
+      })
     const number = this.enter()
     try {
       return await run()

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { oneShard } from '../../../../src/base/api/slot.ts'
+import { CallGate } from '../../../../src/cluster/node/routing/call-gate.ts'
 import { drain, Pause } from '../../../../src/cluster/node/routing/pause.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
 
@@ -14,6 +16,19 @@ describe('a pause', () => {
     assert.deepEqual([pause.isOn, resumed], [true, []])
     pause.end('rewind')
     assert.deepEqual([pause.isOn, resumed], [false, [1, 2]])
+  })
+
+  it('starts a caller that keeps the count before the calls that have entered the node later', async () => {
+    const gate = new CallGate(new ManualClock(), () => oneShard)
+    const started: string[] = []
+    gate.hold('doubling')
+    gate.close()
+    const script = gate.keepCount(async () => started.push('script'))
+    gate.requests.wait(() => started.push('request'))
+    gate.calls.wait(() => started.push('call'))
+    gate.open('doubling')
+    await script
+    assert.deepEqual(started, ['script', 'call', 'request'])
   })
 
   it('ends at the time limit of its latest start', async () => {
