@@ -1,3 +1,18 @@
+/**
+ * Applies the pieces of committed transactions without entries of their own. The coordinator sends each leader's node one
+ * *notice*, and the leader holds each FINISH until its shard's next entry, or for `delayMs`. A call that needs the locks releases it at
+ * once (lock-gate.ts).
+ *
+ * A participant of a parallel commit must keep its piece, or record the outcome, until the primary shard has recorded it. That record
+ * would cost a row in every shard, so the FINISH first waits for a message from the primary shard's leader.
+ *
+ * The calls of a batch must precede, in each shard's log, all writes that are sent after their replies. A leader therefore proposes
+ * what it holds in order and ahead of any later write, and a batch is acknowledged only when every leader has its notice.
+ * inherited-pieces.ts covers a change of leader.
+ *
+ * Safety depends only on the truth of these messages. If one is lost, the coordinator or the resolver sends FINISH itself.
+ */
+
 import { Malformed } from '../../../base/lib/byte-reader.ts'
 import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
