@@ -33,7 +33,10 @@ const key = fc
     fc.array(fc.constantFrom('\x00', 'a', 'k', '\x7f', '\x80', '\xff'), { minLength: 1, maxLength: 3 }),
   )
   .map(([prefix, chars]) => prefix + chars.join(''))
-const value = fc.string({ maxLength: 8 })
+/** LMDB appends a large row if it is the last one, and gives a larger one pages of its own. */
+const value = fc
+  .tuple(fc.string({ maxLength: 8 }), fc.constantFrom(0, 0, 0, 600, 1_900, 5_000))
+  .map(([text, length]) => text.padEnd(length, text || '.'))
 
 export const steps = fc.array(
   fc.oneof(
