@@ -83,7 +83,7 @@ for (const database of [0, 2])
       const cache = await boot(
         database,
         machine => SimVolume.mount(machine, 3.5 * reserveBytes, reserveBytes),
-        5,
+        6,
       )
       const { cluster } = cache
       const write = async (prefix: string, rounds: number, into: number, pauseMs: number) => {
