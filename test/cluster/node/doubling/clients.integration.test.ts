@@ -1,3 +1,4 @@
+import '../../../support/simulated-time.ts'
 import { describe } from 'node:test'
 import { connect } from '../../../../src/client/client.ts'
 import { testClients } from './clients.ts'
