@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is not responding'
-          runbook_url: docs/operations/troubleshooting.md#a-dead-node
+          runbook_url: docs/operations/node-failure.md#a-crash
           action: >-
             Check the process and its log, and restart it; its data is kept. If the machine is lost, run
             roundhouse replace DEAD NEW. The other nodes keep serving as long as each shard has a majority of its replicas.
@@ -61,7 +61,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} shards have a replica on a node that is down'
-          runbook_url: docs/operations/troubleshooting.md#a-dead-node
+          runbook_url: docs/operations/node-failure.md#a-crash
           action: >-
             Restart the node, or add one. Replicas are rebuilt after node_down_after if there are enough nodes.
             roundhouse rebalance shows what it is waiting for.
