@@ -102,7 +102,7 @@ export const table = {
     'bootstrap',
     bootstrapForm,
     false as boolean | string,
-    'Create a cluster if the data directory is empty and the node finds no earlier one. With a node ID, only that node does so.',
+    'Create a cluster if the data directory is empty and the node finds no earlier one. If the value is a node ID, only that node creates a cluster, so all nodes can share the setting.',
   ),
   bootstrapWaitMs: setting(
     'bootstrap_wait',
@@ -256,7 +256,7 @@ export const table = {
     'replication_factor',
     integer(1, 7),
     3,
-    'Number of replicas per shard in a new cluster. Two replicas both vote. Otherwise the number of voters is the largest odd number that this value and the node count allow. `roundhouse replication-factor` changes it later.',
+    'Number of replicas per shard in a new cluster. With two replicas, both vote. Otherwise an odd number of them vote, such as three of four. `roundhouse replication-factor` changes it later.',
   ),
   vNodeCount: setting(
     'v_node_count',
@@ -496,7 +496,7 @@ export const table = {
     'backup_take_over',
     boolean,
     false,
-    'Continue an archive that has another history, as after "recover --unsafe" or a return to old volumes. Never set it in a clone.',
+    'Continue the archive although the cluster lacks some archived writes, as after "recover --unsafe" or a return to old volumes. Never set it in a clone.',
   ),
   backupIntervalMs: setting(
     'backup_interval',
@@ -508,7 +508,7 @@ export const table = {
     'backup_keep',
     integer(1, 1_000),
     7,
-    'Number of intervals for which a backup is retained.',
+    'How long a backup is retained, as a multiple of backup_interval.',
   ),
   configFile: path(
     'config_file',

@@ -19,7 +19,7 @@ import {
 export const groupMove = write({
   name: 'GROUP.MOVE',
   summary:
-    'Sets the offsets of partitions that a member owns, unless one is above its limit; it can be in any transaction',
+    'Commits offsets for partitions that a member owns, also in a transaction; fails if an offset that is already committed is above its limit',
   usage: 'group member generation stream partition limit|ANY offset [stream partition limit|ANY offset …]',
   rights: args => groupStreams(args, 3, 4),
   frees: 'later',

@@ -44,7 +44,7 @@ export const watch = write({
 
 export const guard = write({
   name: 'KEY.GUARD',
-  summary: 'Fails its whole entry unless a key still has the given revision',
+  summary: 'Fails its whole transaction unless a key still has the given revision',
   usage: 'key revision',
   rights: readOnly,
   isGuard: true,

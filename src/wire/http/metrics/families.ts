@@ -174,7 +174,7 @@ export const families: readonly Family[] = [
   perShard('written_bytes_per_second', 'Bytes proposed', ({ writtenBytes }) => writtenBytes),
   gauge(
     'replica_stuck',
-    '1 for each shard whose replica on this node has committed entries and applies none.',
+    '1 for each shard whose replica on this node has stopped applying committed entries.',
     ({ status, nodeId }) =>
       (status.nodes.find(node => node.nodeId === nodeId)?.stuck?.shardIds ?? []).map(id => ({
         value: 1,
@@ -333,7 +333,7 @@ export const families: readonly Family[] = [
   },
   ofArchive(
     'lag_seconds',
-    'Age of the latest moment that an archive has completely.',
+    'How far an archive is behind: the age of the latest moment up to which it has all writes.',
     ({ lagMs }) => lagMs / 1_000,
   ),
   ofArchive('failing', 'Whether the writer of an archive cannot store entries.', ({ error }) => error !== ''),
@@ -345,7 +345,11 @@ export const families: readonly Family[] = [
   counter('scrubs_total', 'Completed scrubs. A scrub reads all data on disk.', 'scrub_rounds'),
   counter('scrub_damage_total', 'Corrupt replica states and log entries found by scrubs.', 'scrub_broken'),
 
-  counter('long_runs_total', 'Scripts and commands that were too long for the main thread.', 'long_runs'),
+  counter(
+    'long_runs_total',
+    'Long runs, which are scripts and commands that took too long for the main thread.',
+    'long_runs',
+  ),
   counter(
     'long_runs_stopped_total',
     'Long runs that failed because of the time limit, the memory limit, SCRIPT KILL or a fault.',
@@ -353,7 +357,7 @@ export const families: readonly Family[] = [
   ),
   gauge(
     'long_runs_active',
-    'Long runs in progress or waiting for a thread. Each holds the writes of a shard.',
+    'Long runs in progress or waiting for a thread. Each makes the writes of its shard wait.',
     'long_runs_active',
   ),
 
@@ -504,7 +508,7 @@ export const families: readonly Family[] = [
   ofLag('voters_behind', 'Voters that are not in sync, by node.', ({ shards }) => shards, true),
   ofLag(
     'replica_lag_bytes',
-    'Data that the replicas that are not in sync lack, by node.',
+    'Data that lagging replicas still have to receive, by node.',
     ({ bytes }) => bytes,
   ),
   ofLag(
