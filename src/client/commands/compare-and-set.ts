@@ -5,6 +5,7 @@
  * later, that of its shard at the time. Both identify the same version of the key if its last change is not after the
  * read, so this function accepts either, and sends IFREV with the key's own revision.
  */
+import { noRevision } from '../../base/api/revisions.ts'
 import type { Input } from '../core/input.ts'
 import { amount, flag, moment, wordsOf } from '../core/options.ts'
 import type { SetOptions } from './generated/options.ts'
@@ -27,10 +28,11 @@ type Execute = (
 ) => Promise<{ readonly value: unknown; readonly revision: number }>
 
 /** What a call across shards reports. It matches no key, whereas 0 would match one that was deleted since. */
-const noRevision = -1
+const absent = -1
 
+/** A node of release 0.15.0 can send 0 instead of `noRevision`. */
 export const revisionIn = ({ revision }: { readonly revision: bigint }): number =>
-  Number(revision) || noRevision
+  revision > noRevision ? Number(revision) : absent
 
 export async function compareAndSet(
   execute: Execute,
@@ -39,7 +41,7 @@ export async function compareAndSet(
   revision: number,
   options: CompareAndSetOptions | undefined,
 ): Promise<number | null> {
-  if (revision === noRevision) return null
+  if (revision === absent) return null
   if (!Number.isSafeInteger(revision) || revision < 0)
     throw new TypeError(`compareAndSet: revision: expected an integer of at least 0, got ${String(revision)}`)
   const expiry = wordsOf([options], expiryOptions, 'compareAndSet')

@@ -1,4 +1,5 @@
 /** Encodes CommandResponse and AtomicResponse in increments, to the same bytes as the generated code (shared/long-replies.ts). */
+import { shownRevision } from '../../base/api/revisions.ts'
 import { AtomicResponse, CommandResponse, KeyValueList, Nested } from '../../base/gen/clusterpb/cluster.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import { encodeMessage, encodeWith } from '../../base/net/grpc/proto-io.ts'
@@ -32,7 +33,7 @@ export function* encodeAtomicResponse(result: CallResult, positions: readonly nu
       parts.add(encodeMessage(AtomicResponse, { responses, revision: 0n }))
     }
   }
-  parts.add(encodeMessage(AtomicResponse, { responses: [], revision: BigInt(revision) }))
+  parts.add(encodeMessage(AtomicResponse, { responses: [], revision: BigInt(shownRevision(result)) }))
   return yield* parts.join()
 }
 

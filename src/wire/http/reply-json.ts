@@ -4,6 +4,7 @@
  */
 import { replyJson } from '../../base/api/json/reply.ts'
 import { jsonText } from '../../base/api/json/text.ts'
+import { shownRevision } from '../../base/api/revisions.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import type { Pausable } from '../../base/lib/pausable.ts'
 import type { CallResult } from '../../cluster/node/ports.ts'
@@ -50,7 +51,7 @@ export function* commandJson(result: CallResult, first: object): Pausable<Buffer
 /** The response of `POST /atomic`. */
 export function* atomicJson(result: CallResult): Pausable<Buffer> {
   const parts = new Parts()
-  write(parts, `{"outcome":"applied","revision":${result.revision},"replies":[`)
+  write(parts, `{"outcome":"applied","revision":${shownRevision(result)},"replies":[`)
   let separator = ''
   for (const run of runsOfAtomic(result.reply)) {
     if (separator !== '') yield

@@ -7,6 +7,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
+import { shownRevision } from '../../base/api/revisions.ts'
 import { invalid } from '../../base/errors.ts'
 import {
   CommandRequest,
@@ -166,7 +167,7 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
     leader: '',
     affected: reply.kind === 'success' && reply.integer !== undefined ? BigInt(reply.integer) : undefined,
     cursor: reply.kind === 'list' && reply.cursor !== undefined ? bufferOf(reply.cursor) : undefined,
-    revision: BigInt(result.revision),
+    revision: BigInt(shownRevision(result)),
     lagMs: Math.min(Math.ceil(result.lagMs), lagMsMax),
     stampMs: result.stampMs === undefined ? undefined : BigInt(result.stampMs),
   }
@@ -177,7 +178,8 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
  * directly: the generated encoder takes 2.5 µs for a ten-byte response, a twentieth of a whole call.
  */
 export function encodeResponse(result: CallResult, id: bigint): Buffer {
-  const { reply, revision } = result
+  const { reply } = result
+  const revision = shownRevision(result)
   const callId = Number(id)
   if (reply.kind === 'list' && reply.cursor !== undefined && reply.items[0]?.facts !== undefined) {
     const rest = { ...writeResponse({ ...result, reply: { ...reply, items: [] } }, id), response: undefined }

@@ -59,10 +59,12 @@ describe('Atomic on a node', () => {
         error === null ? resolve(response) : reject(error),
       ),
     )
-  const get = (key: string) =>
+  const get = (key: string) => send('GET', key)
+  const send = (name: string, ...[key = '', ...args]: string[]) =>
     new Promise<CommandResponse>((resolve, reject) =>
-      node.runCommand(CommandRequest.fromPartial({ command: 'GET', key }), (error, response) =>
-        error === null ? resolve(response) : reject(error),
+      node.runCommand(
+        CommandRequest.fromPartial({ command: name, key, args: args.map(bytes) }),
+        (error, response) => (error === null ? resolve(response) : reject(error)),
       ),
     )
   const consume = (stream: string, offset: bigint) =>
@@ -166,5 +168,32 @@ describe('Atomic on a node', () => {
       assert.equal(rejected.code, status.INVALID_ARGUMENT)
       assert.match(rejected.details, /set the session and the database on the atomic request/)
     }
+  })
+
+  it('reports a revision across shards with which IFREV neither overwrites nor recreates a key', async () => {
+    const keys = ['{a}revision', '{b}revision', '{c}revision', '{d}revision']
+    const post = async (path: string, body: unknown) => {
+      const request = { method: 'POST', headers: { 'content-type': 'application/json' } }
+      const url = `http://${cluster.addresses[0]}${path}`
+      const response = await fetch(url, { ...request, body: JSON.stringify(body) })
+      return ((await response.json()) as { readonly revision: number }).revision
+    }
+    const writes = keys.map(key => ['SET', key, 'old'])
+    const atomic = await run(keys.map(key => command('SET', key, 'old')))
+    const revisions = [
+      atomic.revision,
+      ...atomic.responses.map(({ revision }) => revision),
+      (await send('MGET', ...keys)).revision,
+      (await send('EXISTS', ...keys)).revision,
+      await post('/command', { command: ['MGET', ...keys] }),
+      await post('/atomic', { operations: writes }),
+    ]
+    assert.deepEqual(new Set(revisions.map(Number)), new Set([1]))
+    await send('DEL', keys[0]!)
+    for (const key of keys)
+      assert.deepEqual((await send('SET', key, 'new', 'IFREV', '1')).response, {
+        $case: 'success',
+        value: false,
+      })
   })
 })

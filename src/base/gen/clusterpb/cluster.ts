@@ -137,7 +137,7 @@ export interface Append {
 export interface AtomicResponse {
   /** One per operation, in order. An append returns the offset of its first record in `count`. */
   responses: CommandResponse[];
-  /** The revision of the write. */
+  /** The revision of the write. Across shards it is 1, which no key ever has. */
   revision: bigint;
   /** Only with `batch`, and instead of `responses`: nothing was applied, because these shards did not respond. */
   unavailable?: UnavailableShards | undefined;
@@ -170,7 +170,10 @@ export interface CommandResponse {
   cursor?:
     | Buffer
     | undefined;
-  /** For a write, its revision in the key's shard. For a read, the last revision that it observed. */
+  /**
+   * For a write, its revision in the key's shard. For a read, the last revision that it observed.
+   * For a call that used several shards or none, it is 1, which no key ever has.
+   */
   revision: bigint;
   /** For stale reads, an upper bound on the age of the data, in milliseconds. */
   lagMs: number;
