@@ -211,4 +211,6 @@ export const featureLevels = {
   lentShards: 16,
   /** A doubling is decided again if a forced recovery has lost the decision (`split` in META.DOUBLING.HOLD). */
   repeatedDecisions: 16,
+  /** A session does not store a rejection that tells its caller to try again, such as DOUBLING. */
+  transientRejections: 16,
 } as const

@@ -2,6 +2,7 @@
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { metaGroup } from '../../../src/core/metadata/metadata.ts'
 import { bootstrapRequest, joinRequest } from '../../cluster/node/meta-shard.ts'
+import { sessionOf } from './key-histories.ts'
 import type { History, Log } from './log.ts'
 
 /** Returns a history that starts with a cluster of two members. */
@@ -53,6 +54,17 @@ export const metaHistories: Record<string, History> = {
     const streams = [{ name: 'orders', partitions: 1, slots: [7], isReplacing: true }]
     log.request('META.STREAM.STAGE', { restoreId: 'rewind', leastId: 100, streams })
   }, 14),
+  transientRejections: inCluster(log => {
+    restore(log, 'running', { id: 'first' })
+    const streams = [{ name: 'orders', partitions: 1, slots: [7], isReplacing: false }]
+    log.request('META.STREAM.STAGE', { restoreId: 'first', leastId: 100, streams })
+    const stream = { name: 'orders', partitions: 1, retentionMs: null, retentionBytes: null }
+    const create = `META.STREAM.CREATE ${JSON.stringify({ ...stream, nonce: 1, ifMissing: false })}`
+    const session = sessionOf(log, 1)
+    log.run(create, session)
+    restore(log, null)
+    log.run(create, session)
+  }, 15),
   keysStay: inCluster(log => {
     createStream(log, 'table')
     log.request('META.STREAM.CHANGE', { name: 'table', id: 1, compactAfterMs: 1_000 })

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { boot, finish, settleMs, wait } from '../by-hand.ts'
+import { boot, finish, wait } from '../by-hand.ts'
 import { hasShards, requestShards } from './double-shards.ts'
 
-it('a rewind that a doubling has rejected starts when it is retried under the same session', async () => {
+it('a rewind that arrives while the shards split starts afterward, under the same session', async () => {
   const cluster = await boot(1, 1)
   const node = cluster.machines[0]!.node!
   const id = Buffer.alloc(16, 1)
@@ -13,7 +13,8 @@ it('a rewind that a doubling has rejected starts when it is retried under the sa
   const phase = () => node.controller.metadata!.doubling?.phase
   await requestShards(cluster, 2)
   assert.ok(await wait(cluster, 5_000, () => phase() === 'splitting'))
-  await assert.rejects(start(), { code: 'DOUBLING' })
-  assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 2) && phase() === undefined))
+  // The meta shard rejects the first attempts with DOUBLING, and the node repeats them.
+  assert.equal((await start()).rewind.phase, 'holding')
+  assert.ok(hasShards(cluster, 2))
   assert.equal((await start()).rewind.phase, 'holding')
 })

@@ -8,7 +8,6 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type HeldShard, shardHold, shardRelease } from '../../../core/commands/keys/hold-commands.ts'
 import { streamDrop } from '../../../core/commands/streams/streams.ts'
 import { rangesOf } from '../../../core/keyspace/streams/deleted-streams.ts'
-import { rejectWhileSwitching } from '../../../core/metadata/doubling.ts'
 import { goneOf } from '../../../core/metadata/gone-streams.ts'
 import { metaGroup, type RewindRecord } from '../../../core/metadata/metadata.ts'
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
@@ -86,8 +85,7 @@ export class Rewinds {
   /** Starts or resumes a rewind. Returns once no client can read or write, and every transaction is applied everywhere or nowhere. */
   async hold(request: StartRewind, session: Session | null): Promise<Held> {
     const { metadata, decide } = this.options
-    // The meta shard's rejection would stay in the session, and every retry of the caller would get it.
-    rejectWhileSwitching(requireJoined(metadata()))
+    requireJoined(metadata())
     const plan = () => ({ command: 'META.REWIND.START', request })
     const { response: rewind } = await decide<RewindRecord>(session, plan)
     if (rewind.phase === 'holding') await this.drainNodes(rewind)

@@ -3,7 +3,6 @@ import type { Bytes } from '../../../base/lib/bytes.ts'
 import { pollUntil, sleep } from '../../../base/lib/clock.ts'
 import { Leases } from '../../../base/transfer/leases.ts'
 import type { RestoreRequest } from '../../../core/metadata/backups.ts'
-import { rejectWhileSwitching } from '../../../core/metadata/doubling.ts'
 import {
   type BackupRecord,
   type BackupTarget,
@@ -217,8 +216,6 @@ export class ShardCopies implements Part {
     request: RestoreRequest | null,
     session: Session | null = null,
   ): Promise<RestoreRecord | null> {
-    // The meta shard's rejection would stay in the session, and every retry of the caller would get it.
-    if (request?.note != null) rejectWhileSwitching(this.options.metadata() ?? {})
     if (request !== null) await this.options.decide(session, () => ({ command: 'META.RESTORE', request }))
     return await this.options.meta('META.RESTORE.FIND', {})
   }

@@ -609,7 +609,9 @@ export class StateMachine {
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
         const applied = this.operations.run(keyspace, revision, commands, operations, isIndependent)
-        if (!isFinal(applied)) return applied
+        // The caller tries again under the same sequence, and would otherwise get this rejection after its cause has ended.
+        const isTransient = applied.kind === 'rejected' && applied.error.kind === 'unavailable'
+        if (!isFinal(applied) || (isTransient && level >= featureLevels.transientRejections)) return applied
         const response = isPlainSuccess(applied)
           ? revision
           : encodeResult(applied, storedBytesMax(operations, this.table, level))
