@@ -42,7 +42,6 @@ function examplesIn(readme: string): { commands: string[]; files: Map<string, st
   const commands: string[] = []
   const files = new Map<string, string>()
   let name: string | undefined
-  let withDocker: string[] = []
   const pattern = /^```(\w*)\n(.*?)\n```$|save\sthis\sas\s`(.+?)`|`((?:npx|node|\.\/roundhouse) .+?)`/gims
   for (const [, language, block = '', savedAs, inline] of readme.matchAll(pattern)) {
     // A block of text is a diagram.
@@ -53,18 +52,8 @@ function examplesIn(readme: string): { commands: string[]; files: Map<string, st
     else if (language !== 'sh') {
       assert.ok(name !== undefined && !files.has(name), `this example has no file name:\n${block}`)
       files.set(name, block)
-    } else if (block.includes('docker-compose')) withDocker = lines
-    else
-      for (const line of lines) {
-        const isReference = line.startsWith('# Run the grpcurl and import commands above')
-        commands.push(...(isReference ? withDocker.filter(each => /grpcurl|import/.test(each)) : [line]))
-      }
+    } else commands.push(...lines)
   }
-  for (const line of withDocker.filter(each => /^(?!#|docker-compose)./.test(each)))
-    assert.ok(
-      commands.some(each => each.startsWith(line)),
-      `only the steps with Docker have: ${line}`,
-    )
   return { commands: commands.filter(line => !/^(#|$)|npm test/.test(line)), files }
 }
 
