@@ -34,7 +34,7 @@ interface SharedCommit<Job> {
 export interface QueueOwner<Job> {
   /** Resolves with whether the transactions were applied. It must not reject. After `onSlow`, only their keys delay others. */
   run(jobs: readonly Job[], onSlow: () => void): Promise<boolean>
-  /** Called for a waiting transaction when one that it has waited for is applied. */
+  /** Called for a waiting transaction when one that it has waited for, directly or through others, is applied. */
   noteProgress(job: Job): void
   /** The most node-wide commits that run at a time. */
   nodeWideMax(): number
@@ -134,10 +134,20 @@ export class TransactionQueue<Job extends Queued> {
     if (isNodeWide)
       for (const job of this.waiting)
         if (job.commitKind === nodeWideKind && !this.running.excludesAny(job.locks)) successors.add(job)
-    if (isApplied) for (const job of successors) this.owner.noteProgress(job)
+    if (isApplied && successors.size > 0) this.noteProgress(successors)
     if (isNodeWide && isApplied && this.owner.nodeWideMax() === 1 && mayShare([...jobs, ...successors]))
       this.gathering.start(jobs.length, this.owner.usualCommitMs())
     if (isSolitary || this.isFull || successors.size > 0) this.advance()
+  }
+
+  /** Those that wait only behind a successor have moved up too. Otherwise they would time out in a long line that moves. */
+  private noteProgress(successors: ReadonlySet<Job>): void {
+    const moved = new KeyClaims<Job>()
+    for (const job of this.waiting) {
+      if (!successors.has(job) && !moved.excludesAny(job.locks)) continue
+      if (successors.size < this.waiting.length) moved.add(job, job.locks)
+      this.owner.noteProgress(job)
+    }
   }
 
   /** Starts what may start, with one commit for each kind as far as it fits. */

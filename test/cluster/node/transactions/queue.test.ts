@@ -115,6 +115,17 @@ describe('the queue of a coordinator', () => {
     assert.deepEqual(noted, ['Ac'])
   })
 
+  it('reports progress to those that wait only behind other waiting transactions', async () => {
+    const noted: string[] = []
+    const queue = queueOf({
+      run: ([first]) => (first!.name === 'A' ? Promise.resolve(true) : new Promise(() => {})),
+      noteProgress: ({ name }) => noted.push(name),
+    })
+    for (const name of ['X', 'A', 'XY', 'AB', 'BC', 'YZ', 'CD']) queue.add(job(name, null))
+    await new Promise(setImmediate)
+    assert.deepEqual(noted, ['AB', 'BC', 'CD'])
+  })
+
   it('holds transactions in order while too many keys are in use', async context => {
     const { runningKeysMax } = transactionLimits
     context.after(() => Object.assign(transactionLimits, { runningKeysMax }))
