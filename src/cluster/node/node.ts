@@ -140,6 +140,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     count: (...args) => router.countBatched(...args),
     commitMs: () => host.delays.shortestWaitMs,
     hasTransactions: () => !router.transactions.isIdle,
+    isContended: () => router.transactions.coordinator.isContended,
     isUnreachable: shard => router.shards.isPartitioned(shard),
     replicaOf: shard => usableReplica(router.transactions.steps, shard, false),
     staysInShard: (command, args) => scripts.modeOf(command, args) === 'one-shard',

@@ -36,6 +36,8 @@ export interface OrderHost extends CallTarget {
   commitMs(): number
   /** Whether this node is committing transactions across shards, or gathering them for a commit. */
   hasTransactions(): boolean
+  /** Whether a transaction of this node has recently had to lock its keys first, because it kept losing to others. */
+  isContended(): boolean
   isUnreachable(shard: number): boolean
   /** This node's replica if its rows can be read, however stale they are. */
   replicaOf(shard: number): Pick<Replica, 'revision' | 'logClockMs' | 'hasChanged'> | null

@@ -44,7 +44,7 @@ describe('a total order that is abandoned', () => {
 /** `started` has the command of each call that runs alone, and the size of each batch. */
 function connect() {
   const clock = new ManualClock()
-  const state = { hasTransactions: false, expectsCalls: false }
+  const state = { hasTransactions: false, isContended: false, expectsCalls: false }
   const started: (string | number)[] = []
   const ends: ((error?: Error) => void)[] = []
   const host = {
@@ -54,6 +54,8 @@ function connect() {
     commitMs: () => 10,
     isUnreachable: () => false,
     hasTransactions: () => state.hasTransactions,
+    isContended: () => state.isContended,
+    mayPublish: () => false,
     submit({ command, parsed }, receiver) {
       started.push(parsed?.statements.length ?? command)
       const reply = parsed === undefined ? done : atomicReply(parsed.statements.map(() => done))
@@ -83,7 +85,7 @@ function connect() {
     ends.shift()!(error)
     await setImmediate()
   }
-  return { order, state, started, send, sendSets, clock, end }
+  return { order, state, started, add, send, sendSets, clock, end }
 }
 
 describe('the batches of a total order', () => {
@@ -117,6 +119,36 @@ describe('the batches of a total order', () => {
     await send(...mset)
     await end(new RoundhouseError('OOM', { database: 0 }))
     assert.deepEqual(started, [1, 'MSET'])
+  })
+
+  const [a, b] = [
+    ['INCR', 'a'],
+    ['INCR', 'b'],
+  ] as const
+  const script = ['EVAL', 'return 1', '2', 'a', 'b'] as const
+  const localScript = ['EVAL', 'return 1', '1', 'a'] as const
+  for (const [name, isContended, calls, expected] of [
+    ['include scripts on a calm node', false, [a, b, script, a], [4]],
+    ['end around scripts under contention', true, [a, b, script, script, a], [2, 2, 'INCR']],
+    ['stay whole under contention if they would have many parts', true, [a, script, b, script, a], [5]],
+  ] as const)
+    it(name, async () => {
+      const { state, started, add, end } = connect()
+      state.isContended = isContended
+      for (const [command, ...args] of calls) add(command, ...args)
+      await setImmediate()
+      for (const count of expected.keys()) {
+        assert.deepEqual(started, expected.slice(0, count + 1))
+        await end()
+      }
+    })
+
+  it('are not needed for a script and commands in one shard, even under contention', async () => {
+    const { state, started, add, send } = connect()
+    state.isContended = true
+    add(...localScript)
+    await send(...a)
+    assert.deepEqual(started, ['EVAL', 'INCR'])
   })
 
   async function takeTurns() {

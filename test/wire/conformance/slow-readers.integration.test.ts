@@ -126,6 +126,7 @@ it('delays no upload for the writes that wait until their Redis client reads', a
     count: () => {},
     pause: { isOn: false, wait: () => () => {} },
     hasTransactions: () => false,
+    isContended: () => false,
   } satisfies Partial<OrderHost> as unknown as OrderHost
   service.onExecute = call =>
     execute({ submit: (_, receiver) => call.totalOrder!.add(host, call, receiver) }, call)

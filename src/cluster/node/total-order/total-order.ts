@@ -48,6 +48,9 @@ const suspectsMax = 3
 /** A pipeline that arrives in parts needs fewer batches in a row, and sends nothing when one of them ends. */
 const backToBackMin = 4
 
+/** A batch in more parts than this would need more commits than it needs attempts under contention. */
+const partsMax = 4
+
 /** The position of a PUBLISH. */
 interface Message {
   readonly kind: 'message'
@@ -207,10 +210,24 @@ export class TotalOrder implements CallQueue {
       if (!this.planner.admits(each, shape) || (hasMessage && shape.mayPublish)) break
       members.push(each)
     }
+    members.length = this.firstPartLength(members)
     // Without keys in two shards, the calls would run as one entry, and any other would then wait for a long script.
     const shard = shapeOf(first, this.host!).shards[0]
     const spansShards = members.some(each => each.shape!.shards.some(other => other !== shard))
     return members.length > 1 && (spansShards || this.areInOneShard(members)) ? members : [first]
+  }
+
+  /**
+   * Under contention, a script or MULTI takes several attempts and then holds locks, which in a batch would cover the keys of its plain
+   * neighbors too. Every pipeline with such a key would wait for it, so a short batch is divided where plain calls and others meet.
+   */
+  private firstPartLength(members: readonly Member[]): number {
+    const starts = members.filter(
+      ({ shape }, i) => i > 0 && shape!.isPlain !== members[i - 1]!.shape!.isPlain,
+    )
+    const isDivided = starts.length > 0 && starts.length < partsMax && this.host!.isContended()
+    // Calls in one shard need no transaction.
+    return isDivided && !this.areInOneShard(members) ? members.indexOf(starts[0]!) : members.length
   }
 
   private areInOneShard(members: readonly Member[]): boolean {

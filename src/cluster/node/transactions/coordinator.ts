@@ -91,6 +91,8 @@ const readKeysMax = 32
 const hotKeyAttemptsMax = 3
 /** The attempts of a connection's batch before it locks its keys first. Until then, it fails at the lock of a later transaction. */
 const parallelAttemptsMax = 3
+/** How long the node counts as contended after a transaction has run out of attempts without locks. */
+const contendedMs = 10_000
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
 export class Coordinator {
@@ -106,6 +108,7 @@ export class Coordinator {
   readonly pause: Pause
   /** The attempts that are running. The FINISH requests of others may still be in flight. */
   attempts = 0
+  private contendedUntilMs = Number.NEGATIVE_INFINITY
   private readonly steps: Steps
   private readonly finisher: Finisher
 
@@ -114,6 +117,14 @@ export class Coordinator {
     this.finisher = finisher
     this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
     this.pause = new Pause(steps.options.clock)
+  }
+
+  get isContended(): boolean {
+    return this.steps.options.clock.now() < this.contendedUntilMs
+  }
+
+  private noteContended(): void {
+    this.contendedUntilMs = this.steps.options.clock.now() + contendedMs
   }
 
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
@@ -154,6 +165,7 @@ export class Coordinator {
       isFree && !staysParallel && split.statements.length <= transactionLimits.unpausedArgumentsMax
     return this.repeat(state, async count => {
       const locksFirst = staysParallel && count >= parallelAttemptsMax
+      if (locksFirst) this.noteContended()
       if (locksFirst && run.isNodeWide === true) throw notReady('a key is locked')
       const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
       const primary =
@@ -306,6 +318,7 @@ export class Coordinator {
       }
       try {
         const isContended = isLocking || isLarge || count >= optimisticAttemptsMax
+        if (count >= optimisticAttemptsMax) this.noteContended()
         if (first !== undefined && isContended) this.contention.note([toLatin1(first)])
         const locksFirstKey =
           first !== undefined &&
