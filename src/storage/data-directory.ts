@@ -34,7 +34,7 @@ import { crc32 } from '../base/lib/crc.ts'
 import type { Random } from '../base/lib/prng.ts'
 import { copyOwnership, syncDirectory } from '../base/lib/replace-file.ts'
 import { systemReason } from '../base/lib/system-reason.ts'
-import { isLockName, type LockResult, lockDirectory } from './directory-lock.ts'
+import { type LockResult, lockDirectory } from './directory-lock.ts'
 import { reserveName } from './disk-space.ts'
 import { formerPeerFile, formerPeerName } from './former-peer-file.ts'
 import { isNoSpace } from './no-space.ts'
@@ -49,6 +49,8 @@ const leftDraftName = 'left.new'
 const fileBytesMax = 4096
 /** Names that file systems and operators may have put in an otherwise unused directory. */
 const harmlessNames = ['lost+found', 'logs', temporaryName, leftName, leftDraftName, formerPeerName]
+/** Releases up to 0.13.0 locked the directory with a socket, which stayed behind after a crash. */
+const isHarmless = (name: string) => harmlessNames.includes(name) || /^LOCK(\.[0-9a-f]{32})?$/.test(name)
 
 const nodeIdPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 const clusterIdPattern = /^[\x21-\x7e]{1,128}$/
@@ -87,9 +89,9 @@ export async function openDataDirectory({
   assert(nodeId === null || nodeIdPattern.test(nodeId), `node id ${nodeId}`)
   const path = resolve(given)
   makeDirectory(path, nodeId)
-  // Check before locking, so that nothing is removed from a foreign directory. The read under the lock is authoritative.
+  // The directory of another node is reported as such, even while that node runs. The read under the lock is authoritative.
   readIdentity(path, nodeId)
-  const lock = await lockDirectory(path)
+  const lock = lockDirectory(path)
   if (lock.kind !== 'locked') throw dataDirError(path, lock.reason)
   try {
     if (nodeId !== null) finishSettingAside(path)
@@ -140,7 +142,7 @@ function finishSettingAside(path: string): void {
     syncDirectory(draft)
   }
   withOldFiles(path, () => {
-    const names = readdirSync(path).filter(name => !harmlessNames.includes(name) && !isLockName(name))
+    const names = readdirSync(path).filter(name => !isHarmless(name))
     // node.json goes last, because a directory that has other files without it is rejected.
     move(names.filter(name => name !== fileName))
     move(names.filter(name => name === fileName))
@@ -288,7 +290,7 @@ function readIdentity(path: string, nodeId: string | null): NodeIdentity | null 
   let foreign: string[]
   try {
     // List first: a concurrent process creates node.json before any other file.
-    foreign = readdirSync(path).filter(name => !harmlessNames.includes(name) && !isLockName(name))
+    foreign = readdirSync(path).filter(name => !isHarmless(name))
     bytes = readSmallFile(join(path, fileName))
   } catch (error) {
     throw dataDirError(path, `${fileName} can't be read: ${systemReason(error)}`)
