@@ -19,7 +19,7 @@ import { type LocalNode, startNode } from './server/start-node.ts'
 export interface ClusterOptions {
   /** The number of nodes. Defaults to 3. */
   readonly nodes?: number
-  /** A power of two. Defaults to 8, which starts faster than the usual 64. */
+  /** A power of two. Defaults to 8. */
   readonly shardCount?: number
   /** Additional node settings by key, such as `{ message_timeout: '1s' }`. */
   readonly settings?: Readonly<Record<string, string>>

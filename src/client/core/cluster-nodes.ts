@@ -151,16 +151,6 @@ export class ClusterNodes {
     return null
   }
 
-  /** Selects the first reachable node that is not excluded, or returns null if there is none. */
-  async nodeExcept(excluded: readonly string[]): Promise<NodeLink | null> {
-    for (const address of this.map.addresses()) {
-      if (this.isClosed || excluded.includes(address)) continue
-      const link = this.link(address)
-      if (await link.ready()) return link
-    }
-    return null
-  }
-
   /** Records that `address` did not respond as the key's leader would. */
   doubt(key: Buffer | number | null, address: string): void {
     if (key !== null) this.map.forget(this.shardOf(key), address)

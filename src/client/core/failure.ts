@@ -63,11 +63,6 @@ const plainLogOutOfRange: number = 404
 
 const unsupported = 'does not support this call: it is not a Roundhouse node, or it runs another version'
 
-/** True if the node does not know the gRPC method, so it did nothing. */
-export function isUnsupported({ code, text }: Failure): boolean {
-  return code === 'INVALID_ARGUMENT' && text.endsWith(unsupported)
-}
-
 export function statusFailure(error: ServiceError, address: string): Failure {
   const info = errorInfoOf(error.metadata)
   if (info !== null) return rejection(info.reason, error.details, info.leader)

@@ -11,7 +11,7 @@ import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
 import { publishRetry, traced } from './diagnostics.ts'
 import type { Engine } from './engine.ts'
-import { type Attempt, type Failure, isOfSession, isUnsupported, unreachable } from './failure.ts'
+import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
 import type { Stub, UnaryMethod } from './node-connection.ts'
 import type { NodeLink } from './node-link.ts'
 import {
@@ -72,11 +72,8 @@ export async function deliver<Response>(
   }
   let address: string | null = null
   let limitMs = attemptMs
-  const withoutMethod: string[] = []
-  let next: NodeLink | null = null
   for (let tries = 1; ; tries++) {
-    const link: NodeLink | null = next ?? (await engine.nodes.nodeFor(key, address))
-    next = null
+    const link: NodeLink | null = await engine.nodes.nodeFor(key, address)
     const sentMs = performance.now()
     const leftMs = deadlineMs - sentMs
     if (signal.aborted || (tries > 1 && !hasTimeForAttempt(deadlineMs))) return { ok: false, tried }
@@ -103,12 +100,6 @@ export async function deliver<Response>(
       engine.nodes.doubt(key, address)
     }
     recordFailure(tried, access, failure)
-    // During a rolling upgrade, another node may already have the method.
-    if (link !== null && access === 'read' && isUnsupported(failure)) {
-      withoutMethod.push(link.address)
-      next = await engine.nodes.nodeExcept(withoutMethod)
-      if (next !== null) continue
-    }
     const pauseMs = retryPauseMs(engine.retry, tries, failure, deadlineMs)
     if (pauseMs === null || !mayRetry(tried, isRepeatable)) return { ok: false, tried }
     publishRetry(name, link?.address ?? null, failure)

@@ -14,9 +14,6 @@
  * 4. the start of the shard or collection, if that name has been deleted. This repeats names and omits none.
  *
  * Progress is lost only in step 4, which takes a deletion each time, so a scan ends even if no cache ever has its position.
- *
- * Up to release 0.10, connections got 2^32 plus another fingerprint. Every shard count divides both offsets, so steps 2 and 4
- * work between the releases in both directions.
  */
 import { LRUCache } from 'lru-cache'
 import { descendantsOf, type Sharding } from '../../../base/api/slot.ts'

@@ -62,7 +62,7 @@ export interface Prepare extends PieceRequest {
   readonly mayBeWithdrawn?: boolean
   /**
    * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
-   * applied here, nothing is prepared and the response has revision 0.
+   * applied here, nothing is prepared and the response has revision 0. Only the entries of earlier releases have it.
    */
   readonly unless?: Pick<SessionUse, 'id' | 'sequence'> | undefined
 }
@@ -173,7 +173,7 @@ export function decode<Request>(args: readonly Bytes[], read: (reader: ByteReade
   }
 }
 
-export function encodePrepare(request: Prepare): Bytes[] {
+export function encodePrepare(request: Omit<Prepare, 'unless'>): Bytes[] {
   const writer = writerOf(request, request.mayBeWithdrawn === true ? flagBits.mayBeWithdrawn : 0)
   writer.varint(request.primaryShard)
   writer.varint(request.step)
@@ -181,9 +181,6 @@ export function encodePrepare(request: Prepare): Bytes[] {
   if (request.step === pieceSteps.parallel) {
     writeShards(writer, request.shards ?? noShards)
     writer.sized(request.expected ?? emptyBytes)
-  } else if (request.unless !== undefined) {
-    writer.raw(request.unless.id)
-    writer.varint(request.unless.sequence)
   }
   return [writer.finish(transactionArena)]
 }

@@ -16,7 +16,6 @@ import {
 import type { StreamsSource } from '../../../backup/restore/streams/ports.ts'
 import { rewindActions } from '../../../base/api/health/rewinds.ts'
 import { RemoteError, RoundhouseError } from '../../../base/errors.ts'
-import { featureLevels } from '../../../base/feature-levels.ts'
 import { RestoreRequest, type Rewind } from '../../../base/gen/roundhouse/v1/admin.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { shellWords } from '../../../base/lib/shell-words.ts'
@@ -76,16 +75,8 @@ export async function rewindTo(
   shell: Shell,
 ): Promise<Rewound | number> {
   const target = rewindTargetOf(nodes, await nodes.connected())
-  const { featureLevel, clusterId, archives: all } = await fetchStatus(nodes)
+  const { clusterId, archives: all } = await fetchStatus(nodes)
   const { note, rewind: unfinished } = await nodes.admin('restore', RestoreRequest.create())
-  // One that has changed data must be completed at any level.
-  if (featureLevel < featureLevels.liveRewinds && (unfinished?.phase ?? 'holding') === 'holding')
-    throw new RoundhouseError('LEVEL_TOO_LOW', {
-      command: '--rewind',
-      behind: 'all nodes',
-      needed: featureLevels.liveRewinds,
-      level: featureLevel,
-    })
   if (note !== '' && unfinished === undefined)
     throw new RoundhouseError('RESTORE_UNFINISHED', { isRewind: false })
   const isResumed = unfinished !== undefined && isNoteOf(note, source, options)

@@ -35,8 +35,6 @@ export async function showPlan(nodes: Nodes, input: Input, shell: Shell): Promis
     shardCount: count === undefined ? undefined : shardCountOf(count, '--shard-count'),
   }
   const plan = await nodes.admin('planRebalance', request, attemptMs)
-  if (count !== undefined && plan.shardCountAfter === undefined)
-    throw new Error('the node runs an older release, which cannot double its shards')
   const colors = colorsFor(shell.stdout, shell.env)
   const parts = [[...doublingSummary(plan), planSummary(plan)].join('\n'), nodesTable(colors, plan)]
   const broken = plan.brokenRules.map(
