@@ -90,7 +90,7 @@ export class Engine {
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
   private timeRenewedMs = Number.NEGATIVE_INFINITY
-  /** It doubles while no node reports the time, because a user who may not read the map never gets it. */
+  /** It doubles while no node reports the time, because the nodes may be denying the map that has it. */
   private guessPauseMs = guessMs
   private isClosing = false
   private isDestroyed = false

@@ -1,7 +1,7 @@
 /**
  * The leader of each shard, as far as this client knows. The client fetches a map of all shards when it connects and
- * after failures. Between two maps, redirects take precedence. Without a map, which the user may have no right to
- * read, the client learns the leader of each slot from redirects.
+ * after failures. Between two maps, redirects take precedence. Without a map, as when the nodes deny it,
+ * the client learns the leader of each slot from redirects.
  */
 
 import { shardOfDatabase } from '../../base/api/databases.ts'

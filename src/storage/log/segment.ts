@@ -50,7 +50,7 @@ export class Segment {
   readonly storePath: string
   private readonly indexPath: string
   private readonly context: SegmentContext
-  private store: Store | null
+  private store: Store | null = null
   private index: OffsetIndex | null
   /** The store's salt, known once the store has been opened. */
   private salt = 0
@@ -75,7 +75,6 @@ export class Segment {
   private constructor(
     context: SegmentContext,
     baseOffset: number,
-    store: Store | null,
     index: OffsetIndex | null,
     sealedEnd: StoreLocation | null,
   ) {
@@ -83,14 +82,13 @@ export class Segment {
     this.baseOffset = baseOffset
     this.storePath = `${context.directory}/${segmentName(baseOffset)}${storeSuffix}`
     this.indexPath = `${context.directory}/${segmentName(baseOffset)}${indexSuffix}`
-    this.store = store
     this.index = index
     this.sealedEnd = sealedEnd
   }
 
   /** Creates an empty active segment, replacing any files of the same name. */
   static create(context: SegmentContext, baseOffset: number): Segment {
-    const segment = new Segment(context, baseOffset, null, null, null)
+    const segment = new Segment(context, baseOffset, null, null)
     segment.unlink()
     segment.index = new HeapIndex(baseOffset, storeHeaderBytes, context.timeOf)
     const salt = context.random.below(2 ** 32)
@@ -111,7 +109,7 @@ export class Segment {
    * discarded. A file that ends before `end` is reported as data loss and left untouched.
    */
   static openActive(context: SegmentContext, baseOffset: number, end: number): SegmentOpening {
-    const segment = new Segment(context, baseOffset, null, null, null)
+    const segment = new Segment(context, baseOffset, null, null)
     try {
       const store = segment.openStore()
       const known = segment.indexAtClose(store)
@@ -140,7 +138,7 @@ export class Segment {
 
   /** Opens a segment other than the last. It must hold exactly the records before `nextOffset`, which are synced. */
   static openSealed(context: SegmentContext, baseOffset: number, nextOffset: number): SegmentOpening {
-    const segment = new Segment(context, baseOffset, null, null, { offset: nextOffset, position: 0 })
+    const segment = new Segment(context, baseOffset, null, { offset: nextOffset, position: 0 })
     try {
       const store = segment.openStore()
       let index: OffsetIndex | null = segment.mapIndex(store, nextOffset)
@@ -170,7 +168,7 @@ export class Segment {
 
   /** Creates a handle that is used only to unlink the segment's files. */
   static forUnlinking(context: SegmentContext, baseOffset: number, nextOffset: number): Segment {
-    return new Segment(context, baseOffset, null, null, { offset: nextOffset, position: 0 })
+    return new Segment(context, baseOffset, null, { offset: nextOffset, position: 0 })
   }
 
   get nextOffset(): number {
@@ -399,7 +397,7 @@ export class Segment {
   copy(context: SegmentContext): Segment {
     assert(!this.hasRemains, `${this.storePath}: shared after a failed write`)
     const index = this.isSealed ? null : HeapIndex.copyOf(this.index!, context.timeOf)
-    const copy = new Segment(context, this.baseOffset, null, index, this.sealedEnd)
+    const copy = new Segment(context, this.baseOffset, index, this.sealedEnd)
     copy.salt = this.salt
     copy.sealedFirstMs = this.sealedFirstMs
     copy.restingEnd = this.isSealed ? null : this.end

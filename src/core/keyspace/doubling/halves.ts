@@ -230,10 +230,3 @@ export class Halves {
     this.owners.add(generation, child, change)
   }
 }
-
-/** Divides all rows at once. */
-export function splitRows(parent: RowStore, children: Children, place: Parent): void {
-  const halves = new Halves(parent, children, place)
-  halves.step(Number.POSITIVE_INFINITY)
-  halves.finish()
-}

@@ -3,10 +3,11 @@
  * that skips the records that arrived before a member noticed it. OffsetFetch therefore reports the first record of such a partition.
  */
 import { hasCode } from '../../../base/errors.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import { beforeRestoreMs } from '../../../core/metadata/partition-growth.ts'
 import type { RequestContext } from '../api.ts'
-import { forEachPartition } from '../records/partitions.ts'
+import { partitionsAtOnceMax } from '../records/partitions.ts'
 
 /** What a group knows of one stream. */
 export interface Reader {
@@ -45,7 +46,7 @@ export async function findStarts(
 ): Promise<void> {
   const { streams } = service
   const failures: unknown[] = []
-  await forEachPartition(partitions, async ({ name, id, partition, reader, onStart }) => {
+  await inParallel(partitions, partitionsAtOnceMax, async ({ name, id, partition, reader, onStart }) => {
     // Lag monitors request every topic of every group, and must not see offsets in the topics that a group does not read.
     if (failures.length > 0 || !(reader.hasOffsets || reader.isSubscribed)) return
     try {

@@ -8,12 +8,13 @@
  */
 import { randomInt } from 'node:crypto'
 import { hasCode } from '../../../base/errors.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { PartitionWatch, WatchedPartition } from '../../../cluster/node/streams/ports.ts'
 import type { StreamService } from '../../../cluster/node/streams/streams.ts'
 import type { ClientConnection, RequestContext } from '../api.ts'
 import { errorCodes } from '../errors.ts'
 import { knownTopicWithId } from '../topics/lookup.ts'
-import { forEachPartition, type NamedTopic, partitionFailure, topicResolver } from './partitions.ts'
+import { type NamedTopic, partitionFailure, partitionsAtOnceMax, topicResolver } from './partitions.ts'
 
 export interface WantedPartition {
   readonly partition: number
@@ -210,9 +211,9 @@ export class FetchSession {
     return cursor
   }
 
-  private open(cursors: readonly FetchCursor[], context: RequestContext): Promise<void> {
+  private open(cursors: readonly FetchCursor[], context: RequestContext): Promise<unknown> {
     const resolve = topicResolver(this.usesTopicIds, context)
-    return forEachPartition(cursors, async cursor => {
+    return inParallel(cursors, partitionsAtOnceMax, async cursor => {
       try {
         const { stream, id } = await resolve(cursor.topic)
         const location = await this.streams.find(stream, cursor.partition, id)

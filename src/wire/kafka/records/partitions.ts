@@ -1,5 +1,6 @@
 /** What the requests about records share: each names topics and their partitions, and each partition fails on its own. */
 import { hasCode } from '../../../base/errors.ts'
+import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
 import { string, uuid } from '../codec/schema.ts'
@@ -25,38 +26,17 @@ export function mapPartitions<Partition, Response>(
 /** A request can name 250,000 partitions, and each may need a call of its own. */
 export const partitionsAtOnceMax = 1_024
 
-/** Runs `work` for each partition, in order and at most `atOnceMax` at a time. It must not reject. */
-export async function forEachPartition<Partition>(
-  partitions: readonly Partition[],
-  work: (partition: Partition) => Promise<void>,
-  atOnceMax = partitionsAtOnceMax,
-): Promise<void> {
-  let next = 0
-  const run = async () => {
-    while (next < partitions.length) await work(partitions[next++]!)
-  }
-  await Promise.all(Array.from({ length: Math.min(partitions.length, atOnceMax) }, run))
-}
-
 /** Like `mapPartitions` for a `respond` that takes time and does not reject. */
 export async function respondToPartitions<Partition, Response>(
   topics: readonly Topic<Partition>[],
   respond: (topic: string, partition: Partition) => Promise<Response>,
-  atOnceMax?: number,
+  atOnceMax = partitionsAtOnceMax,
 ): Promise<Topic<Response>[]> {
-  const slots = mapPartitions(topics, (topic, partition) => ({
-    topic,
-    partition,
-    response: null as Response,
-  }))
-  await forEachPartition(
-    slots.flatMap(({ partitions }) => partitions),
-    async slot => {
-      slot.response = await respond(slot.topic, slot.partition)
-    },
-    atOnceMax,
-  )
-  return mapPartitions(slots, (_, { response }) => response)
+  const calls = mapPartitions(topics, (topic, partition) => () => respond(topic, partition))
+  const all = calls.flatMap(({ partitions }) => partitions)
+  const responses = await inParallel(all, atOnceMax, call => call())
+  let next = 0
+  return mapPartitions(topics, () => responses[next++]!)
 }
 
 /** Our own APIs take an empty name for the stream `default`. Throws KafkaError. */

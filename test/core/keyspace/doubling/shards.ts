@@ -2,7 +2,7 @@
 import { slotOf } from '../../../../src/base/api/slot.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import type { Operation } from '../../../../src/core/commands/machine/envelope.ts'
-import { Halves, splitRows } from '../../../../src/core/keyspace/doubling/halves.ts'
+import { Halves } from '../../../../src/core/keyspace/doubling/halves.ts'
 import { Workload } from '../../../cluster/shard/small-limits/workload.ts'
 import { Shard } from '../../commands/shard.ts'
 
@@ -29,7 +29,9 @@ function started(parent: Shard, children: Pair): Pair {
 
 export function splitAtOnce(parent: Shard, place = only): Pair {
   const children = childrenOf(parent)
-  splitRows(parent.rows, [children[0].rows, children[1].rows], place)
+  const halves = new Halves(parent.rows, [children[0].rows, children[1].rows], place)
+  halves.step(Number.POSITIVE_INFINITY)
+  halves.finish()
   return started(parent, children)
 }
 
