@@ -143,8 +143,8 @@ export interface MemberDetails {
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
-  /** The number of doublings under which this record names shards. Absent: 0. */
-  readonly doublings?: number
+  /** The shard epoch under which this record names shards. Absent: 0. */
+  readonly shardEpoch?: number
   /** The groups in which its replica has committed entries and applies none. */
   readonly stuckGroups?: readonly number[]
   /** One item for each shard that it leads and that has such locks. */
@@ -246,7 +246,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.version ?? '').length <= versionCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
-    isUint32(record.doublings ?? 0) &&
+    isUint32(record.shardEpoch ?? 0) &&
     stuckGroups.length <= leadsMax &&
     stuckGroups.every(isUint32) &&
     overdueLocks.length <= leadsMax &&
@@ -322,7 +322,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.busyPercent ?? 0) - (b.busyPercent ?? 0) ||
     (a.writeDelayMs ?? 0) - (b.writeDelayMs ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
-    (a.doublings ?? 0) - (b.doublings ?? 0) ||
+    (a.shardEpoch ?? 0) - (b.shardEpoch ?? 0) ||
     compareTexts(a.stuckGroups?.join() ?? '', b.stuckGroups?.join() ?? '') ||
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(lagsText(a), lagsText(b)) ||

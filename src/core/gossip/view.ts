@@ -197,7 +197,7 @@ export class View {
       if (term > (hints.get(shard)?.term ?? -1)) hints.set(shard, { nodeId, term })
     }
     for (const record of this.records()) {
-      if (!mayHint(record) || (record.doublings ?? 0) !== (this.own.doublings ?? 0)) continue
+      if (!mayHint(record) || (record.shardEpoch ?? 0) !== (this.own.shardEpoch ?? 0)) continue
       for (const lead of record.leads) offer(record.nodeId, lead)
     }
     return hints
@@ -208,7 +208,7 @@ const mayHint = ({ state }: MemberRecord) => state !== 'dead' && state !== 'left
 
 function changesHints(before: MemberRecord, after: MemberRecord): boolean {
   return (
-    before.doublings !== after.doublings ||
+    before.shardEpoch !== after.shardEpoch ||
     compareLeads(before.leads, after.leads) !== 0 ||
     mayHint(before) !== mayHint(after)
   )

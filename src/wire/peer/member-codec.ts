@@ -262,7 +262,7 @@ const plainHints: readonly [hint: string, field: keyof Hints, isValid: (value: u
   ['unloaded', 'failedReloads', isText],
   ['duplicate', 'duplicateAddress', isText],
   ['diverged', 'divergedReplicas', upTo(2 ** 32 - 1)],
-  ['doublings', 'doublings', upTo(2 ** 32 - 1)],
+  ['doublings', 'shardEpoch', upTo(2 ** 32 - 1)],
 ]
 
 /** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */

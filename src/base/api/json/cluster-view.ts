@@ -41,7 +41,7 @@ export interface ClusterPart {
   readonly timeMs: number
   readonly level: number
   /** How often the shards have doubled. */
-  readonly doublings: number
+  readonly shardEpoch: number
   readonly nodes: readonly PageNode[]
   readonly metaLeader: string | null
   readonly rebalance: {

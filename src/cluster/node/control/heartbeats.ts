@@ -237,9 +237,9 @@ export class Heartbeats implements Part {
   /** Called when the local metadata has changed. The leaders that gossip names under another shard count stop counting at once. */
   registered(): void {
     const { host, detector, nodes } = this.options
-    const { shardEpoch: doublings } = host.replicas
-    if (doublings === (detector.view.self.doublings ?? 0)) return
-    nodes.logChanges(detector.update({ doublings, leads: this.leads(), lags: [], overdueLocks: [] }))
+    const { shardEpoch } = host.replicas
+    if (shardEpoch === (detector.view.self.shardEpoch ?? 0)) return
+    nodes.logChanges(detector.update({ shardEpoch, leads: this.leads(), lags: [], overdueLocks: [] }))
     if (this.leads().length > 0) this.announceLeads()
   }
 

@@ -11,7 +11,7 @@ import type { CheckpointMeta } from '../ports.ts'
  */
 export interface Configuration {
   readonly group: number
-  /** The number of doublings under which the shard has that number. Absent: 0, and always for the meta shard. */
+  /** The shard epoch under which the shard has that number. Absent: 0, and always for the meta shard. */
   readonly doublings?: number | undefined
   /** The index of the entry that created it. A change applies only if it expects this index. */
   readonly index: number
@@ -55,10 +55,10 @@ export const noConfState: ConfState = {
 }
 
 /** The configuration of a new learner that has received no message yet. */
-export function blankConfiguration(group: number, doublings = 0): Configuration {
+export function blankConfiguration(group: number, shardEpoch = 0): Configuration {
   return {
     group,
-    ...(doublings > 0 && { doublings }),
+    ...(shardEpoch > 0 && { doublings: shardEpoch }),
     index: 0,
     operation: 0,
     members: [],

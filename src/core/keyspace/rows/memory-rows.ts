@@ -15,7 +15,7 @@ import type { RecordStore, RowStore, StoredRun } from './row-store.ts'
 // The package is CommonJS with `__esModule`, so Node's default import is the module object rather than the class.
 const BTree = sortedBtree.default
 
-/** An in-memory row store for tests and simulations. */
+/** A row store in memory. */
 export class MemoryRows implements RowStore {
   readonly records: RecordStore = new MemoryRecords()
   private tree = new BTree<string, RowValue>(undefined, (a, b) => (a < b ? -1 : a > b ? 1 : 0))

@@ -130,7 +130,7 @@ function Location({ name }: { readonly name: JsonBytes }) {
   const shard =
     database === 0
       ? Math.floor((slot * shardCount) / 16_384)
-      : shardOfDatabase(database, { shardCount, shardEpoch: overview.cluster.doublings })
+      : shardOfDatabase(database, { shardCount, shardEpoch: overview.cluster.shardEpoch })
   return (
     <>
       {location}, <a href={`#/shards/${shard}`}>shard {shard}</a>

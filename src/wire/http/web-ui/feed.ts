@@ -237,7 +237,7 @@ export class Feed {
       nodeId: this.service.nodeId,
       timeMs,
       level,
-      doublings,
+      shardEpoch: doublings,
       metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance,
