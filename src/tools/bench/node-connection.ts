@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net'
 import { dial } from '../../base/net/dial.ts'
-import { grpcFrame } from '../../base/net/grpc/frame.ts'
+import { writeMessage } from '../../base/net/grpc/frame.ts'
 import { GrpcReader } from '../../base/net/grpc/reader.ts'
 import { ClientConnection } from '../../base/net/http2/client-connection.ts'
 import { errorCodes } from '../../base/net/http2/frame.ts'
@@ -29,6 +29,7 @@ export interface Receiver {
 export type RawCallback = (failure: string | null, response: Buffer) => void
 
 const nothing = Buffer.alloc(0)
+const malformed = () => new Error('malformed response')
 
 /** A call in flight. */
 export interface ActiveCall {
@@ -58,9 +59,10 @@ export class NodeConnection {
   }
 
   open(path: string, receiver: Receiver): ActiveCall {
-    const call = new Call(this.blockOf(path), receiver, () => this.admit(), this.waiting)
+    const call = new Call(this.blockOf(path), receiver, this.admit, this.waiting)
     if (this.isClosed) call.fail('closed')
     else if (this.connection === null && this.cancelDial === null && !this.mayDial()) call.fail(this.failure)
+    else if (this.waiting.size === 0 && this.hasFreeStream) call.start(this.connection!)
     else {
       if (this.connection === null && this.cancelDial === null) this.dial()
       this.waiting.add(call)
@@ -171,9 +173,14 @@ export class NodeConnection {
     this.waiting.clear()
   }
 
-  private admit(): void {
+  private get hasFreeStream(): boolean {
+    return this.connection !== null && this.connection.availableStreams > 0
+  }
+
+  private readonly admit = (): void => {
+    if (this.waiting.size === 0) return
     for (const call of this.waiting) {
-      if ((this.connection?.availableStreams ?? 0) <= 0) return
+      if (!this.hasFreeStream) return
       this.waiting.delete(call)
       call.start(this.connection!)
     }
@@ -185,7 +192,7 @@ class Call implements ActiveCall, StreamReceiver {
   private readonly receiver: Receiver
   private readonly onStreamFreed: () => void
   private readonly waiting: Set<Call>
-  private readonly reader = new GrpcReader(responseBytesMax, () => new Error('malformed response'))
+  private readonly reader = new GrpcReader(responseBytesMax, malformed)
   private stream: Stream | null = null
   /** Messages sent before the stream was opened. */
   private early: Uint8Array[] = []
@@ -209,7 +216,7 @@ class Call implements ActiveCall, StreamReceiver {
 
   send(message: Uint8Array): void {
     if (this.stream === null) this.early.push(message)
-    else this.stream.write(grpcFrame(message))
+    else writeMessage(this.stream, message)
   }
 
   finish(): void {

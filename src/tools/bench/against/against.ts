@@ -36,6 +36,8 @@ const fillInFlight = 16
 /** One call of the fill has at most this many keys and bytes. etcd accepts 128 operations and 1.5 MiB. */
 const fillMax = { keys: 100, bytes: 256 * 1024 } as const
 const callMsMax = 10_000
+/** A run encodes the request of each key only once if all of them fit into this size, so that the client leaves the cores to the servers. */
+const encodedBytesMax = 16 * 2 ** 20
 const h2loadKey = `${keyPrefix}h2load`
 
 interface Comparison {
@@ -230,6 +232,10 @@ async function byOwnClient(
   // Ignore errors: if the cluster is holding an election, the next refresh tries again.
   const timer = setInterval(() => void side.refreshLeaders().catch(() => {}), leadersEveryMs)
   const path = side.path(call)
+  const keyCount = keys.length - (call === 'list' ? pageKeys - 1 : 0)
+  const encode = (key: string) => side.message(call, key, values.next())
+  const fits = keyCount * (plan.keyBytes + plan.valueBytes) <= encodedBytesMax
+  const encoded = fits ? keys.slice(0, keyCount).map(key => Buffer.from(encode(key))) : []
   let first: Promise<Moment> | null = null
   let last: Promise<Moment> | null = null
   try {
@@ -240,9 +246,9 @@ async function byOwnClient(
       warmUpMs: plan.warmUpMs,
       durationMs: plan.durationMs,
       start: (_slot, done) => {
-        const key = keys[random.below(keys.length - (call === 'list' ? pageKeys - 1 : 0))]!
-        const message = side.message(call, key, values.next())
-        clientOf(side, key).send(path, message, failure => done(failure, 0))
+        const number = random.below(keyCount)
+        const key = keys[number]!
+        clientOf(side, key).send(path, encoded[number] ?? encode(key), failure => done(failure, 0))
       },
       onOpen: () => {
         first = momentOf(comparison, name)
