@@ -7,9 +7,9 @@
  * collections. At 16 MiB, collections took a quarter of a loaded leader's time. A size of 2 MiB fits the CPU cache but makes
  * writes 10 to 18% more expensive. V8 accepts this flag only at process start.
  *
- * It also sizes libuv's thread pool, which starts before any module runs. Half of the threads may wait for DNS, so with the default
- * of four, the slow lookups of two stopped nodes' names would delay all others. The second `env` is for pnpm, whose launcher
- * takes the word after `-S` for a program.
+ * The first line also sizes libuv's thread pool, which starts before any module runs. Half of the threads may wait for DNS, so with the
+ * default of four, the slow lookups of two stopped nodes' names would delay all others. The second `env` is for pnpm, whose launcher takes
+ * the word after `-S` for a program.
  *
  * A full collection runs when the heap has grown fourfold, the largest factor that V8 chooses by itself. V8 counts socket
  * buffers as growth even when they are dead, so by default a busy node collected a 26 MiB heap five times per second.
@@ -122,7 +122,8 @@ function endingSignals(): Pick<Shell, 'signal' | 'abandoned' | 'useNodeSignals'>
     if (process.listeners('SIGHUP').includes(ignore)) return
     process.on('SIGHUP', ignore).off('SIGHUP', end).on('SIGUSR2', ignore).on('SIGQUIT', end)
   }
-  // This also covers the time in which `serve` is loaded. If flags precede it, only the parser can find it.
+  // The node's signal handlers are installed here, so that they also apply while `serve` is loading. If flags precede `serve`, only the
+  // parser can find the subcommand, and the handlers are installed later.
   if (args[0] === 'serve') useNodeSignals()
   const { SIGHUP, SIGTERM } = constants.signals
   if (process.env.ROUNDHOUSE_SUPERVISED === '1') {
@@ -134,7 +135,8 @@ function endingSignals(): Pick<Shell, 'signal' | 'abandoned' | 'useNodeSignals'>
   return { signal: controller.signal, abandoned: abandoned.signal, useNodeSignals }
 }
 
-// A node that has failed must end, or nothing restarts it. A short command does not pay for loading the C library.
+// A node that has failed must exit, or no supervisor restarts it, so `limitExit` bounds the time that exiting takes. A short command skips
+// that, to avoid loading the C library.
 const shortSecondsMax = 2
 process.on('exit', () => process.uptime() > shortSecondsMax && limitExit())
 

@@ -23,7 +23,7 @@ export interface ClusterOptions {
   readonly shardCount?: number
   /** Additional node settings by key, such as `{ message_timeout: '1s' }`. */
   readonly settings?: Readonly<Record<string, string>>
-  /** Paths of PEM files: the CA and the nodes' certificate. The cluster itself does not need the certificate of an `admin`. */
+  /** Paths of PEM files: the CA, and the certificate and key of the nodes. `admin` is optional, because the cluster does not use it. */
   readonly tls?: { readonly ca: string; readonly node: Pair; readonly admin?: Pair }
   /** Nodes log nothing by default. */
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error' | 'silent'
@@ -63,7 +63,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
   const cluster = new Cluster(await mkdtemp(join(tmpdir(), 'roundhouse-testing-')), options)
   try {
     await cluster.add()
-    // A node that finds its seed still starting pauses before it tries again.
+    // The first node must be ready before the others start, because a node that finds its seed still starting pauses before it retries.
     const startMs = performance.now()
     await cluster.settled(timeout)
     const leftMs = Math.max(0, Math.round(timeout - (performance.now() - startMs)))
@@ -112,7 +112,7 @@ export class Cluster {
     }
   }
 
-  /** Resolves when all running nodes are members, and every shard has a leader and all its voters among them. */
+  /** Resolves when all running nodes are members, and every shard has its replicas and a leader on a running node. */
   settled(timeoutMs: number = startMsMax): Promise<void> {
     return this.waitFor(notReadyReason, timeoutMs)
   }
@@ -190,7 +190,7 @@ class Member implements ClusterNode {
     return this.running !== null
   }
 
-  /** The status is read within the process, so that needs no credentials, whatever the access rules are. */
+  /** Reads the status within the process, which needs no credentials, whatever the access rules are. */
   blockerOf(rule: (status: StatusResponse) => string | null): string | null {
     const running = this.running!
     return rule(running.status()) ?? (running.isServing() ? null : `${this.id} does not serve yet`)

@@ -77,7 +77,7 @@ const definitions = {
     'precondition',
     f => `ERR resulting score is not a number (NaN): the score of ${f.what}`,
   ),
-  /** Not `data_loss`, which tells a client to try another replica: they all have the same rows. */
+  /** The kind is not `data_loss`, which tells a client to try another replica, because all replicas have the same rows. */
   DAMAGED_KEY: define<{ key: string; why: string }>(
     'precondition',
     f =>
@@ -465,7 +465,7 @@ const definitions = {
     f => `TRYAGAIN another backup is still reading the shards of its barrier on ${f.node}`,
   ),
   NO_SUCH_TRANSFER: define<{ id: string }>('precondition', f => `no such transfer: ${f.id}`),
-  /** The call was routed under another shard count than the shard has, or cannot start while the count changes. */
+  /** The call was routed with a different shard count than the shard's own, or cannot start while the count changes. */
   DOUBLING: define<Record<string, never>>('unavailable', () => 'TRYAGAIN the shard count is changing'),
   HOP_LIMIT: define<{ shard: number }>(
     'unavailable',
@@ -541,7 +541,7 @@ export class RoundhouseError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
-/** The error of a limit whose code does not identify it as one. */
+/** An error that reports an exceeded limit, although its code does not show that. */
 export class LimitError<Code extends ErrorCode> extends RoundhouseError<Code> {}
 
 /** Narrows `error` to a RoundhouseError, optionally with a specific code. */

@@ -14,13 +14,13 @@
 export const supportedLevel = 16
 
 /**
- * The level of the previous release, which is the oldest that may be a peer. Outside the state machine, the
- * level is never lower, even before the metadata records that. So a node opens the data of any release, applies the old entries
- * by the levels that they record, and writes at this level from its first entry, without waiting for the other members.
+ * The level of the previous release, which is the oldest release that a peer may run. Code outside the state machine never sees a lower
+ * level, even while the metadata still records one. So a node opens the data of any release, and applies each old entry at the level that
+ * the entry records. It writes at `levelMin` from its first entry, without waiting for the other members.
  */
 export const levelMin = 15
 
-/** The level that introduced each feature. Up to `levelMin`, it lists only those on which stored entries depend. */
+/** The level that introduced each feature. Up to `levelMin`, the table lists only the features on which stored entries depend. */
 export const featureLevels = {
   /** `largeLimits`, long element names and more than 20,001 arguments. */
   largeLimits: 3,
@@ -169,11 +169,11 @@ export const featureLevels = {
   blindPieces: 14,
   /** STREAM.DROP RANGES names the deleted streams instead of all others. */
   droppedRanges: 14,
-  /** A group records since when it exists, so that a newer partition starts at its first record. */
+  /** A group records when it was created, so that it reads a partition that was added later from the first record. */
   groupAges: 14,
   /** A full shard evicts only groups without offsets. */
   keptOffsets: 14,
-  /** A Kafka transaction has the number of the one before it, by which a node recognizes a request that may be late. */
+  /** A Kafka transaction stores the number of the previous transaction, by which a node recognizes a request that may be late. */
   priorTransactions: 14,
 
   /** A stream that a rewind replaces keeps its topic ID, and nodes report what the preview of a rewind needs. */

@@ -101,7 +101,10 @@ export interface ConnectOptions extends CallOptions {
   /** For clusters with users. The defaults are ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD. */
   readonly user?: string | undefined
   readonly password?: string | undefined
-  /** The database of all keys, from 0 to 15. The default, 0, is spread over all shards; each other one is in one shard. */
+  /**
+   * The database that holds all keys of this client, from 0 to 15. Database 0, the default, is spread over all shards. Each of the other
+   * databases is stored in one shard.
+   */
   readonly database?: number | undefined
   /** Identifies this program to the nodes. */
   readonly userAgent?: string | undefined
@@ -111,7 +114,7 @@ export interface ConnectOptions extends CallOptions {
          * The maximum number of attempts per call; 1 disables retries. By default a call is retried until its timeout.
          */
         readonly attempts?: number | undefined
-        /** How long to wait before trying another node, in ms. It doubles after each timeout. The default is 2,000. */
+        /** How long to wait before trying another node, in ms. The wait doubles after each timeout. The default is 2,000. */
         readonly attemptTimeout?: Duration | undefined
         /**
          * The pause between attempts starts at `minPause` and doubles up to `maxPause`. The defaults are 10 and 200 ms.
@@ -121,8 +124,8 @@ export interface ConnectOptions extends CallOptions {
       }
     | undefined
   /**
-   * Watches, subscriptions, consumers, blocking pops and waits for a lock fail with UNREACHABLE once no node has been
-   * reachable for this long. The default is `30s`, and with Infinity they keep trying.
+   * Watches, subscriptions, consumers, blocking pops and waits for a lock fail with UNREACHABLE once no node has been reachable for this
+   * long. The default is `30s`, and Infinity makes them retry without a limit.
    */
   readonly unreachableTimeout?: Duration | undefined
   /** The maximum number of calls in flight; others wait in the client. The default is 1,024. */
@@ -137,8 +140,8 @@ export interface ConnectOptions extends CallOptions {
 export interface Reply<Data> {
   readonly value: Value<Data>
   /**
-   * The position in the shard's history at which the command ran, or -1 if no shard or several were involved. For a read, it can be
-   * later than the key's last change, which `getrev` returns. `compareAndSet` accepts both.
+   * The position in the shard's history at which the command ran, or -1 if no shard or several were involved. For a read, this revision can
+   * be later than the key's last change, which `getrev` returns. `compareAndSet` accepts both.
    */
   readonly revision: number
   /** For a stale read, the maximum age of the data in ms. */
@@ -340,7 +343,10 @@ class Base<Data> extends PubSubMethods<Data> {
     return listAll(page => this.listPage(page), options)
   }
 
-  /** Returns one page of `list`, of up to 1,000 keys. It can be shorter than `limit` although its cursor continues the list. */
+  /**
+   * Returns one page of `list`, with up to 1,000 keys. A page can have fewer keys than `limit` even if more keys follow, so continue until
+   * its `cursor` is null.
+   */
   async listPage(options?: ListOptions): Promise<KeyPage<Data>> {
     const { args, signal } = listCall(options)
     const view = signal === undefined ? this : this.with({ signal })
@@ -384,9 +390,9 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Yields the committed changes of a key, or of all keys with a prefix, in order for each shard: `for await (const
-   * change of client.watch({ prefix: 'user:' }))`. The watch survives node failures. It throws CompactedError if it
-   * falls too far behind, unless it has started with the existing keys (`initial`).
+   * Yields the committed changes of a key, or of all keys with a prefix, in order for each shard: `for await (const change of
+   * client.watch({ prefix: 'user:' }))`. The watch survives node failures. A watch that falls too far behind throws CompactedError. With
+   * `initial`, it loads the existing keys again instead.
    */
   watch(target: WatchTarget & WatchOptions & { readonly initial?: false | undefined }): Watcher<Data>
   watch(target: WatchTarget & WatchOptions): Watcher<Data, InitialEvent<Data>>
@@ -455,7 +461,7 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** Every administrative call, with the messages of its RPC: `await client.admin.checkStop({ nodeId: 'node2' })`. */
+  /** The administrative calls, which take and return the messages of their RPCs: `await client.admin.checkStop({ nodeId: 'node2' })`. */
   get admin(): Admin {
     return adminOf(this.engine, this.settings)()
   }
@@ -545,9 +551,9 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Runs a function that reads keys and decides what to write, as if no other client ran at the same time. Its writes
-   * are committed together when it returns. If a key that it read has changed by then, the function runs again, so it
-   * must have no other side effects.
+   * Runs a function that reads keys and decides what to write, as if no other client ran at the same time. The writes are committed
+   * together when the function returns. If a key that the function read has changed by then, the function runs again, so it must have no
+   * other side effects.
    */
   transaction<Result>(
     work: (transaction: Transaction<Data>) => Result | PromiseLike<Result>,
@@ -558,7 +564,10 @@ class Base<Data> extends PubSubMethods<Data> {
     return this.engine.operation(context, started => runTransaction(started, work, options))
   }
 
-  /** Waits for a lock and keeps renewing it until it is released. Check its `signal`, and pass its `token` to other systems. */
+  /**
+   * Waits for a lock, and renews the lock until it is released. Check the lock's `signal` to learn that it was lost, and pass its fencing
+   * `token` to other systems.
+   */
   async lock(name: Input, options: LockOptions = {}): Promise<Lock> {
     return await acquire(lockRequest(this.engine, this.settings, 'lock', name, options))
   }
@@ -577,8 +586,9 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Rejects new calls and resolves when the pending ones have settled. It closes all views. Running pipelines and transactions get
-   * 30 seconds, at most 3 of them in the caller's own code. Their later calls fail with CLOSED.
+   * Closes the client and all its views: rejects new calls, and resolves when the pending calls have settled. Running pipelines and
+   * transactions get 30 seconds to finish, of which they may spend at most 3 seconds in the caller's own code. After that, their calls fail
+   * with CLOSED.
    */
   close(): Promise<void> {
     return this.engine.close()
@@ -603,7 +613,7 @@ class Base<Data> extends PubSubMethods<Data> {
     return readReply(spec, response, this.settings.decode)
   }
 
-  /** `close` waits for `work`, and still accepts the calls of its view. */
+  /** Runs `work` as one operation. `close` waits for it, and meanwhile still accepts calls on the view that `work` receives. */
   private operation<Result>(work: (view: Client<Data>) => Promise<Result>): Promise<Result> {
     return this.engine.operation(this.settings, settings => work(new Client(this.engine, this.log, settings)))
   }

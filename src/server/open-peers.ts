@@ -52,7 +52,7 @@ export async function openSecurity({ settings, log, opened, failures }: Startup)
 /** `node` returns null until the node exists. */
 export function openPeers(startup: Startup, { tls, access, clusterName }: Security, node: () => Node | null) {
   const { settings, log, memory, directory, opened } = startup
-  /** Peers that reject this node. Without the cluster's access rules, it would expose its data to any client. */
+  /** The peers that reject this node because they have access rules and it has none. Such a node would expose its data to any client. */
   const rejectingPeers = new Set<string>()
   const rejectedByMajority = deferred<void>()
   const admission = new Admission(systemClock)

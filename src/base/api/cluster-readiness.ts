@@ -22,8 +22,8 @@ export function expectedOn(nodes: readonly Pick<NodeStatus, 'machine'>[], factor
 }
 
 /**
- * Says which shards tolerate fewer failures than they could with the members that are up, or returns null if there are none.
- * It concerns the number of voters alone. Whether they are up and in sync is checked separately.
+ * Says which shards tolerate fewer failures than they could with the members that are up, or returns null if there are none. This function
+ * checks only the number of voters. Whether they are up and in sync is checked separately.
  */
 export function missingVoters({ nodes, shards, meta, replicationFactor }: StatusResponse): string | null {
   const up = nodes.filter(node => node.state === 'alive' && !isDown(node))
@@ -58,13 +58,13 @@ export function notReadyReason(status: StatusResponse, running: readonly string[
   return short === undefined ? missingVoters(status) : describe(short)
 }
 
-/** Leaders follow their replicas, so they still move when rebalancing is idle. */
+/** Leaders are moved after their replicas, so leader transfers can remain when rebalancing is already idle. */
 export function movingLeadersReason({ rebalance }: StatusResponse): string | null {
   const count = rebalance?.leadersToMove ?? 0
   return count === 0 ? null : `${amount(count, 'leader')} must still move`
 }
 
-/** Says why a cluster is balanced although one node has its leaders. */
+/** Explains why a cluster counts as balanced although one node leads all shards. */
 export function gatheredText(nodeId: string): string {
   return `the leaders stay together on ${nodeId}, which is faster until that node is saturated`
 }

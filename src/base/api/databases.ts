@@ -17,13 +17,16 @@ export function isDatabase(number: number): boolean {
   return Number.isInteger(number) && number >= 0 && number < databaseCount
 }
 
-/** Fractions of a range, in sixteenths. The first 2^n of them fall into different parts when the range is halved n times. */
+/**
+ * Offsets into a range of slots, in sixteenths of the range. If the range is halved n times, the first 2^n offsets all fall into different
+ * parts.
+ */
 const spread = [0, 8, 4, 12, 2, 10, 6, 14, 1, 9, 5, 13, 3, 11, 7, 15]
 
 /**
- * Returns the slot that a database other than 0 follows when the shards double. It lies in shard `database` modulo the
- * cluster's first shard count, and each doubling separates the databases that share a shard. Stored data depends on this
- * mapping, so it must never change.
+ * Returns the slot that decides which shard holds a database other than 0. With the cluster's first shard count, the slot lies in shard
+ * `database % firstShardCount`. Each doubling separates the databases that share a shard. Stored data depends on this mapping, so it must
+ * never change.
  */
 export function slotOfDatabase(database: number, firstShardCount: number): number {
   const { from, to } = slotsOfShard(database % firstShardCount, firstShardCount)

@@ -46,7 +46,7 @@ export interface DoublingStatus {
   readonly phase: string
   /** The share of the rows that the replicas have copied. */
   readonly percent: number
-  /** Why it makes no progress. It continues the words "it waits for". */
+  /** Why the doubling makes no progress. The text completes the phrase "it waits for". */
   readonly waitsFor?: string | undefined
   readonly cause: string
 }
@@ -73,7 +73,7 @@ export interface RebalancePlan {
     /** The estimated load in percent of a core. */
     readonly loadPercentBefore?: number | undefined
     readonly loadPercentAfter?: number | undefined
-    /** The extra disk space that it needs while the shards double. Absent if they would not. */
+    /** The extra disk space that the node needs while the shards double. Absent if they would not. */
     readonly doublingBytes?: number | undefined
   }[]
   /** The total size of the replicas to copy. */
@@ -82,10 +82,10 @@ export interface RebalancePlan {
   readonly shardsUnmeasured: number
   /** The replicas of each shard afterward. */
   readonly replicas: number
-  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
+  /** The estimated duration in a cluster without clients. The estimate assumes that a node receives `bytesPerSecond`. */
   readonly seconds: number
   readonly bytesPerSecond: number
-  /** The same for a cluster whose clients slow the moves as far as they can. */
+  /** The same estimate for a cluster whose client load slows the moves as much as possible. */
   readonly busySeconds: number
   readonly busyBytesPerSecond: number
 }

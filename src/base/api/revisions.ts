@@ -1,7 +1,7 @@
 /**
- * What clients get as the revision of a call that has used several shards, or none. An absent field would read as 0, which matches a
- * missing key. A shard's history starts at 1, so every write has a higher revision: no comparison accepts this one, and it is too old
- * as a fencing token.
+ * The revision that clients get for a call that has used several shards, or none. The field cannot be left out, because it would then read
+ * as 0, which matches a missing key. A shard's history starts at 1, and every write has a higher revision. So no comparison accepts
+ * revision 1, and it is too old as a fencing token.
  */
 export const noRevision = 1
 

@@ -94,8 +94,8 @@ function assertShardCount(count: number): void {
 }
 
 /**
- * How the slots are divided into shards. A shard's number has a meaning only under the value from which it was computed, so the code
- * that computes one takes the count and its epoch together.
+ * How the slots are divided into shards. A shard number is valid only for the shard count from which it was computed, so code that computes
+ * a shard number takes the count and the shard epoch together.
  */
 export interface Sharding {
   readonly shardCount: number
@@ -124,14 +124,14 @@ export function shardOfSlot(slot: number, shardCount: number): number {
   return Math.floor(slot / (slotCount / shardCount))
 }
 
-/** Returns the shards that these have become after so many doublings. */
+/** Returns the shards that `shards` have become after the given number of doublings. */
 export function descendantsOf(shards: Iterable<number>, doublings: number): number[] {
   return [...shards].flatMap(shard =>
     Array.from({ length: 2 ** doublings }, (_, i) => (shard << doublings) + i),
   )
 }
 
-/** Gives the descendants of each shard its value. */
+/** Returns a map in which each descendant of a shard has that shard's value. */
 export function inherited<Value>(byShard: ReadonlyMap<number, Value>, doublings: number): Map<number, Value> {
   return new Map(
     [...byShard].flatMap(([shard, value]) =>

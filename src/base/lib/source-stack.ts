@@ -14,7 +14,7 @@ const bundledPosition = /(file:\/\/[^\s:]*\/)([\w-]+\.js):(\d+):(\d+)/g
 const base64 = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/'
 /** The folder of this module, which in the bundle is that of all modules. */
 const ownFolder = new URL('.', import.meta.url).href
-/** It has at most one entry for each file of the bundle. */
+/** The source maps that have been read, at most one for each file of the bundle. */
 const maps = new Map<string, SourceLines>()
 
 /** Never throws. A position without a readable map stays as it is. */
@@ -22,7 +22,7 @@ export function sourceStack(stack: string, bundleFolder = ownFolder): string {
   return stack.replace(
     bundledPosition,
     (position, folder: string, name: string, line: string, column: string) => {
-      // The text includes the error's message, which may quote a client. It must not select another file.
+      // The stack includes the error's message, which may quote a client. Such text must not make this code read a file outside the bundle.
       const map = folder === bundleFolder ? mapOf(folder + name) : null
       const triples = map?.lines[Number(line) - 1] ?? []
       if (map === null || triples.length === 0) return position

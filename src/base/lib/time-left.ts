@@ -1,4 +1,4 @@
-/** The first moments of a job say little about its speed, so an estimate may be only this many times the period behind it. */
+/** The first moments of a task say little about its speed, so an estimate may be at most this many times as long as the measurement. */
 const extrapolationMax = 9
 /** A rate that was measured over this period supports any estimate. */
 export const steadySeconds = 30

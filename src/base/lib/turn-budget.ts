@@ -15,7 +15,9 @@ import type { Pausable } from './pausable.ts'
 export const turnLimits = {
   /** A small write needs three or four turns, and each may exceed the quota by a few increments. */
   ms: 4,
-  /** While few other calls run beside those of busy clients. Each turn has a fixed cost, such as a write to the journal. */
+  /**
+   * The longer quota for times when nearly all calls come from busy clients. Each turn has a fixed cost, such as a write to the journal.
+   */
   relaxedMs: 10,
   /** Ends a turn if the clock stands still, as the simulator's does. */
   incrementsMax: 100_000,
@@ -143,7 +145,7 @@ export class TurnBudget {
     return nowMs + ms
   }
 
-  /** While a kind of work has something left over, the kinds that run before it in a turn leave it its share. */
+  /** Records whether a kind of work has something left to do. If so, the kinds that run before it in a turn leave its share unused. */
   setWaiting(kind: WorkKind, isWaiting: boolean): void {
     this.shares[kind].isWaiting = isWaiting
   }
@@ -163,7 +165,10 @@ export class TurnBudget {
     return this.longest !== null && this.longest.endMs > sinceMs ? this.longest : null
   }
 
-  /** Without `idleMs`, computing takes no time, so all time that passes is idle. */
+  /**
+   * Whether the thread has been idle since the turn started. On a clock without `idleMs`, computing takes no time, so all time that passes
+   * counts as idle.
+   */
   private hasIdled(nowMs: number): boolean {
     return (this.clock.idleMs?.() ?? nowMs) !== this.idleMs
   }

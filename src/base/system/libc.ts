@@ -38,7 +38,7 @@ export interface Libc {
   exit(status: number): void
   alarm(seconds: number): number
   signal(signal: number, handler: Address): Address
-  /** Null as the library searches the whole process. Returns 0 if there is no such symbol. */
+  /** A null `library` searches the whole process. Returns 0 if there is no such symbol. */
   dlsym(library: null, name: string): Address
   /** The error number of this thread's last call. */
   errno(): number

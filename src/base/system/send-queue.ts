@@ -1,6 +1,7 @@
 /**
- * How far the other end of a TCP connection has received its output. Node.js reports only what the operating system has accepted.
- * Linux buffers megabytes and accepts more once a third of them has left, so a slow reader would seem to take nothing for minutes.
+ * Measures how much of a TCP connection's output the other end has received. Node.js reports only what the operating system has accepted.
+ * Linux buffers megabytes, and accepts more only when a third of the buffer has been sent, so a slow reader would seem to read nothing for
+ * minutes.
  */
 import type { Socket } from 'node:net'
 import { libc } from './libc.ts'

@@ -25,14 +25,14 @@ export interface PlanOptions {
 export interface FactorOptions {
   /** Confirms that shards may lose replicas, and so survive fewer failures. */
   readonly allowLowering?: boolean | undefined
-  /** Allows a rise above the number of nodes. */
+  /** Allows raising the replication factor above the number of nodes. */
   readonly allowUnderReplicated?: boolean | undefined
   /** Proceeds even if that breaks the rule on disk space or zones. */
   readonly force?: boolean | undefined
 }
 
 export interface ShardCountOptions {
-  /** Proceeds even if a fence then sends an object's later events to another partition. */
+  /** Proceeds even if a geo fence would then append an object's later events to a different partition than its earlier events. */
   readonly force?: boolean | undefined
 }
 
@@ -44,7 +44,7 @@ export interface LeaveOptions {
 }
 
 export interface MoveOptions {
-  /** The node that gives up its replica. All replicas of the shard are then pinned. By default, the cluster chooses. */
+  /** The node that loses its replica. If this is set, all replicas of the shard are pinned. By default, the cluster chooses the node. */
   readonly from?: string | undefined
 }
 
@@ -140,7 +140,7 @@ export class Placement {
     })
   }
 
-  /** Doubles the shards until there are `count`. The current count cancels a doubling, and `auto` lets the cluster choose. */
+  /** Doubles the shards until there are `count`. Passing the current count cancels a doubling, and `auto` lets the cluster choose. */
   async setShardCount(count: number | 'auto', options?: ShardCountOptions): Promise<void> {
     const name = 'SHARD COUNT'
     const { force } = optionsOf(options, { force: flag }, name)
@@ -159,7 +159,7 @@ export class Placement {
     const nodeId = argument('LEAVE', 'node', text, node)
     const otherNodeIds = others.map(other => argument('LEAVE', 'node', text, other))
     const admin = this.admin('LEAVE')
-    // A node of the previous release would remove only the first, and report success.
+    // A node of the previous release would remove only the first of the nodes, and report success.
     if (others.length > 0 && (await admin.status()).featureLevel < featureLevels.jointLeaves)
       throw rejectionOf(
         'LEAVE',
@@ -169,7 +169,7 @@ export class Placement {
     await admin.leave({ nodeId, otherNodeIds, allowUnderReplicated, force })
   }
 
-  /** Keeps a node that is leaving. It rejects once the node has left. */
+  /** Cancels the removal of a node. Rejects if the node has already left. */
   async cancelLeave(node: string): Promise<void> {
     await this.admin('CANCEL LEAVE').cancelLeave({ nodeId: argument('CANCEL LEAVE', 'node', text, node) })
   }

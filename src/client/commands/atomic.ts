@@ -27,7 +27,7 @@ export interface AtomicAppend {
 export interface AtomicResult<Data> {
   /** In the order of the operations. An append returns the offset of its first record. */
   readonly replies: readonly Value<Data>[]
-  /** The revision of the entry. Revisions are per shard, so it is -1 if the keys are in several. */
+  /** The revision of the write, or -1 if the keys are in several shards, because each shard has its own revisions. */
   readonly revision: number
 }
 

@@ -1,9 +1,9 @@
 /**
  * Writes a key only if it has not changed since a revision.
  *
- * IFREV compares for equality with the revision of the key's last change. A read reports a revision that is usually
- * later, that of its shard at the time. Both identify the same version of the key if its last change is not after the
- * read, so this function accepts either, and sends IFREV with the key's own revision.
+ * IFREV compares for equality with the revision of the key's last change. A read reports the revision of the whole shard at that time,
+ * which is usually later. If the key has not changed since the read, both revisions identify the same version of the key. This function
+ * therefore accepts either, and sends IFREV with the key's own revision.
  */
 import { noRevision } from '../../base/api/revisions.ts'
 import type { Input } from '../core/input.ts'
@@ -27,7 +27,7 @@ type Execute = (
   ...args: Input[]
 ) => Promise<{ readonly value: unknown; readonly revision: number }>
 
-/** What a call across shards reports. It matches no key, whereas 0 would match one that was deleted since. */
+/** The revision that the client reports for a call across shards. It matches no key, whereas 0 would match a key that was deleted. */
 const absent = -1
 
 /** A node of release 0.15.0 can send 0 instead of `noRevision`. */

@@ -16,7 +16,7 @@ export interface ListOptions {
   readonly values?: boolean | undefined
   /** The most keys to return. By default, `list` returns all and `listPage` 100. */
   readonly limit?: number | undefined
-  /** Continues behind the page that has this cursor. The range and the direction must be the same. */
+  /** The cursor of the previous page, to continue after that page. The range and the direction must be the same as for that page. */
   readonly cursor?: string | undefined
   readonly signal?: AbortSignal | undefined
 }
@@ -50,7 +50,7 @@ const listOptions = {
   signal: any<AbortSignal>(),
 }
 
-/** A node returns no more in a page. */
+/** The most keys that a node returns in one page. */
 const pageKeysMax = 1_000
 
 /** Throws TypeError. */

@@ -43,7 +43,10 @@ export function withCount<Single, Counted>(single: Single, counted: Counted): Si
 
 const factsByName: ReadonlyMap<string, CommandFacts> = new Map(Object.entries(commandFacts))
 
-/** A command of a later release is sent as a write to its first argument, which is safe for every command. */
+/**
+ * A command that this client does not know, such as one of a later release, is sent as a write to the key in its first argument. That is
+ * safe for every command.
+ */
 export function factsOf(name: string): CommandFacts {
   return factsByName.get(name) ?? { access: 'write', keys: 'first' }
 }

@@ -4,8 +4,8 @@
  * Each key that the function reads gets a token, which stays valid until the key changes and never becomes valid again
  * (commands/server/guard.ts). Writes are buffered, and are committed together with a guard for each token.
  *
- * If nothing is committed, the tokens are checked one by one. Each was valid from its read until its check, so all were
- * valid at the moment before the first check, and the function saw the state of that moment.
+ * If nothing is committed, the tokens are checked one by one. If each token was valid from its read until its check, all tokens were valid
+ * at the moment before the first check, and the function saw the state of that moment.
  */
 import { dataKindOf, keysAmong, type ResultKind } from '../../base/api/command-facts.ts'
 import type { CommandResponse } from '../../base/gen/clusterpb/cluster.ts'
@@ -49,8 +49,9 @@ type Method<Spec, Data> =
     : never
 
 /**
- * The client's command methods. A read returns its result, and a write is buffered until the commit. Its result is `void`, which
- * the compiler does not let a program test or use. With `undefined`, a pop would pass for that of an empty list.
+ * The client's command methods. A read returns its result, and a write is buffered until the commit. A write returns `void`, so the
+ * compiler does not let a program test or use its result. If it returned `undefined`, a buffered pop would look like a pop from an empty
+ * list.
  */
 export type TransactionMethods<Data> = {
   [Name in keyof Table]: Table[Name] extends { counted: infer Counted }
@@ -70,7 +71,7 @@ const transactionOptions = { attempts: integer(1, 1_000_000), timeout: duration(
 /** The pause after a conflict is random, up to a bound that doubles from `min` to `max`. */
 const conflictPauseMs = { min: 8, max: 500 }
 
-/** Rejects with the function's exception, or with CallError. Its code is TRANSACTION_CONFLICT if no attempt was left. */
+/** Rejects with the function's exception, or with CallError. The code is TRANSACTION_CONFLICT if every attempt had a conflict. */
 export async function runTransaction<Data, Result>(
   context: TransactionContext<Data>,
   work: (transaction: Transaction<Data>) => Result | PromiseLike<Result>,
@@ -107,7 +108,7 @@ interface BufferedAppend {
 /** One run of the function. */
 class Attempt<Data> {
   readonly context: TransactionContext<Data>
-  /** By key, in Latin-1. */
+  /** The token of each key that was read. The keys are Latin-1 strings. */
   private readonly tokens = new Map<string, Promise<number>>()
   private readonly writtenKeys = new Set<string>()
   private readonly writes: AtomicCommand[] = []
@@ -139,7 +140,10 @@ class Attempt<Data> {
     }
   }
 
-  /** An error may be the consequence of reads that never held together. It is real only if they did. */
+  /**
+   * If a key has changed since it was read, the function may have failed only because it saw inconsistent data. The error is therefore
+   * thrown only if no key has changed. Otherwise this resolves with null, which means a conflict.
+   */
   private async rethrowIfCurrent(error: unknown): Promise<null> {
     if (await this.isCurrent()) throw error
     return null
@@ -177,12 +181,13 @@ class Attempt<Data> {
       throw new TypeError(`${command}: the transaction has ended; await all work inside its function`)
   }
 
-  /** The response shows the version of each key that its token names, or the token is no longer valid. */
+  /** Runs a read. For each key, either the response shows the version that the key's token names, or the token is no longer valid. */
   private async read(command: string, args: Buffer[], keys: readonly Buffer[]): Promise<CommandResponse> {
     const send = () => this.send(command, args, keys, 'read')
     const tokens = Promise.all(keys.map(key => this.tokenOf(key)))
     if (keys.length > 1) return await tokens.then(send)
-    // Both requests travel together. A read that ran before the token's change saw an older version, and is repeated.
+    // The read and the request for the token are sent together. If the read ran before the change that the token names, it saw an older
+    // version of the key, and is repeated.
     const [[token], response] = await Promise.all([tokens, send()])
     return token! > 0 && token! <= response.revision ? response : await send()
   }
@@ -313,9 +318,9 @@ class Base<Data> {
   }
 
   /**
-   * Commits a group's offsets through these records if and only if the transaction commits. The default is the record or batch
-   * that the consumer's loop is processing. The transaction fails if their partitions have moved to another member, or with
-   * CONDITION_NOT_MET if the group has already committed one of them.
+   * Commits a group's offsets up to and including these records, if and only if the transaction commits. The default is the record or batch
+   * that the consumer's loop is processing. The transaction fails if the records' partitions have moved to another member. It fails with
+   * CONDITION_NOT_MET if the group has already committed one of the records.
    */
   commitOffsets(consumer: Consumer<unknown>, records?: RecordPosition | readonly RecordPosition[]): void {
     if (typeof consumer?.[offsetsCommand] !== 'function')

@@ -22,7 +22,7 @@ export interface CallSpec {
   readonly signal: AbortSignal | null
   /** True if the call continues work that started earlier. It is still sent while `close` waits (operations.ts). */
   readonly isContinuation?: boolean | undefined
-  /** True for a call that keeps or ends a lock or a membership. It is sent until the client has closed. */
+  /** True for a call that renews or ends a lock or a group membership. It is still sent while the client is closing. */
   readonly isCleanup?: boolean
 }
 
@@ -41,7 +41,7 @@ export interface Call extends CallSpec {
   readonly reject: (error: CallError) => void
   /** The shard of all its keys (see `ShardMap.shardOf`). It is null if it has no keys, or keys in several shards. */
   shard: number | null
-  /** It has several keys, which were in one shard when it was made. */
+  /** True if the call has several keys, and they were in one shard when the call was made. */
   wasInOneShard: boolean
   /** null for a read, and for a write that may be sent only once. */
   sequence: SequenceNumber | null
@@ -149,7 +149,7 @@ export function carriedBy(number: SequenceNumber | null) {
   }
 }
 
-/** A request cannot tell an empty first key from a missing one, so the client reports it as a node would. */
+/** In a request, an empty first key looks like no key at all, so the client itself returns the error that a node would return. */
 export function emptyKeyError({ command, keys, args }: CallSpec): CallError | null {
   if (keys[0]?.byteLength !== 0 || keys[0] !== args[0]) return null
   return rejectionOf(command, 'EMPTY_KEY', `ERR empty key: '${command.toLowerCase()}' needs a key`)

@@ -1,8 +1,8 @@
 /**
  * The client's view of the cluster's nodes: a link to each, the leaders (shard-map.ts), and which node to try next.
  *
- * Without `connect` it has no map. It then uses the first node that responds, which forwards requests as needed, so a
- * program that makes one call and exits opens only one connection.
+ * Without `connect`, the client has no map. It then uses the first node that responds, which forwards requests as needed, so a program that
+ * makes one call and exits opens only one connection.
  */
 
 import type { ClusterTime } from '../../base/api/cluster-time.ts'
@@ -43,7 +43,7 @@ export class ClusterNodes {
   private readonly owner: Owner
   private readonly links = new Map<string, NodeLink>()
   private readonly discovery = new Discovery(this)
-  /** Set while the cluster has a replacement that this client does not follow. */
+  /** Set while another cluster has replaced the client's own, and the client is not allowed to switch to it. */
   private replaced: Failure | null = null
   private isClosed = false
   private turn = Math.floor(Math.random() * 1024)
@@ -115,7 +115,7 @@ export class ClusterNodes {
         map.seeds.filter(seed => own.includes(seed)),
       )
     }
-    // Any node of the client's own cluster rules a replacement out, even one that was considered dead.
+    // If any node of the client's own cluster responds, even a node that was considered dead, the cluster has not been replaced.
     const probeAll = () =>
       Promise.all([...map.addresses(), ...map.lastResorts()].map(address => this.link(address).ready()))
     const id = find() === null || (await probeAll()).includes(true) ? null : find()
@@ -123,7 +123,7 @@ export class ClusterNodes {
     if (id === null) return false
     if (identity.followsReplacement) {
       identity.adopt(id)
-      // A request that is ending now must not count as the first for the new cluster.
+      // A map request that is still in flight must not count as the first request to the new cluster.
       void Promise.resolve(this.mapRequest).then(() => this.refreshSoon())
     } else {
       const text = `wrong cluster: ${identity.id} has been replaced by ${id} at ${map.seeds.join(', ')}`
@@ -168,7 +168,7 @@ export class ClusterNodes {
     const others = all.filter(address => address !== call.address)
     if (call.tries > 0) for (const address of others) this.link(address).probe()
     const isHealthy = (address: string) => !this.link(address).isSuspect
-    // If all other nodes are failing too, the last one is tried again.
+    // If all other nodes are failing too, the node of the last attempt is tried again.
     const isLastCandidate = others.length === 0 || (!others.some(isHealthy) && all.some(isHealthy))
     const candidates = isLastCandidate ? all : others
     const well = candidates.filter(isHealthy)

@@ -29,7 +29,7 @@ export interface Closer {
   close(): unknown
   /** Makes `close` stop waiting for the application. */
   destroy?(): void
-  /** The rest of the closing, for work that is still registered because its `close` has stopped waiting for the application. */
+  /** If `close` has stopped waiting for the application and the work is still registered, returns a promise for the rest of the closing. */
   unfinished?(): Promise<void> | null
   /** True for a lock, which must outlast the pending calls that it protects. */
   readonly isLast?: boolean

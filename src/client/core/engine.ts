@@ -57,13 +57,13 @@ const responseMsMax = 100
 /** How long to wait before checking again when every session is blocked by pending writes. */
 const sequencePauseMs = 20
 /**
- * An older cluster time is fetched again before a write, because it may have followed a step of the wall clocks since.
- * A client that is in use refreshes its map more often than this, and so does not wait.
+ * If the client's copy of the cluster time is older than this, it is fetched again before a write, because the cluster time may have
+ * followed a jump of the wall clocks. A client that is in use refreshes its map more often than this, and so does not wait.
  */
 const timeAgeMsMax = 120_000
-/** The same while the time may jump. */
+/** Replaces `timeAgeMsMax` while the cluster time may jump. */
 const jumpCheckMs = 1_000
-/** How long a write waits for that. The old time is almost always right, so a silent node must not delay the write. */
+/** How long a write waits for the cluster time. The old time is almost always right, so a silent node must not delay the write. */
 const timeWaitMsMax = 500
 
 export class Engine {
@@ -83,14 +83,20 @@ export class Engine {
   private readonly operations = new Operations()
   /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly queues = new Map<number, CallQueue<Call>>()
-  /** The shard epoch under which all those queues have their numbers, or -1 for the queue of calls whose keys a doubling has separated. */
+  /**
+   * The shard epoch to which the shard numbers in `queues` refer. It is -1 while the only queue is that of calls whose keys a doubling has
+   * separated.
+   */
   private queuedUnder = 0
   private readonly keyOrder = new KeyOrder<Call>()
   private lastReplyMs = Number.NEGATIVE_INFINITY
   private readonly aborts = new Aborts()
   private timeRequest: Promise<void> | null = null
   private timeRenewedMs = Number.NEGATIVE_INFINITY
-  /** It doubles while no node reports the time, because the nodes may be denying the map that has it. */
+  /**
+   * The pause between requests for the cluster time. It doubles while no node reports the time, because the nodes may be denying this
+   * client the map, which carries the time.
+   */
   private guessPauseMs = guessMs
   private isClosing = false
   private isDestroyed = false
@@ -141,7 +147,7 @@ export class Engine {
     return (isAcrossShards && access === 'read') || this.keyOrder.enter(call, isAcrossShards)
   }
 
-  /** The call waits for as long as other calls get replies. Its own timeout starts when it is admitted. */
+  /** Holds a call behind earlier writes of its keys, for as long as other calls get replies. Its timeout starts when it is admitted. */
   private hold(call: Call): void {
     const sinceMs = performance.now()
     call.startedMs ||= sinceMs
@@ -157,7 +163,7 @@ export class Engine {
     deadline: Given,
     work: (deadline: Given) => Promise<Result>,
   ): Promise<Result> {
-    // Its first call is rejected, unless it is part of an earlier operation.
+    // While the client is closing, the first call of `work` is rejected, unless `work` is part of an operation that started earlier.
     if (this.isClosing) return await work(deadline)
     return await this.operations.run(() => work({ ...deadline, isContinuation: true }))
   }
@@ -256,7 +262,8 @@ export class Engine {
       this.nodes.close()
     })
     await Promise.race([this.drained, this.closed])
-    // A member's loop may be awaiting this call. The member keeps the connections until it has committed and left.
+    // The loop of a group's consumer may itself be awaiting this call. The connections then stay open until that consumer has committed and
+    // left its group.
     if (this.isDestroyed || unfinished().length === 0) await this.closed
   }
 
@@ -315,7 +322,7 @@ export class Engine {
     if (this.inFlight >= this.options.inFlightMax || !this.window.admits(call.bytes)) return false
     const shard = this.shardOf(call)
     const shardEpoch = shard === null && call.wasInOneShard ? -1 : this.nodes.map.shardEpoch
-    // The earlier calls on its keys may be in the queue of a parent shard.
+    // After a doubling, earlier calls on the same keys may still be in the queue of the parent shard.
     if (shardEpoch !== this.queuedUnder && this.queues.size > 0) return false
     this.queuedUnder = shardEpoch
     if (call.access === 'write') {
@@ -371,7 +378,7 @@ export class Engine {
     if (call.attemptId > 0) call.shard = this.shardOf(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
-    // Only a stream keeps the order, so a call that would take another than those in flight waits for them.
+    // Calls stay in order only within one stream. A call that would use a different stream than the calls in flight waits for them.
     const isDetour = call.queue?.isDetour(link.orderedStream(call.queue.shard)) === true
     if (call.queue?.mayGo(call, !target.isLeader || !link.isReady || isDetour) === false) {
       this.wait(call, call.deadlineMs)
@@ -453,7 +460,10 @@ export class Engine {
     if (call.access === 'read' && longReads.has(call.command)) this.waitWhileAlive(call, link.pinger())
   }
 
-  /** The PING is sent after half of an attempt's time, so that a silent node is left as soon as for any other call. */
+  /**
+   * Keeps waiting for a long read while its node responds to PINGs. A PING is sent after half of an attempt's time, so that the client
+   * leaves a silent node as early as it does for any other call.
+   */
   private waitWhileAlive(call: Call, ping: (timeoutMs: number) => Promise<boolean>): void {
     const { deadlineMs } = call
     const halfMs = this.options.retry.attemptMs / 2
@@ -464,11 +474,13 @@ export class Engine {
     }
     this.wait(call, pingAtMs, async () => {
       this.wait(call, performance.now() + halfMs)
-      // Whatever ends the attempt without settling the call replaces its timer.
+      // Any event that ends the attempt without settling the call replaces the call's timer, so a different timer shows that the attempt is
+      // over.
       const { timer } = call
       if (!(await ping(halfMs)) || call.isSettled || call.timer !== timer) return
       call.commandStream?.holdUntil(deadlineMs)
-      // Other reads need not wait behind this one. A write on a new stream could overtake those on the old one.
+      // Later reads get a new stream, so that they need not wait behind this read. An ordered stream stays in use, because a write on a new
+      // stream could overtake the writes on the old stream.
       if (call.queue === null) call.commandStream?.retire()
       this.waitWhileAlive(call, ping)
     })

@@ -111,7 +111,7 @@ function rejection(code: string, text: string, leader: string): Failure {
     case 'CROSS_SHARD':
     case 'LEVEL_TOO_LOW':
     case 'UNKNOWN_COMMAND':
-    // The backup itself waits for this, without a deadline.
+    // The backup retries this error itself, without a deadline.
     case 'BARRIER_IN_USE':
       return { ...failure, outcome: 'refused', retry: 'never' }
   }

@@ -33,8 +33,8 @@ const suspectMs = { min: 1_000, max: 10_000 }
 /** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
 const connectMsMax = 1_500
 /**
- * A node that was down gets only this much more than its longest connect so far, because a connect to a missing host takes
- * seconds to fail. It continues in the background.
+ * When the client reconnects to a node that was down, it waits only this much longer than its longest connect so far, because a connect to
+ * a missing host takes seconds to fail. The connect continues in the background.
  */
 const reconnectMarginMs = 100
 /** A proxy or a node of 0.15.0 has a fixed limit of calls per connection. Further calls would wait forever behind the long-lived ones. */
@@ -157,7 +157,8 @@ export class NodeLink {
   /** Returns false if the connection is refused or times out, or if it leads to another cluster. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
-    // A name or a balancer may lead to the client's cluster again, which only a new connection can show.
+    // The address leads to another cluster. If it is a DNS name or a load balancer, it may lead to the client's cluster again later, and
+    // only a new connection can show that.
     const isDue = this.checking === null && performance.now() >= this.checkedMs + foreignPauseMs
     if (isDue && this.isForeign && this.isConnected && this.checkedSocketId !== null && !this.isClosed)
       this.redial()
@@ -170,7 +171,7 @@ export class NodeLink {
     return this.isConnected && !this.isForeign
   }
 
-  /** A node that does not name its cluster still gets calls, which it checks itself. */
+  /** Checks which cluster the node belongs to. A node that does not name its cluster still gets calls, and checks their cluster itself. */
   private async checkCluster(): Promise<void> {
     const { connection, identity } = this
     const { socketId } = connection
@@ -181,7 +182,7 @@ export class NodeLink {
     if (found.ok) identity.note(this.address, found.response)
     // No other call would notice that this connection has gone silent.
     else if (this.isForeign && !found.failure.isFromNode) this.timedOut(sentMs)
-    // A node that is starting is queried again. A slow one is not, which would delay every call.
+    // A node that is starting is queried again. A slow node is not, because repeating the query would delay every call.
     const isChecked = found.ok
       ? found.response.clusterId !== ''
       : found.failure.retry === 'never' || (!found.failure.isFromNode && identity.id !== null)
@@ -200,7 +201,8 @@ export class NodeLink {
       this.lastContactMs = performance.now()
       this.longestConnectMs = Math.max(this.longestConnectMs, this.lastContactMs - startedMs)
       this.silentSinceMs = Number.POSITIVE_INFINITY
-      // The node has returned. One that was suspected for its silence may accept connections and still not respond.
+      // A node that was down has returned, and is no longer avoided. A node that was only silent stays suspect, because it may accept
+      // connections and still not respond.
       if (this.isDown) this.suspectUntil = Number.NEGATIVE_INFINITY
     }
     this.isDown = !isReady
@@ -212,7 +214,10 @@ export class NodeLink {
     return this.ordered[shard % orderedStreams] ?? null
   }
 
-  /** Sends a command in order with the earlier ones of its shard. With `continues`, it does not run if one of those must be retried. */
+  /**
+   * Sends a command in order with the earlier commands of its shard. With `continues`, the node does not run the command if an earlier
+   * command must be retried.
+   */
   sendOrdered(shard: number, request: CommandRequest, continues: boolean, settle: Listener): CommandStream {
     request.chain = Math.floor(shard / orderedStreams)
     request.continuesChain = continues || undefined
@@ -235,7 +240,7 @@ export class NodeLink {
       : attempt
   }
 
-  /** Returns a function that checks whether the node responds on the current connection, even after it was replaced. */
+  /** Returns a function that checks whether the node responds on the current connection, even after the link has opened a new one. */
   pinger(): (timeoutMs: number) => Promise<boolean> {
     const { connection } = this
     return timeoutMs => {

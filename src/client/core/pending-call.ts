@@ -120,7 +120,7 @@ export interface RequestOptions
   readonly key?: Buffer | number | null
   /** For a write: true if it is idempotent. */
   readonly isRepeatable?: boolean
-  /** It is sent under a session, with which it acts once and is repeatable. */
+  /** If true, the request is sent under a session, so it can be retried and takes effect only once. */
   readonly isAdministrative?: boolean
   readonly bytes?: number
 }

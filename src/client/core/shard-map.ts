@@ -28,7 +28,7 @@ export class ShardMap {
   seeds: readonly string[]
   private readonly seen = { clusterId: '', epoch: 0n, shardCount: 0, shardEpoch: 0, events: 0 }
   private members: readonly Member[] = []
-  /** The members that are considered dead. A node that is cut off says that of all the others. */
+  /** The members that the last map reports as dead. They may be alive, because a node that is cut off reports all others as dead. */
   private dead: readonly Member[] = []
   /** The seeds whose nodes have left. Such an address may soon belong to another cluster. */
   private departed: readonly string[] = []
@@ -47,7 +47,7 @@ export class ShardMap {
     return this.seen.shardCount > 0
   }
 
-  /** The numbers of shards can be compared only under the same value. */
+  /** Two shard numbers can be compared only if they were computed in the same shard epoch. */
   get shardEpoch(): number {
     return this.seen.shardEpoch
   }
@@ -80,7 +80,7 @@ export class ShardMap {
     return [...this.dead.map(member => this.addressOf(member)), ...this.departed]
   }
 
-  /** The addresses of the members, dead or alive, and the seeds at which one has responded. */
+  /** The addresses of the members, dead or alive, and the seeds at which a member has responded. */
   ownAddresses(hasResponded: (seed: string) => boolean): string[] {
     const seeds = this.seeds.filter(seed => hasResponded(seed) && !this.departed.includes(seed))
     return [...[...this.members, ...this.dead].map(member => this.addressOf(member)), ...seeds]
@@ -129,7 +129,7 @@ export class ShardMap {
     this.members = nodes.filter(({ state }) => !goneStates.includes(state))
     this.dead = nodes.filter(({ state }) => state === 'dead')
     const isOf = (kind: 'address' | 'clientAddress') => nodes.some(node => this.seeds.includes(node[kind]))
-    // The choice outlasts the seeds, which may all be replaced.
+    // If no member has a seed's address, as after all the original nodes were replaced, the earlier choice stays.
     if (isOf('address') || isOf('clientAddress')) this.usesPeerAddresses = !isOf('clientAddress')
     const byId = new Map(nodes.map(node => [node.nodeId, this.addressOf(node)]))
     this.leaders = leaders.map(id => byId.get(id) ?? null)

@@ -30,7 +30,7 @@ export interface LockRequest {
 export const leaseLimits = { ttlMsDefault: 10_000, ttlMsMin: 500, ttlMsMax: 86_400_000 } as const
 const { ttlMsDefault, ttlMsMin, ttlMsMax } = leaseLimits
 const lockOptions = { ttl: duration(1, ttlMsMin, ttlMsMax), signal: any<AbortSignal>() }
-/** A lease that is older than this share of its length when the reply arrives is too short to renew, and is given back. */
+/** If this share of a lease has already passed when the reply arrives, too little time is left to renew it, and it is released. */
 const lateShare = 2 / 3
 
 /** Locks use the key `lock:NAME`, and elections `election:NAME`. Throws TypeError. */
@@ -53,8 +53,9 @@ export function lockRequest(
 const queues = new WeakMap<Engine, Map<string, Set<LeaseMonitor>>>()
 
 /**
- * Waits for the lock, through failovers, until the signal aborts, the client closes or it has lost every node. Only the oldest waiter
- * of a client competes, so a release does not cause requests from all of them. An error that concerns all reaches each in turn.
+ * Waits for the lock, also through failovers, until the signal aborts, the client closes, or the client has lost every node. Only the
+ * oldest waiter of a client competes for the lock, so a release does not cause a request from every waiter. An error that concerns all
+ * waiters reaches each of them in turn.
  */
 export async function acquire(request: LockRequest): Promise<Lock> {
   const { engine, key, signal } = request.target

@@ -42,7 +42,7 @@ const retryMs = 100
 const growthPollMs = 5_000
 /** Readers wake the loop when records arrive; this timer covers a node that stops responding. */
 const idleMsMax = 5_000
-/** How long `close` waits for the loop. The caller may be the loop itself, which cannot be told from any other. */
+/** How long `close` waits for the loop. The wait needs a limit because the loop itself may be the caller, which `close` cannot detect. */
 const loopWaitMsMax = 10_000
 /** As Kafka's `max.poll.records`. */
 const batchSizeDefault = 500
@@ -57,7 +57,9 @@ export interface ConsumerOptions<Data>
 interface Delivery {
   readonly cursor: Cursor
   readonly records: readonly RecordPosition[]
-  /** False after a seek in its partition, which usually means that it has failed. */
+  /**
+   * Whether the records may count as processed. It is false after a seek in their partition, which usually means that processing failed.
+   */
   mayCount: boolean
 }
 
@@ -78,7 +80,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   /** Whether something has happened since the loop last checked for work. */
   private isWoken = false
   private readonly onAbort = () => void this.close()
-  /** What the loop is processing, and the wait of `close` for that. */
+  /** The delivery that the loop is processing. `finishing` is the wait of `close` for that delivery. */
   private inHand: Delivery | null = null
   private readonly finishing = new Pause()
   private isAbandoned = false
@@ -108,8 +110,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * Resolves when the start positions are known. With `from: 'latest'`, every record acknowledged after that is delivered,
-   * in a group to one of its members. Iterating waits for this too.
+   * Resolves when the start positions are known. With `from: 'latest'`, every record that is acknowledged after that is delivered. In a
+   * group, it is delivered to one of the members. Iterating also waits for the start positions.
    */
   ready(): Promise<void> {
     this.started ??= this.start()
@@ -146,7 +148,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     return this.deliveries(size, records => [...records])
   }
 
-  /** Stops delivering the selected partitions, by default all. A member keeps them, and they stay paused after a rebalance. */
+  /**
+   * Stops delivering the selected partitions, by default all. A group member keeps its paused partitions, and a rebalance does not resume
+   * them.
+   */
   pause(selector: PartitionSelector = {}): void {
     for (const source of this.selected('pause', selector)) source.setPaused(true, selector.partition)
   }
@@ -158,8 +163,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * Continues the selected partitions at another position; `seek(record)` delivers that record again. In a group, the committed
-   * offsets move back with it. If it rejects, for example with OFFSET_OUT_OF_RANGE, no partition has moved.
+   * Continues the selected partitions at another position; `seek(record)` delivers that record again. In a group, the committed offsets
+   * move back too. If the call rejects, for example with OFFSET_OUT_OF_RANGE, no partition has moved.
    */
   async seek(target: SeekTarget): Promise<void> {
     const sources = this.selected('seek', target)
@@ -195,16 +200,16 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * Commits the group's offsets through the given records, or at the given positions; by default at `positions`. Resolves
-   * when the commit is durable. Offsets never move back. If a partition no longer belongs to this member, nothing is
-   * committed, the call rejects, and its new owner repeats the records.
+   * Commits the group's offsets up to and including the given records, or at the given positions. The default is `positions`. Resolves when
+   * the commit is durable. Offsets never move back. If a partition no longer belongs to this member, the call rejects and commits nothing,
+   * and the partition's new owner receives the records again.
    */
   async commit(through: Committable = this.positions): Promise<void> {
     const offsets = this.offsetsIn(through)
     await this.session?.commit(offsets)
   }
 
-  /** Returns the command that commits these records, by default those in hand, or null if there are none. */
+  /** Returns the command that commits these records, by default those of the current delivery, or null if there are none. */
   [offsetsCommand](records: unknown = this.inHand?.records): AtomicCommand | null {
     if (!isRecords(records))
       throw new TypeError(
@@ -216,8 +221,9 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * In a group, it waits for the loop to finish its current record or batch, commits, and leaves. If the loop needs more than 10 s,
-   * the promise resolves then, and the member commits and leaves when the loop has finished. Inside the loop, use `break`.
+   * Closes the consumer. A group member first waits for the loop to finish its current record or batch, and then commits and leaves the
+   * group. If the loop needs more than 10 s, the promise resolves at that point, and the member commits and leaves when the loop has
+   * finished. Inside the loop, use `break` instead.
    */
   async close(): Promise<void> {
     this.closed ??= this.end()
@@ -352,7 +358,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.wake()
     signal?.removeEventListener('abort', this.onAbort)
     if (this.session !== null) {
-      // Another member would process the same records meanwhile. The session ends this wait after `processingTimeout`.
+      // If this member left now, another member would process the same records while the loop is still processing them. The session ends
+      // this wait after `processingTimeout`.
       while (this.isHeldByLoop) await this.finishing.wait(Number.POSITIVE_INFINITY)
       await this.session.leave(signal?.aborted !== true)
     }
@@ -386,7 +393,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       await (this.session?.extend(source, count) ?? source.open(range(source.count, count)))
       source.count = count
     } catch (error) {
-      // The next check repeats this one. A lasting failure of the cluster also ends the readers.
+      // After a transient error, the next poll tries again. If the cluster keeps failing, the readers fail too.
       if (!isTransient(error) && this.closed === null) this.context.fail(error)
     }
   }

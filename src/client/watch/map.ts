@@ -12,7 +12,10 @@ export interface WatchMapOptions<Data> {
   readonly signal?: AbortSignal | undefined
 }
 
-/** Once its watch has failed, every read throws that error, so that a program cannot keep using an outdated copy unawares. */
+/**
+ * A copy of the strings with a prefix, which a watch keeps current. If the watch fails, every read of the map throws the watch's error, so
+ * that a program cannot keep using an outdated copy without noticing.
+ */
 export class WatchMap<Data> implements Iterable<[key: string, value: Data]> {
   /** Resolves when the map or its client is closed, and rejects if the watch fails. */
   readonly closed: Promise<void>
@@ -55,7 +58,7 @@ export class WatchMap<Data> implements Iterable<[key: string, value: Data]> {
         loading = null
         onLoaded()
       } else if (event.isValueOmitted !== true) {
-        // An omitted value has been replaced already, and that change follows.
+        // An event without its value is skipped. A node omits only a value that has already been replaced, so another event follows.
         const [key, map] = [String(event.key), loading ?? this.map!]
         const hasChanged = event.value === null ? map.delete(key) : map.set(key, event.value)
         if (hasChanged && loading === null) this.onChange?.(key, event.value ?? undefined)
@@ -100,7 +103,7 @@ export class WatchMap<Data> implements Iterable<[key: string, value: Data]> {
     return this.current.entries()
   }
 
-  /** The map keeps its last contents. */
+  /** Stops the watch. The map keeps its last contents. */
   close(): void {
     this.watcher.close()
   }

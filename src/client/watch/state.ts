@@ -23,7 +23,7 @@ export interface ReceivedChange {
   readonly value: Buffer | null
   /** The shard's cursor after this change, or null if the entry has more changes or the watch has no cursor. */
   readonly position: number | null
-  /** It is an existing key. */
+  /** True for a key that already existed, as opposed to a change. */
   readonly isInitial?: true
 }
 
@@ -41,7 +41,7 @@ export class WatchState {
   private readonly positions = new Map<number, number>()
   /** The changes of an entry that has not arrived completely. */
   private partial: WatchChange[] = []
-  /** From the start of a load until the node sends a cursor. */
+  /** True from the start of a load until the node sends a cursor. */
   private isLoading = false
   isCreated = false
   /** True if the node reported a gap in the history. `cursor` is then where to continue. */

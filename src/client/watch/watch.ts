@@ -3,9 +3,9 @@
  * another node, so no change is missed or repeated. If no node retains the changes after the cursor, the watch throws
  * CompactedError. It reads only as fast as the caller iterates.
  *
- * The cursor of that error is in the call's last message, before the status. grpc-js reports an error status
- * immediately and drops unread messages, so a slow consumer can lose that message. The cursor then comes from a new
- * watch. That is safe because the consumer rereads all keys after it receives the cursor.
+ * The cursor for a CompactedError arrives in the call's last message, before the status. grpc-js reports an error status immediately and
+ * drops unread messages, so a slow consumer can lose that message. The cursor then comes from a new watch. That is safe because the
+ * consumer rereads all keys after it receives the cursor.
  */
 
 import type { ServiceError } from '@grpc/grpc-js'
@@ -32,8 +32,8 @@ export interface WatchOptions {
    */
   readonly from?: WatchCursor | string | number | undefined
   /**
-   * Starts with the existing keys, unless `from` is given. Instead of throwing CompactedError, the watch then loads them again. See
-   * `InitialEvent`.
+   * Starts with the existing keys, unless `from` is given. If such a watch falls too far behind, it loads the keys again instead of
+   * throwing CompactedError. See `InitialEvent`.
    */
   readonly initial?: boolean | undefined
   /** `false` omits the values from the changes, which saves bandwidth. */
@@ -64,8 +64,8 @@ export interface WatchEvent<Data> {
   /** The new value of a string. It is null if there is none, and if it is omitted. */
   readonly value: Data | null
   /**
-   * The key is a string, but its value was not requested, exceeds 64 KiB, or is no longer in the history. With `initial`, the node
-   * omits only a value that has been replaced already, so that another change of the key follows.
+   * True if the key is a string, but its value was not requested, exceeds 64 KiB, or is no longer in the history. With `initial`, the node
+   * omits a value only if it has already been replaced, so another change of the key follows.
    */
   readonly isValueOmitted?: true
   /** The key's revision after this change. All changes of one entry (MSET, an atomic batch) have the same revision. */
@@ -78,8 +78,8 @@ export interface WatchEvent<Data> {
 }
 
 /**
- * An event of a watch with `initial`. On `loading`, discard all keys. The `existing` ones follow in byte order, mixed with the changes of
- * those that were already delivered, and then `loaded`.
+ * An event of a watch with `initial`. On `loading`, discard all keys that you have. An `existing` event follows for each key, in byte
+ * order, and then `loaded`. In between, the watch also delivers the changes of keys that it has already delivered.
  */
 export type InitialEvent<Data> =
   | { readonly kind: 'loading' }
@@ -90,7 +90,7 @@ export type InitialEvent<Data> =
     >)
   | WatchEvent<Data>
 
-/** A change, a mark, or null for progress without a change. */
+/** A change, the start or end of a load, or null for progress without a change. */
 type Received = ReceivedChange | 'loading' | 'loaded' | null
 
 /** The changes after the watch's cursor are no longer retained. Read the keys again, and watch from `cursor`. */
@@ -161,8 +161,8 @@ export class Watcher<Data, Event extends InitialEvent<Data> = WatchEvent<Data>>
   }
 
   /**
-   * The position after the events delivered so far. It stays before an entry with several changes until all of them
-   * have been delivered. It is empty from `loading` until shortly after `loaded`.
+   * The position after the events delivered so far. If one write has several changes, the cursor moves past it only when all of them have
+   * been delivered. The cursor is empty from `loading` until shortly after `loaded`.
    */
   get cursor(): WatchCursor {
     return this.positions

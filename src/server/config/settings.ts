@@ -287,7 +287,7 @@ function complete(settings: Settings): Settings {
   }
   const { host, advertised } = hostsOf(settings)
   const advertiseAddr = withPort(settings.advertiseAddr || joinAddress(advertised, settings.port))
-  // Kafka clients and others reconnect to this address, and the node would reject them at any other.
+  // Kafka clients and others reconnect to the advertised address. A node that serves only localhost would reject them at any other.
   const isLocal = settings.advertiseAddr === '' && isUnspecified(host) && servesOnlyLocalhost(settings)
   return {
     ...settings,

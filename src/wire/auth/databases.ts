@@ -1,6 +1,6 @@
 /**
- * The operations that cover every database. They need rights only for the databases that are in use, so that a policy which
- * names only database 0 keeps working until another one is written, and never reaches it.
+ * The operations that cover every database. The caller needs rights only for the databases that are in use. A policy that names only
+ * database 0 therefore keeps working until another database is written, and never gives access to that other database.
  */
 
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
@@ -12,7 +12,10 @@ import { keyObject, type Rights } from './rules/rights.ts'
 
 const timeoutMs = 10_000
 
-/** Returns the databases in a shard that were ever written, or none if the caller may read all that can be there. */
+/**
+ * Returns the databases in a shard that were ever written. Returns an empty list if the caller may read every database that the shard can
+ * hold.
+ */
 export async function usedDatabasesOf(service: Service, shard: number, rights: Rights): Promise<number[]> {
   const sharding = service.sharding()
   const isHidden = (database: number) =>
@@ -20,7 +23,10 @@ export async function usedDatabasesOf(service: Service, shard: number, rights: R
   return singleShardDatabases.some(isHidden) ? [...(await sizesOf(service, shard)).keys()] : []
 }
 
-/** Runs FLUSHALL for a caller that may write all of database 0. Nothing is deleted if another database denies it. */
+/**
+ * Runs FLUSHALL for a caller that may write all of database 0. If the caller may not flush another database that has keys, nothing is
+ * deleted.
+ */
 export async function flushPermitted(
   service: Service,
   call: Call,
@@ -34,7 +40,7 @@ export async function flushPermitted(
     .map(([database]) => database)
   for (const database of filled) if (!mayFlush(database)) deny('write', keyObject(database, '*'))
   try {
-    // FLUSHDB leaves a forbidden database alone even if it received keys after the check.
+    // With one FLUSHDB per database, a forbidden database stays untouched even if it received keys after the check.
     for (const database of filled) await execute(service, { ...call, command: 'FLUSHDB', database })
     return await execute(service, { ...call, command: 'FLUSHDB', database: 0 })
   } catch (error) {

@@ -165,7 +165,7 @@ export function guardedService(service: Service, guard: Guard, user: string | nu
   return guarded
 }
 
-/** Filtering the reply of SCAN or KEY.LIST is not enough, because its cursor is a name too. */
+/** Filtering the reply of SCAN or KEY.LIST is not enough, because the cursor also contains the name of a key. */
 function withKeyFilter(call: Call, guard: Guard): Call {
   const { command, database = 0 } = call
   const rights = guard.rights()

@@ -23,7 +23,7 @@ export function guardedWatches(watches: WatchService, { authorize, guard }: Chec
         const changes = update.changes.filter(each =>
           rights.may('read', keyObject(each.database ?? 0, each.key)),
         )
-        // An empty message would tell that hidden keys have the prefix.
+        // An empty message would reveal that a hidden key with the prefix has changed.
         return changes.length === 0 ? { kind: 'idle' } : { ...update, changes }
       })
     },
@@ -52,7 +52,8 @@ function checkedWatch(
     },
     async next(bytesMax, waitMs) {
       check()
-      // Only the caller may wait again. A closed watch is idle at once, so a loop here would hold the thread.
+      // This method waits only once, and leaves repeating to the caller. A closed watch returns `idle` at once, so a loop here would block
+      // the thread.
       const update = await watch.next(bytesMax, Math.min(watchCheckMs, waitMs))
       check()
       return update.kind === 'changes' ? visible(update) : update

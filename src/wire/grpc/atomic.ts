@@ -123,7 +123,7 @@ export async function readAtomic(
   }
 }
 
-/** Runs a batch of a client's pipeline. Returns the encoded response if shards are unavailable, which the client needs to know. */
+/** Runs a batch of a client's pipeline. If shards are unavailable, returns an encoded response that tells the client which ones. */
 export async function executeBatch(service: Service, call: Call): Promise<CallResult | Buffer> {
   const report = newBatchReport({ isStepwise: isStepwise(operationsOf(call.args)), mayBeMerged: false })
   try {

@@ -65,13 +65,13 @@ export interface EventFacts {
   /** The nodes that it concerns. The first is its subject. */
   readonly nodes?: readonly string[] | undefined
   readonly shard?: number | undefined
-  /** For an event that concerns several shards. Their filters match it. */
+  /** The shards of an event that concerns several. A filter for any of these shards matches the event. */
   readonly shards?: readonly number[] | undefined
   /** The stream that it names. Only callers with a right on that stream see the event. */
   readonly stream?: string | undefined
   /** Who requested an administrative change. */
   readonly actor?: string | undefined
-  /** If data was deleted: the latest time at which `restore --at` finds all of it. Absent if that is unknown. */
+  /** For an event that deleted data: the latest time at which `restore --at` still finds all of that data. Absent if unknown. */
   readonly restoreMs?: number | undefined
 }
 

@@ -5,11 +5,11 @@ import { secondsText } from '../../lib/units.ts'
 /** A working archive is a few seconds behind. The shipped alert rule has the same threshold. */
 export const archiveLagMsMax = 60_000
 
-/** `2s behind`, followed by whatever keeps the present from being restored. */
+/** Returns a text such as `2s behind`, followed by any reason why the latest writes cannot be restored. */
 export function archiveText({ state, throughMs, lagMs, error }: Archive): string {
   const lag = secondsText(Number(lagMs) / 1_000)
   const isStarting = state === 'starting'
-  // Without a backup, a short lag would look like protection.
+  // Before the first backup, nothing can be restored, and showing a short lag would suggest that the data is protected.
   const showsLag = !isStarting || lagMs > archiveLagMsMax
   return [
     ...(showsLag ? [throughMs === undefined ? `no report for ${lag}` : `${lag} behind`] : []),

@@ -7,14 +7,15 @@ function roughly(seconds: number): string {
   return hours < 48 ? amount(hours, 'hour') : amount(Math.floor(hours / 24), 'day')
 }
 
-/** A smaller lead is gone within two hours. */
+/** If the cluster time is ahead by less than this, the clocks catch up within two hours. */
 const leadSecondsMin = 60
 /** The cluster time runs 1% slower while it is ahead. */
 const catchUpFactor = 100
 
 /**
- * The cluster time has followed clocks that were corrected later. It cannot go back in the same cluster, because the rule that no write is
- * applied twice and the times of the archive depend on that. A new cluster starts with the time of the clocks.
+ * Reports a cluster time that is ahead of the clocks, because it followed wrong clocks that were corrected later. A cluster's time can
+ * never go back: the times in the archive depend on that, and so does the guarantee that no write is applied twice. Only a new cluster
+ * starts again with the time of the clocks.
  */
 export function timeAhead(live: StatusResponse['nodes']) {
   const leads = live.map(({ clockOffsetS = 0 }) => -clockOffsetS).filter(lead => lead >= leadSecondsMin)
@@ -37,7 +38,10 @@ export function timeAhead(live: StatusResponse['nodes']) {
   } as const
 }
 
-/** A node without a cluster time reports offsets only if it has rejected a jump. They are then relative to the last known time. */
+/**
+ * Reports that the clocks have jumped too far ahead. A node that has no cluster time reports clock offsets only if it has rejected such a
+ * jump. The offsets are then relative to the last known time.
+ */
 export function clockJump({ timeMs, nodes }: StatusResponse) {
   const aheadS = Math.max(0, ...nodes.map(({ clockOffsetS = 0 }) => clockOffsetS))
   if (timeMs !== 0n || aheadS === 0) return null

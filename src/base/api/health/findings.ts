@@ -70,7 +70,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
 ]
 
 const clockOffsetSecondsMax = 5
-/** A part of what a node's main thread has for all of its shards: one core, or a lower CPU quota. */
+/** A shard is hot if it uses this share of the capacity of its node's main thread, which is one core or a lower CPU quota. */
 const hotShardShareMin = 0.7
 /** The node's log and the shipped alert rule start to warn at the same time. */
 const certificateWarningMs = 14 * 86_400_000
@@ -409,7 +409,10 @@ function majorities(status: StatusResponse): Finding[] {
   return isZonePerMachine ? ofZones : [...ofZones, ...ofMachines]
 }
 
-/** Each zone or machine that groups depend on, with a text that lists the groups. A cluster that has only one is not reported. */
+/**
+ * Returns each zone or machine without which some groups have no quorum, with a text that lists those groups. A cluster with only one zone
+ * or machine is not reported.
+ */
 function majorityHolders(
   { nodes, shards, meta }: StatusResponse,
   labelOf: (node: NodeStatus) => string,
@@ -606,7 +609,7 @@ function archives(status: StatusResponse): Finding[] {
   return findings
 }
 
-/** No move helps, because the shard would overload the next node too. */
+/** Reports a shard that overloads its node by itself. Moving the shard does not help, because it would overload the next node too. */
 function hotShards(status: StatusResponse): Finding[] {
   const overloaded = liveNodes(status).filter(
     // A fast machine handles more than the estimate of one core, so the shard must also be most of its node's load.

@@ -43,7 +43,7 @@ export function withStatus(code: status, error: RoundhouseError): RoundhouseErro
 
 /** An error text may quote client input. */
 const textCharsMax = 1024
-/** Many clients accept 8 KiB of trailers. These hold the text percent-encoded, and once or twice more in base64. */
+/** Many clients accept 8 KiB of trailers. The trailers hold the text percent-encoded, and once or twice more in base64. */
 const encodedTextBytesMax = 2560
 const cursorCharsMax = 2048
 

@@ -178,8 +178,8 @@ export abstract class Connection {
    * Keepalive check, to be called at a fixed interval. Pings the peer after one silent interval and closes the
    * connection after a second one.
    *
-   * A ping cannot overtake data. A peer that reads its socket only as fast as its consumer, as nginx does, reaches the ping
-   * after any length of time. If data may be ahead of the ping, the connection therefore stays open while `mayBeSlow` holds.
+   * A ping cannot overtake data. A peer such as nginx reads its socket only as fast as its own client consumes the data, so it may take any
+   * length of time to reach the ping. If data may be ahead of the ping, the connection therefore stays open while `mayBeSlow` holds.
    */
   tick(mayBeSlow: () => boolean = () => false): void {
     if (this.hasReceived) {
@@ -575,7 +575,7 @@ export abstract class Connection {
     this.resumedBytes += window - this.window
   }
 
-  /** For a peer that can send no further WINDOW_UPDATE. The socket still limits the output. */
+  /** Lifts flow control when the peer can send no further WINDOW_UPDATE. The socket still limits the output. */
   protected endFlowControl(): void {
     this.window = Number.MAX_SAFE_INTEGER
     for (const stream of this.streams.values()) {

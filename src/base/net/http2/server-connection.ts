@@ -16,7 +16,10 @@ const roundTripMsMax = 500
  * started.
  */
 const settleMs = 30
-/** A client that has closed its socket answers a write with a reset, which only the next write reveals. */
+/**
+ * The delay before a second write, which tests whether the client is gone. If the client has closed its socket, the first write causes a
+ * TCP reset, and only the next write fails.
+ */
 const probeMs = 50
 
 export interface ServerConnectionOptions extends ConnectionOptions {

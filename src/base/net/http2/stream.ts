@@ -8,7 +8,10 @@ import { largeBytes } from './output.ts'
 export interface StreamReceiver {
   /** On a server. Defaults to `input`. */
   readonly lifetime?: Lifetime
-  /** The connection's input has ended, possibly before the request, which continues. This can be called twice. */
+  /**
+   * Called when the connection's input has ended, possibly before the request is complete, and the request continues. It can be called
+   * twice.
+   */
   inputEnded?(): void
   /** Response headers or trailers arrived. */
   headers?(list: HeaderList): void
@@ -250,8 +253,9 @@ export class Stream {
   }
 
   /**
-   * The peer's window for this stream has shrunk by `bytes` or, if that is negative, grown again. The difference is owed like
-   * consumed bytes. The enforced window stays, because data under the old setting may still arrive.
+   * The peer's window for this stream has shrunk by `bytes` or, if that is negative, grown again. The difference is added to the credit
+   * that the peer is owed, like consumed bytes. The window that this side enforces does not change, because data that was sent under the
+   * old setting may still arrive.
    */
   owe(bytes: number): void {
     this.credit += bytes

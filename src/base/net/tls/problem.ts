@@ -41,10 +41,10 @@ export async function tlsProblem(
 }
 
 /**
- * Whether a handshake with `node` fails because of a certificate. False if the node is down or stopping, or if the address
- * leads to another node, as it can while DNS is late. `node` is null if it is not known, as for an address from CLUSTER_DNS, which no
- * certificate needs to name. A server certificate need
- * not have a node's URI, so one without it counts as another node's if it names one of the `memberHosts`.
+ * Whether a handshake with `node` fails because of a certificate. Returns false if the node is down or stopping, or if the address leads to
+ * another node, as it can while DNS is out of date. `node` is null if the node is unknown, as for an address from CLUSTER_DNS, which no
+ * certificate needs to name. A server certificate need not contain a node's URI. A certificate without a URI counts as another node's if it
+ * names one of the `memberHosts`.
  */
 export async function isUntrusted(
   host: string,
