@@ -119,10 +119,10 @@ export async function openDataDirectory({
 }
 
 /**
- * Has the next start move the files of a node that has left its cluster aside, and so start as a new node. They replace any
- * that were moved earlier. The directory itself stays, because it may be a mount point. Returns where they will be. Throws DATA_DIR.
+ * For a node that has left its cluster: makes the next start move the files aside, and so start as a new node. The files replace any that
+ * were moved earlier. The directory itself stays, because it may be a mount point. Returns their future path. Throws DATA_DIR.
  *
- * With the address of a member, the new node joins there. No heartbeat would keep it from creating a cluster, since it is not listed.
+ * If `member` is given, the new node joins at that address. It might otherwise create a cluster, since no heartbeat reaches a non-member.
  */
 export function setAside(path: string, member: string | null = null): string {
   withOldFiles(path, () => {
@@ -132,7 +132,7 @@ export function setAside(path: string, member: string | null = null): string {
   return join(path, leftName)
 }
 
-/** Needs the lock. After a crash, the next start continues. */
+/** Moves the files that `setAside` has marked. The caller must hold the lock. After a crash, the next start continues the move. */
 function finishSettingAside(path: string): void {
   const draft = join(path, leftDraftName)
   if (!existsSync(draft)) return
@@ -212,7 +212,7 @@ export class DataDirectory {
     this.current = next
   }
 
-  /** Open files keep working after they were deleted, so nothing else notices until the next start. */
+  /** Whether the directory has been deleted. Open files keep working after that, so nothing else notices until the next start. */
   get isDeleted(): boolean {
     return !existsSync(join(this.path, fileName))
   }

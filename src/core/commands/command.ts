@@ -81,8 +81,8 @@ export interface Command {
    */
   readonly work?: 'unbounded' | ByArguments<number | 'unbounded'>
   /**
-   * How replicas pause within a write (shared/element-slices.ts). A write that has the effect of one call for each of its elements
-   * describes their list. One that finds its elements in the data provides `run` with a pause after each slice of them.
+   * How replicas pause within a write (shared/element-slices.ts). A write that is equivalent to one call per element describes its list of
+   * elements. A write that finds its elements in the data provides a variant of `run` that pauses after each slice.
    */
   readonly slices?: ElementList | PausableRun
   /** For a command that draws from the collection at its first key: `run` in increments. See `drawing`. */
@@ -230,7 +230,7 @@ export interface ElementList {
 export interface CommonMembers {
   /** The size of the whole source. */
   readonly size: number
-  /** In byte order. For a sorted set, the values are the scores. */
+  /** The members, in byte order. For a sorted set, the values are the scores. */
   readonly items: readonly ListItem[]
 }
 
@@ -238,7 +238,7 @@ export type Excerpt =
   /** The members that all sources have. */
   | {
       readonly kind: 'intersection'
-      /** This many are enough, unless it is 0. */
+      /** The number of common members that suffices. 0 means no limit. */
       readonly limit?: number
       /** Replaces `Command.run`. A command that stores returns the members to store, with scores for a sorted set. */
       readonly reply: (commonIn: (key: Bytes) => CommonMembers) => Reply

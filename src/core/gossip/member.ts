@@ -90,14 +90,14 @@ export interface WorkReport {
   readonly percent: number
   readonly shard: number
   readonly shardPercent: number
-  /** What its main thread can use: 100, or a lower CPU quota. */
+  /** The share of a core that the node's main thread can use: 100, or a lower CPU quota. */
   readonly limitPercent: number
 }
 
 /** A node's settings for scheduled backups (node/backup/duty.ts). */
 export interface BackupSettings {
   readonly location: string
-  /** The first encrypts. It is empty if nothing is encrypted. */
+  /** The IDs of the node's backup keys. The first is its choice for encryption, or an empty string for no encryption. */
   readonly keyIds: readonly string[]
   readonly keep: number
   readonly intervalMs: number
@@ -130,16 +130,13 @@ export interface MemberDetails {
   readonly rules?: string
   /** The kinds of credential files that it could not reload. Empty or absent if there are none. */
   readonly failedReloads?: string
-  /**
-   * The kinds of its work that keep failing. Each is a clause to follow the node's ID, and names the cause. Releases before 0.14
-   * neither send nor relay them.
-   */
+  /** The kinds of its work that keep failing. Each is a clause that follows the node's ID in a message, and names the cause. */
   readonly failures?: readonly string[]
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
   /** Its memory limit, or else the memory of its machine. */
   readonly memoryBytes?: number
-  /** Where a second process with a copy of its data directory was recently rejected. Empty or absent if none was. */
+  /** The address of a second process with a copy of the node's data directory, if one was recently rejected. Otherwise empty or absent. */
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
@@ -159,9 +156,9 @@ export interface MemberDetails {
   readonly work?: WorkReport | null
   /** When its process started, in ms since 1970 by its own clock. Absent if it does not balance by load. */
   readonly startedMs?: number
-  /** How much of its processors it has really used for a few seconds. Measured only where leaders gather (node/control/gathering.ts). */
+  /** The node's measured CPU use over the last few seconds. It is reported only while leaders gather (node/control/gathering.ts). */
   readonly busyPercent?: number
-  /** What its disk and its distance would add to a write that it leads. 0 or absent if that is unknown. */
+  /** The latency that the node's disk and network would add to a write that it leads. 0 or absent if that is unknown. */
   readonly writeDelayMs?: number
   /** Absent without `backup_dir`. */
   readonly backups?: BackupSettings
@@ -214,7 +211,7 @@ export function isMissing({ state, incarnation, heartbeat }: MemberRecord): bool
   return isSuspected(state) || incarnation + heartbeat === 0
 }
 
-/** The last record of such a node says nothing about the present. */
+/** Whether the node is dead or has left, so that its last record says nothing about the present. */
 export function isGone(state: MemberState): boolean {
   return state === 'dead' || state === 'left'
 }
@@ -364,7 +361,7 @@ function locksText({ overdueLocks = [] }: MemberRecord): string {
   return overdueLocks.map(({ shard, keys, primary }) => `${shard} ${keys} ${primary}`).join()
 }
 
-/** Independent of their order, which the encoding changes. */
+/** The text is independent of the order of the lags, which the encoding changes. */
 function lagsText({ lags = [] }: MemberRecord): string {
   const texts = lags.map(({ shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled }) =>
     [shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled].join(' '),

@@ -11,7 +11,7 @@ export interface KeyRange {
   readonly to: string
 }
 
-/** As the end of a range, it sorts behind every name, because it is no byte. */
+/** The end of an unbounded range. It is above every byte, and so sorts after every name. */
 export const noEnd = '\u0100'
 
 export function endOfPrefix(prefix: string): string {
@@ -23,18 +23,18 @@ export function overlapOf(a: KeyRange, b: KeyRange): KeyRange {
   return { from: a.from > b.from ? a.from : b.from, to: a.to < b.to ? a.to : b.to }
 }
 
-/** The part of the range that a list reaches after `name`. */
+/** The part of the range that follows `name` in the direction of the list. */
 export function rangeBehind(range: KeyRange, name: string, isReversed: boolean): KeyRange {
   return overlapOf(range, isReversed ? { from: '', to: name } : { from: `${name}\0`, to: noEnd })
 }
 
-/** The part of the range that a list reaches from `name` on. */
+/** Like `rangeBehind`, but includes `name`. */
 export function rangeFrom(range: KeyRange, name: string, isReversed: boolean): KeyRange {
   return overlapOf(range, isReversed ? { from: '', to: `${name}\0` } : { from: name, to: noEnd })
 }
 
 export interface ListedRows {
-  /** Each key with its header row. Only the row of a string whose value is wanted is whole. */
+  /** Each key with its header row. The row is truncated, unless it holds a string whose value is wanted. */
   readonly items: { readonly key: Bytes; readonly value: Bytes }[]
   /** The name at which to continue, or null if the range has no further key. */
   readonly next: Bytes | null
@@ -45,7 +45,7 @@ export interface ListOptions {
   readonly isReversed: boolean
   readonly hasValues: boolean
   readonly keysMax: number
-  /** It holds even for the first key. */
+  /** The limit applies even to the first key, so a page can be empty. */
   readonly bytesMax: number | null
 }
 

@@ -55,8 +55,8 @@ const restore = defineGuarded<RestoreRequest>(
   },
   (keyspace, { note, holdsClients, replacedStreams, id, continues }) => {
     const { restore: before, ...cluster } = loadCluster(keyspace)
-    // A run that was replaced or abandoned may still be alive. Its note would displace the current restore, and its end
-    // would admit clients too early. An end may be a retry, and a restore that started below level 7 has no ID.
+    // A restore that was replaced or abandoned may still be running. Its note would displace the current restore, and its end would admit
+    // clients too early. A request to end a restore may be a retry, and a restore that started below level 7 has no ID.
     const hasEnded = before === undefined ? note !== null : (before.id ?? id) !== id
     if (keyspace.level >= featureLevels.stagedStreams && continues && hasEnded)
       throw new RoundhouseError('RESTORE_ENDED', {})
@@ -92,7 +92,7 @@ export const awaitsRestore = (metadata: Pick<ClusterMetadata, 'restore'> | null)
 
 /** The error for clients while they are held off, or null. */
 export function restoreHold(metadata: Pick<ClusterMetadata, 'restore'> | null): RoundhouseError | null {
-  // A node that is joining cannot tell yet, and would say of a stream that awaits its restore that it does not exist.
+  // A joining node does not know yet whether a restore is in progress, and would report a stream that awaits its restore as missing.
   if (metadata === null) return notReady('it does not have the cluster metadata yet')
   if (metadata.restore?.holdsClients !== true) return null
   return new RoundhouseError('RESTORING', { isAwaited: awaitsRestore(metadata) })
@@ -135,7 +135,7 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'PING',
 ])
 
-/** Throws RESTORING. In a rewind the shards decide, so that the requests in flight at its start can finish. */
+/** Throws RESTORING. During a rewind the shards reject calls themselves, so that the requests in flight at its start can finish. */
 export function rejectWhileRestoring(
   metadata: Pick<ClusterMetadata, 'restore'> | null,
   command: string,

@@ -103,9 +103,9 @@ export interface JoinRequest {
 export interface StateRequest {
   readonly nodeId: string
   readonly state: MembershipState
-  /** The members when the change was decided. If they are others by now, nothing changes. */
+  /** The members when the change was decided. If the members differ by now, nothing changes. */
   readonly members?: readonly string[]
-  /** The same for the node's `cancels`, because a canceled leave restores the members. */
+  /** The node's `cancels` when the change was decided. It is compared too, because a canceled leave restores the list of members. */
   readonly cancels?: number | undefined
 }
 
@@ -146,7 +146,7 @@ export interface ReportRequest extends Omit<CloseRequest, 'operation'> {
   readonly forcedAt: number
   /** The latest operation of which the group has taken a step. Absent in earlier releases. */
   readonly lastOperation?: number
-  /** Under which the shard has its number. Absent: 0. */
+  /** The shard epoch to which `group` refers. Absent: 0. */
   readonly doublings?: number
 }
 
@@ -231,7 +231,7 @@ const bootstrap = define<BootstrapRequest>('META.FOUND', bootstrapShape, (keyspa
     nextReplica,
     nextOperation: 1,
     movesDone: 0,
-    // This entry has no level of its own. The cluster starts at its first node's, so no earlier release ever applies it.
+    // This entry has no feature level of its own. The cluster starts at its first node's level, so no earlier release applies the entry.
     ...(request.awaitsRestore === true && levelOfNode(node) >= featureLevels.awaitedRestores
       ? { restore: { note: '', holdsClients: true, isAwaited: true } }
       : {}),
@@ -293,7 +293,7 @@ const setState = defineGuarded<StateRequest>(
     const nodes = loadNodes(keyspace)
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
-    // Two removals that each leave enough members may not do so together, and a leave may have been canceled.
+    // Two removals that each leave enough members may together leave too few, and a leave may have been canceled.
     const isOutdated =
       members !== undefined && (members.join() !== memberIdsOf(nodes).join() || cancels !== known.cancels)
     // The sender plans again under the same session, which must not store this reply.
@@ -352,7 +352,7 @@ const stay: Command = defineGuarded('META.STAY', nodeIdOf, { nodeId: text }, (ke
   return json(node)
 })
 
-/** Whether a late plan names a replica that has left its group. Its node would create it again, without its votes. */
+/** Whether a late plan names a replica that has left its group. Its node would create that replica again, which could then vote twice. */
 function namesRemoved(
   keyspace: Keyspace,
   { group, voters, learners }: OpenRequest,
@@ -448,7 +448,7 @@ const report = define<ReportRequest>(
     const { forcedAt } = request
     const cluster = loadCluster(keyspace)
     const record = loadShard(keyspace, request.group)
-    // A forced meta shard may have forgotten operations that the group has seen. The group ignores all with a lower ID.
+    // A forced meta shard may have forgotten operations that the group has seen, and the group ignores every operation with a lower ID.
     const lastOperation = keyspace.level >= featureLevels.latePlans ? (request.lastOperation ?? 0) : 0
     if (record === undefined || (record.forcedAt ?? 0) >= forcedAt) return json({})
     if (request.group !== metaGroup && request.doublings !== cluster.doublings) return json({})
@@ -466,12 +466,12 @@ const report = define<ReportRequest>(
   },
 )
 
-/** Far more replicas than a survivor can have missed. */
+/** Far more replica IDs than can have been assigned without the surviving meta replica's knowledge. */
 const skippedReplicasMin = 1_000_000
 
 /**
- * Other survivors may hold replicas whose IDs a forced meta shard has never assigned. Returns the next ID that is safe, and marks
- * every shard so that the skipped IDs do not count as removed. The time separates the recoveries of different survivors.
+ * Other survivors may hold replicas whose IDs the forced meta shard has no record of. Returns the next ID that is safe, and marks every
+ * shard so that the skipped IDs do not count as removed. Adding the time keeps the recoveries of different survivors apart.
  */
 function skipForgottenReplicas(
   keyspace: Keyspace,

@@ -1,8 +1,8 @@
 /**
  * The phases of a doubling, which replaces each shard by two (docs/internals/doubling.md).
  *
- * Invariant: a hold ends in either META.DOUBLING.RELEASE or META.DOUBLING.DECIDE, never in both. A shard admits transactions
- * again only after the first, so no shard has a piece of one when the count changes.
+ * Invariant: a hold ends in either META.DOUBLING.RELEASE or META.DOUBLING.DECIDE, never in both. A shard admits transactions again only
+ * after a release, so no shard has a piece of a transaction when the count changes.
  */
 import { isShardCount, shardCountMax } from '../../base/api/slot.ts'
 import { invalid, RoundhouseError } from '../../base/errors.ts'
@@ -43,20 +43,20 @@ import {
 } from './rows.ts'
 
 export interface ShardCountRequest {
-  /** The current count cancels a doubling. `auto` lets the cluster choose from now on. */
+  /** Requesting the current count cancels a doubling. `auto` lets the cluster choose from now on. */
   readonly count: number | 'auto'
   readonly cause: string
   /** See `DoublingRecord`. It must be absent below feature level 16. */
   readonly isForced?: true | undefined
 }
 
-/** A step of the meta leader names the number of doublings that it has seen, so that a late one has no effect. */
+/** Each step of the meta leader names the shard epoch that the leader has seen, so that a late step has no effect. */
 export interface DoublingStep {
   readonly doublings: number
 }
 
 interface HoldRequest extends DoublingStep {
-  /** The shards that have followed a decision which a forced recovery has lost. It must be absent below feature level 16. */
+  /** The shards that have already split, by a decision that a forced recovery has lost. It must be absent below feature level 16. */
   readonly split?: readonly number[] | undefined
 }
 
@@ -65,7 +65,7 @@ export interface HoldStep {
 }
 
 export interface TimedHold extends HoldStep {
-  /** What the hold may take beyond `holdMsMax`. */
+  /** The time that the hold may take beyond `holdMsMax`. */
   readonly extraMs?: number
 }
 
@@ -137,7 +137,7 @@ function loadShards(keyspace: Keyspace, { settings }: ClusterRow): ShardRecord[]
   return Array.from({ length: settings.shardCount }, (_, shard) => load(keyspace, shardKey(shard))!)
 }
 
-/** Assigns two IDs to each replica that has none. Moves continue during the preparation, and create such replicas. */
+/** Assigns two child IDs to each replica that has none. Moves continue during the preparation, and create such replicas. */
 function withChildIds(keyspace: Keyspace, cluster: ClusterRow): ClusterRow {
   const before = load<ChildIds>(keyspace, childrenKey) ?? {}
   const children: Record<number, number> = {}
@@ -170,9 +170,9 @@ const hold = define<HoldRequest>('META.DOUBLING.HOLD', holdShape, (keyspace, { d
   const cluster = loadCluster(keyspace)
   if (cluster.doubling?.phase !== 'preparing' || doublings !== (cluster.doublings ?? 0))
     return json({ hold: 0 })
-  // The children get the members of these records, so the records must be those of the groups and stay so until the decision.
+  // The children get their members from these records, so each record must match its group's configuration until the decision.
   const children = load<ChildIds>(keyspace, childrenKey)!
-  // A shard that has split takes no step of its operation, so the decision can drop that.
+  // A shard that has split takes no further step of its operation, so the decision can drop the operation.
   const isSettled = (record: ShardRecord, shard: number) =>
     (record.operation === null || split.includes(shard)) &&
     membersOf(record).every(({ replica }) => replica in children)
@@ -180,7 +180,7 @@ const hold = define<HoldRequest>('META.DOUBLING.HOLD', holdShape, (keyspace, { d
     return json({ hold: 0 })
   if (fenceObstacle(keyspace, 2 * cluster.settings.shardCount, cluster.doubling.isForced) !== null)
     return json({ hold: 0 })
-  // A time, unlike a counter, also exceeds the numbers that a forced meta shard has lost.
+  // The hold's number is a time, because a counter could repeat the numbers that a forced meta shard has lost.
   const lastHold = Math.max((cluster.lastHold ?? 0) + 1, keyspace.nowMs)
   const doubling: DoublingRecord = {
     ...cluster.doubling,
@@ -208,7 +208,7 @@ const release = define<HoldStep & { waitsFor: string }>(
   },
 )
 
-/** Changes the count. The sender has found every shard under this hold and without a piece. */
+/** Changes the shard count. The sender has verified that every shard is under this hold and has no piece of a transaction. */
 const decide = define<TimedHold>(
   'META.DOUBLING.DECIDE',
   { hold: id, extraMs: optional(id) },
@@ -260,7 +260,7 @@ function doublePlacement(keyspace: Keyspace): void {
   keyspace.deleteKey(targetKey)
 }
 
-/** Lets the nodes destroy the parents. The sender has found a quorum of every child, which no longer needs them. */
+/** Lets the nodes destroy the parents. The sender has verified that every child has a quorum, so the parents are no longer needed. */
 const finish = define<DoublingStep>('META.DOUBLING.FINISH', { doublings: id }, (keyspace, { doublings }) => {
   const before = loadCluster(keyspace)
   if (before.doubling?.phase !== 'splitting' || doublings !== before.doublings) return json({})
@@ -274,7 +274,7 @@ const finish = define<DoublingStep>('META.DOUBLING.FINISH', { doublings: id }, (
   return json({})
 })
 
-/** A restore or a rewind relies on the count that it has seen. A doubling that is still preparing waits for it instead. */
+/** Throws DOUBLING from the hold on, because restores and rewinds rely on the shard count. A preparing doubling waits for the restore. */
 export function rejectWhileSwitching({ doubling }: Pick<ClusterRow, 'doubling'>): void {
   if (doubling !== undefined && doubling.phase !== 'preparing') throw new RoundhouseError('DOUBLING', {})
 }

@@ -1,18 +1,18 @@
 /**
  * The partition that gets an object's fence events.
  *
- * A fence divides the slots into equal ranges, and writes the events of each range to the stream's first partition in that range.
- * One entry moves an object and appends its events, so a range must lie within one shard. No shard count up to the number of ranges
- * therefore changes an object's partition, and any higher count does.
+ * A fence divides the slots into equal ranges, and writes the events of each range to the stream's first partition in that range. One entry
+ * moves an object and appends its events, so a range must lie within one shard. An object therefore keeps its partition while the shard
+ * count is at most the number of ranges. A higher count divides the ranges, and changes the partitions.
  *
- * A stream records the number of its ranges by having a partition in the first slot of each. A copy with the same slots thus has the
- * same ranges in any cluster. Without that mark, the ranges are the shards.
+ * A stream records the number of its ranges by having a partition in the first slot of each, which is called the *mark*. A copy with the
+ * same slots thus has the same ranges in any cluster. Without the mark, the ranges are the shards.
  */
 import { shardOfSlot, slotCount } from '../../base/api/slot.ts'
 import { featureLevels } from '../../base/feature-levels.ts'
 import type { FenceRecord } from './metadata.ts'
 
-/** The ranges of a new stream, unless the cluster has more shards. */
+/** The number of ranges of a new stream, unless the cluster has more shards. */
 export const fenceRangesMin = 64
 
 export const rangeStarts = (rangeCount: number): number[] =>
@@ -34,7 +34,7 @@ export function partitionsOfRanges(slots: readonly number[], rangeCount: number)
   return partitions
 }
 
-/** Adds the mark to the slots of a fence's stream, for a copy. Each partition stays in its range. */
+/** Returns the slots for a copy of a fence's stream, changed so that they have the mark. Each partition stays in its range. */
 export function markedSlots(slots: readonly number[], shardCount: number): number[] {
   const count = rangeCountOf(slots, shardCount)
   const [marked, starts] = [[...slots], rangeStarts(count)]
@@ -71,6 +71,6 @@ export function reorderedFence(
   return wanted <= current ? undefined : fences.find(({ rangeCount = current }) => rangeCount < wanted)
 }
 
-/** Describes that, as a clause. */
+/** Describes the effect that `reorderedFence` detects, as a clause for messages. */
 export const reorderText = ({ name, stream }: Pick<FenceRecord, 'name' | 'stream'>): string =>
   `fence ${name} would send an object's later events to another partition of stream ${stream}`

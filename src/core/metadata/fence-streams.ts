@@ -21,7 +21,7 @@ function missingSlots(keyspace: Keyspace, shardCount: number): [StreamRecord, nu
   ])
 }
 
-/** Says why the fences rule out this count, or returns null. */
+/** Returns the reason why the fences rule out this shard count, or null. */
 export function fenceObstacle(keyspace: Keyspace, shardCount: number, isForced = false): string | null {
   const { partitionsMax } = streamLimits
   if (!isForced && keyspace.level >= featureLevels.fenceRanges) {
@@ -35,7 +35,7 @@ export function fenceObstacle(keyspace: Keyspace, shardCount: number, isForced =
   return null
 }
 
-/** It may exceed the limit on all partitions of a cluster, because the fences would otherwise lose events. */
+/** Adds the missing partitions, even beyond the limit on all partitions of a cluster, because the fences would otherwise lose events. */
 export function spreadFenceStreams(keyspace: Keyspace, shardCount: number): void {
   for (const [stream, slots] of missingSlots(keyspace, shardCount))
     if (slots.length > 0) storeExtended(keyspace, loadCluster(keyspace), stream, slots)

@@ -74,7 +74,7 @@ const create = defineGuarded<CreateFenceRequest>(
     rejectIfStaged(keyspace, stream)
     const events = new StreamCatalog(keyspace).all().find(each => each.id === streamId)
     if (events === undefined) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
-    // The shards have doubled since the node checked this.
+    // The stream can lack a partition in a shard if the shards have doubled since the node checked it.
     if (cluster.doublings !== undefined && shardsWithout(events, cluster.settings.shardCount).length > 0)
       throw new RoundhouseError('DOUBLING', {})
     const { version, nextFence, fences } = loadFences(keyspace)
@@ -89,7 +89,7 @@ const create = defineGuarded<CreateFenceRequest>(
     const hasRanges = keyspace.level >= featureLevels.fenceRanges
     const { shardCount } = cluster.settings
     const rangeCount = rangeCountOf(slotsOfStream(events), shardCount)
-    // The hold has checked the ranges of the other fences, and the next one will check this fence's.
+    // The current hold has checked only the ranges of the existing fences. After a retry, the next hold checks this fence's too.
     if (hasRanges && rangeCount === shardCount && cluster.doubling?.phase === 'holding')
       throw new RoundhouseError('DOUBLING', {})
     const fence: FenceRecord = {

@@ -118,8 +118,8 @@ export interface ShardRecord {
   /** When an operator last forced the configuration, if ever (shard/replica/forced.ts). */
   readonly forcedAt?: number
   /**
-   * The first replica ID that a forced meta shard may have forgotten. The group may depend on such a replica, until the
-   * next operation or report replaces this record with the group's own configuration.
+   * The first replica ID that a forced meta shard may have forgotten. The group may depend on a replica with such an ID until the next
+   * operation or report replaces this record with the group's own configuration.
    */
   readonly forgottenFrom?: number
 }
@@ -130,7 +130,7 @@ export interface ClusterRow {
   readonly settings: ClusterSettings
   /** Present once an operator has changed the replication factor. */
   readonly hasFactorChanged?: true
-  /** How often the shards have doubled. Absent: 0. */
+  /** The shard epoch. Absent: 0. */
   readonly doublings?: number
   /** Present if the cluster doubles its shards by itself. */
   readonly isShardCountAuto?: true
@@ -204,7 +204,7 @@ export interface DoublingRecord {
   readonly phase: 'preparing' | 'holding' | 'splitting'
   /** The share of the rows that the replicas have copied. */
   readonly percent: number
-  /** Why it makes no progress, if it makes none. It continues the words "it waits for". */
+  /** Why the doubling makes no progress, if it makes none. The text continues the words "it waits for". */
   readonly waitsFor?: string | undefined
 }
 
@@ -224,13 +224,13 @@ export interface SizesRecord {
   readonly shardBytes: readonly number[]
   /** The space that each node has for replicas, used or not. */
   readonly capacities: readonly { readonly nodeId: string; readonly bytes: number }[]
-  /** Present from a doubling, which gives each child half of its parent's size, until the children have been measured. */
+  /** Present while the sizes are estimates: a doubling gives each child half of its parent's size until the children have been measured. */
   readonly isAssumed?: true
 }
 
 /** The latest result of balancing by size and load (node/control/sized-target.ts). It stays after its moves are complete. */
 export interface TargetRecord {
-  /** A hash of the members, replication factor, pins, sizes and loads for which it holds. */
+  /** A hash of the members, replication factor, pins, sizes and loads for which this target is valid. */
   readonly basis: string
   readonly moves: readonly TargetMove[]
   /** The leaders of `loads.shards`, in their order. */
@@ -273,9 +273,9 @@ export interface StreamRecord {
   readonly nonce: number
   /** The restore that has staged it, if any. */
   readonly restoreId?: string
-  /** The stream that had its name when it was staged. A resumed restore still has to evict that stream's readers. */
+  /** The ID of the stream that had this name at the time of staging. A resumed restore still has to evict that stream's readers. */
   readonly replacedId?: number
-  /** The first of the streams that rewinds have replaced or brought back with this one. Kafka clients know the topic by that one's ID. */
+  /** If rewinds have replaced or brought back this stream, the first stream of that series. Kafka clients know the topic by its ID. */
   readonly origin?: { readonly id: number; readonly nonce: number }
 }
 
@@ -365,16 +365,16 @@ export interface RestoreRecord {
 export interface RewindRecord {
   /** Above that of every earlier rewind. The shards store it. */
   readonly number: number
-  /** No data has changed while it is `holding`, and none will once it is `releasing`. */
+  /** In `holding`, no data has changed yet. From `releasing` on, no further data changes. */
   readonly phase: 'holding' | 'changing' | 'releasing'
   /** Identifies the data that it changes. */
   readonly selection: string
-  /** The arguments of the `roundhouse` commands that `status` suggests. Without an archive, none undoes it. */
+  /** The arguments of the `roundhouse` commands that `status` suggests. Without an archive, there is no command to undo the rewind. */
   readonly resumeCommand: readonly string[]
   readonly undoCommand?: readonly string[] | undefined
-  /** A time after the last write of a client and before the first change. Absent if it has changed nothing. */
+  /** A time after the last write of a client and before the rewind's first change. Absent if the rewind has changed nothing. */
   readonly undoMs?: number
-  /** When its command last reported, by the log clock of the meta shard. */
+  /** When the command that runs the rewind last reported, by the log clock of the meta shard. */
   readonly seenMs: number
 }
 

@@ -38,7 +38,7 @@ export function eventsIn(stream: StreamRecord, shard: number, shardCount: number
   return { stream: stream.id, partition, key: toLatin1(partitionKey(stream, partition)) }
 }
 
-/** The same if a fence has several ranges in the shard (fence-ranges.ts). */
+/** The partition and slot of each range, if a fence has several ranges in the shard (fence-ranges.ts). */
 export function rangesIn(
   stream: StreamRecord,
   rangeCount: number,
@@ -65,8 +65,8 @@ export interface SlotChoiceInput {
 }
 
 /**
- * Chooses the slots of a stream's partitions after those in `existing`, spread over as many shards and leaders as possible. Ties go first to the slot that
- * follows from the name, which saves a hop for clients that know only names, and then to the shard with the fewest
+ * Chooses the slots of a stream's partitions after those in `existing`, spread over as many shards and leaders as possible. Ties go first
+ * to the slot that follows from the name, which saves a hop for clients that know only names, and then to the shard with the fewest
  * partitions. Returns null if the name has a hash tag.
  */
 export function chooseSlots(

@@ -1,14 +1,14 @@
 /**
  * The second pass of `place` chooses each shard's leader. The current leader stays if its node is within the leader
  * bounds. Imbalances are fixed with the fewest transfers, along shortest paths as in the replica table. Only voters are
- * candidates, because the rebalancer promotes a learner only for a pin. A pinned one swaps places with the last voter.
+ * candidates, because the rebalancer promotes a learner only for a pin. A pinned learner swaps places with the last voter.
  *
  * The shards of databases 1 to 15 can each be far busier than any other, so their leaders are also spread among
  * themselves, as far as the bounds allow. Balancing by load comes too late for them: a Sentinel client stays with the node
  * that led its database when it connected.
  *
  * While every node holds every shard, the leaders *gather* on one node instead, because each further leading node has a cost
- * (`leadingCost` in loads.ts). They gather where most of them are, so a node that returns takes nothing back.
+ * (`leadingCost` in loads.ts). They gather on the node that leads the most shards, so a node that returns takes none back.
  */
 import { shardOfDatabase, singleShardDatabases } from '../../base/api/databases.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
@@ -25,7 +25,7 @@ export interface LeadersInput {
   readonly today: readonly number[]
   /** The node that must lead the shard. It is one of the shard's replicas. */
   readonly pinned: ReadonlyMap<number, number>
-  /** The nodes on one of which the leaders gather, best first. If there are none, the leaders are spread. */
+  /** The candidates for the node on which the leaders gather, best first. If there are none, the leaders are spread. */
   readonly hosts?: readonly number[] | undefined
 }
 
@@ -76,7 +76,7 @@ class LeaderTable {
     const { today, pinned } = this.input
     const ledBy = (node: number) =>
       today.filter((leader, shard) => leader === node && !pinned.has(shard)).length
-    // Each transfer adds to the lead of this node, so the choice holds until all have happened.
+    // Each transfer gives the chosen node one more leader, so the choice stays the same until all transfers are done.
     const host = hosts.reduce((best, node) => (ledBy(node) > ledBy(best) ? node : best))
     for (const [shard, leader] of today.entries()) {
       const able = [host, leader].find(node => this.canLead(shard, node))

@@ -7,28 +7,28 @@ import type { BusyShard, PlacementLoads } from '../../base/api/loads.ts'
 import { sum } from '../../base/lib/lists.ts'
 
 /**
- * Loads are those of a busy node, so that they add up. A quieter one also pays for waking up and for small batches, up to a
- * fifth of a core. Returns the CPU time of a node with this load, divided by the load.
+ * Returns the CPU time of a node with this load, divided by the load. Loads count what calls cost on a busy node, so that they can be added
+ * up. A quieter node also pays for waking up and for small batches, up to a fifth of a core.
  */
 export function overheadFactor(load: number): number {
   return 1 + 200_000 / (load + 15_000)
 }
 
-/** Converts a node's load to percent of a core, with one decimal. It keeps the order of the nodes, so balancing does not need it. */
+/** Converts a node's load to percent of a core, with one decimal. It preserves the order of the nodes, so balancing uses plain loads. */
 export function loadPercent(load: number): number {
   return Math.round((load * overheadFactor(load)) / 1_000) / 10
 }
 
 /**
- * What leading on several nodes costs each node, on top of the shards. Each leading node sends, acknowledges and syncs out of step
- * with the others, whereas one message and one sync carry all shards of a single one. `leaderLoad` is that of all leaders together.
- * With this share, spreading plain writes relieves a node only if their clients follow the leaders, as measurements show.
+ * The extra load on each node when several nodes lead shards. Each leading node sends, acknowledges and syncs out of step with the others,
+ * whereas a single leading node needs one message and one sync for all shards. `leaderLoad` is the load of all leaders together. The factor
+ * matches measurements: spreading plain writes relieves a node only if the clients send them to the leaders.
  */
 export function leadingCost(leaderLoad: number, leadingNodes: number): number {
   return 0.15 * leaderLoad * Math.max(0, leadingNodes - 1)
 }
 
-/** The load above which a node is worth relieving. A node with less than half the load of another never is. */
+/** The load above which a node is worth relieving. It is never below half of the highest load. */
 export function ceilingOf(loads: readonly number[], timesMean: number): number {
   return Math.max((timesMean * sum(loads)) / loads.length, Math.max(...loads) / 2)
 }
@@ -53,7 +53,7 @@ export class NodeLoads {
   /** Whole numbers, so that undoing a move restores them exactly. */
   readonly byNode: number[]
   readonly busy: ReadonlyMap<number, BusyShard>
-  /** The leader of each busy shard, or -1. It may have lost its replica since. */
+  /** The leader of each busy shard, or -1. That node may have lost its replica since. */
   readonly leaders: Map<number, number>
   readonly pinnedLeaders: ReadonlyMap<number, number>
   readonly mayCopy: boolean
@@ -105,8 +105,8 @@ export class NodeLoads {
   }
 
   /**
-   * Whether the node's replicas cost it more than those of the average node. Otherwise only its own clients overload it, and it
-   * could lose every replica in vain: it would then have to forward their reads too, which the fixed load does not foresee.
+   * Whether the node's replicas cost it more than those of the average node. If not, only its own clients overload it, and moving its
+   * replicas away would not help: the node would then have to forward the clients' reads too, which the fixed load does not include.
    */
   hasCostlyReplicas(node: number): boolean {
     return this.byNode[node]! - this.fixedExcess[node]! > this.mean

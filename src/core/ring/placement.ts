@@ -6,7 +6,7 @@
  * Replicas are placed in five steps, and leaders after that:
  *   keep     retain the current replicas on eligible nodes, at most k per shard
  *   fill     add the missing replicas
- *   relieve  if they are given, move load and bytes off nodes that have too much (load-relief.ts, relief.ts)
+ *   relieve  if loads or sizes are given, move load and bytes off nodes that have too much (load-relief.ts, relief.ts)
  *   balance  move replicas off nodes above their upper bound and onto nodes below their lower bound
  *   spread   distribute each shard over more zones where the bounds allow it
  *
@@ -15,7 +15,7 @@
  * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
  * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
  * new node's share; with zones, further moves may be needed. Pins (pins.ts), loads and sizes take priority over the bounds,
- * but not over the zone rule. Only a search that exhausts its budget, or one for load, may find further moves when it is repeated.
+ * but not over the zone rule. As an exception, a search for load, or one that exhausts its budget, may find more moves when repeated.
  */
 
 import type { PlacementLoads } from '../../base/api/loads.ts'
@@ -46,7 +46,7 @@ export interface ShardPlacement {
   readonly leader: string | null
   /** Set if a pin or the load chose the leader. Otherwise, any replica may vote in its place. */
   readonly isLeaderPinned?: true
-  /** Set if the shard moves to relieve a node, either of this replica or by making space for another. */
+  /** Set if the shard moves to relieve a node, either by leaving that node or by freeing space for a replica that leaves it. */
   readonly overload?: Overload<string>
 }
 
@@ -61,7 +61,7 @@ export interface PlacementInput {
   /** In any order, with distinct ids. */
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
-  /** How often the shards have doubled, which decides where the databases are. Absent: 0. */
+  /** The shard epoch, which decides where the databases are. Absent: 0. */
   readonly shardEpoch?: number | undefined
   readonly replicationFactor: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
@@ -71,7 +71,7 @@ export interface PlacementInput {
   /** If absent, only the number of replicas is balanced. */
   readonly sizes?: PlacementSizes | undefined
   readonly loads?: PlacementLoads | undefined
-  /** The nodes on which the leaders may gather, best first (leaders.ts). They do if every node holds every shard and `loads` is absent. */
+  /** The nodes on which the leaders may gather, best first (leaders.ts). Used if every node holds every shard and `loads` is absent. */
   readonly hosts?: readonly string[]
   /** Skips the last three steps, for a placement that is known to be their result. */
   readonly isSettled?: boolean

@@ -245,7 +245,7 @@ export class Segment {
       const end = endWithin(index, first, index.numberOf(to - 1) + 1, bytesMax, recordHeaderBytes)
       const records = this.readNumbered(store, index, first, end, this.bytes)
       const range = { from: index.offsetAt(first), to: index.offsetAt(end), records }
-      // A bad entry in between would make a record seem to take offsets that belong to others.
+      // A bad index entry in between would make a record seem to take offsets that belong to others.
       if (records.length > 1 && range.from < from)
         this.readNumbered(store, index, first, first + 1, this.bytes)
       if (records.length > 1 && range.to > to) this.readNumbered(store, index, end - 1, end, this.bytes)
@@ -379,8 +379,8 @@ export class Segment {
   }
 
   /**
-   * Links the files whose paths are not in `linked` into `directory`, and adds those. An index file is replaced and never changed,
-   * so the one of an active segment is worth a link only if `isFinal`. Returns whether it has linked the store.
+   * Links the files whose paths are not in `linked` into `directory`, and adds them to `linked`. An index file is replaced rather than
+   * changed, so a link to an active segment's index would go stale, and is created only if `isFinal`. Returns whether it linked the store.
    */
   linkInto(directory: string, linked: Set<string>, isFinal: boolean): boolean {
     const { disk } = this.context

@@ -25,7 +25,7 @@ export const rowOverheadBytes = 96
 
 export const orderLimits = { unorderedRowsMax: 16_384, incrementRows: 512 } as const
 
-/** In place of a namespace, for the rare range that spans several. */
+/** Stands in for a namespace in the rare range that spans several. */
 const allNamespaces = -1
 
 /** No result depends on the hash, so it can be seeded against keys that are crafted to collide. Threads inherit the seed. */
@@ -49,7 +49,7 @@ function encodeKey(key: string): void {
   last.hash = hash
 }
 
-/** An order has the rows of its namespace whose numbers are below `rows`. */
+/** The order of a namespace. It includes the namespace's rows whose numbers are below `rows`. */
 interface Ordered {
   readonly order: RowOrder
   rows: number
@@ -272,7 +272,7 @@ export class Memtable {
     return this.memory.count - this.orderedRows
   }
 
-  /** The keys of the oldest rows, with the lengths of their values. That of a tombstone is -1. */
+  /** The keys of the oldest rows, with the lengths of their values. A tombstone has the length -1. */
   sample(rowsMax: number): (readonly [key: string, valueLength: number])[] {
     const { memory } = this
     const found: (readonly [string, number])[] = []
@@ -287,7 +287,7 @@ export class Memtable {
     return this.memory.pack()
   }
 
-  /** The memtable as it is now. It may change or be released while the result pauses. */
+  /** Copies the memtable as it is now. The memtable may change or be released while the copying pauses. */
   image(): Pausable<MemtableImage> {
     const { size, orderedRows } = this
     const copying = this.memory.image()

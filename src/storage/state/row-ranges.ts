@@ -35,7 +35,7 @@ export interface Handle {
 /** The row that was decoded last. Its key is followed by its stored value, which starts with the checksum. */
 const decoded = { slab: transient, keyAt: 0, keyEnd: 0, end: 0 }
 
-/** One of lmdb-js's buffers. It has one for keys, and replaces the one for values only for a larger value. */
+/** A view of a buffer that lmdb-js reuses. It has one buffer for keys and one for values, which it replaces only for a larger value. */
 class Borrowed {
   private bytes = emptyBytes
   private view = viewOf(emptyBytes)
@@ -99,7 +99,10 @@ export function lastBefore({ rows, salt }: Handle, end: string): string {
   return ''
 }
 
-/** Must call `read` once. That reads up to `rowsMax` rows of [start, end), and throws CORRUPT and the errors of LMDB. */
+/**
+ * Wraps the read of a chunk, and must call `read` once. `read` reads up to `rowsMax` rows of [start, end), and throws CORRUPT and LMDB's
+ * errors.
+ */
 export type AroundChunk = (start: string, end: string, rowsMax: number, read: () => void) => void
 
 export class ChunkCursor extends Cursor {

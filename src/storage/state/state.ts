@@ -119,8 +119,8 @@ const partitionRows = [prefixes.partition, endOf(prefixes.partition)] as const
 const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
 
 /**
- * After a start or an install, inserts pay for completing the key index: a step of the scan reads this many rows, and
- * the next one follows after `lookupsMin` futile lookups, or one per `bytesPerLookup` that it read.
+ * After a start or an install, inserts pay for completing the key index. A step of the scan reads this many rows. The next step follows
+ * after `lookupsMin` lookups of missing keys, or after one such lookup per `bytesPerLookup` that the step has read.
  */
 const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLookup: 1024 } as const
 
@@ -158,7 +158,7 @@ class LayeredState implements ReplicaState {
   private record: CheckpointRecord | null
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
-  /** That work replaces the edition. */
+  /** Whether the work in `running` replaces the edition. */
   private isReplacing = false
   /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
   private failure: Error | null = null
@@ -179,8 +179,8 @@ class LayeredState implements ReplicaState {
   }
 
   /**
-   * It is a child of a doubling that is being filled. Its key index stays empty, and so claims nothing, because each growth of an
-   * index stalls the thread.
+   * Whether this is a child of a doubling that is being filled. Its key index stays empty and incomplete meanwhile, because each growth of
+   * an index stalls the thread.
    */
   private get isFilling(): boolean {
     return this.record?.index === 0
@@ -217,7 +217,7 @@ class LayeredState implements ReplicaState {
     return this.flushedBytes + rowBytes + (logs?.unwrittenBytes ?? 0)
   }
 
-  /** An estimate is not worth a wait for the disk, and a damaged row is reported by the call that needs it. */
+  /** Returns false if in doubt. An estimate is not worth a wait for the disk, and a damaged row is reported by the call that needs it. */
   private isKnownStored(key: string): boolean {
     try {
       if (this.isReplacing || this.isCold('write') || this.isBeyondBase(key)) return false
@@ -284,7 +284,7 @@ class LayeredState implements ReplicaState {
     const shape = this.keys.shapeOf(key)
     if (shape === shapes.plain) return plainStandIn
     if (shape === shapes.missing) return undefined
-    // The scan comes first, because it would invalidate a header-only read. No rehearsal has loaded its rows.
+    // The scan precedes the read, whose header-only result it would invalidate. It skips a cold cache: no rehearsal has loaded its rows.
     if (this.lookupsUntilScan <= 0 && !this.isCold('write')) this.scanKeys()
     const found = this.get(key, true)
     if (found === undefined) this.lookupsUntilScan--
@@ -330,7 +330,7 @@ class LayeredState implements ReplicaState {
     const context = this.base.recordContext
     assert(context !== null, `replica ${this.replica}: this state keeps no records`)
     const { replica, record, base } = this
-    // A child of a doubling has partitions before it has their records, but only at the index 0.
+    // A child of a doubling has the rows of its partitions before their records, but only while its checkpoint has index 0.
     const partitions = record === null || record.index === 0 ? [] : base.range(replica, ...partitionRows)
     const edition = record?.edition ?? firstEdition
     removeOlderLogs(context, replica, edition)
@@ -523,7 +523,7 @@ class LayeredState implements ReplicaState {
       this.record !== null,
       `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
     )
-    // The copy would have the rows of the next edition and the record files of this one.
+    // A copy during an install would have the rows of the next edition and the record files of this one.
     while (this.isReplacing && this.running !== null) await this.running
     // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
     const logs = this.base.recordContext === null ? null : this.recordLogs
@@ -596,11 +596,11 @@ class LayeredState implements ReplicaState {
         this.listener?.(null)
       }),
     )
-    // Logs that are not open have no size, and the files of the old edition stay until these are opened.
+    // Opens the logs now. Until then they report no size, and the files of the old edition are not deleted.
     try {
       if (!this.destroyed) this.openRecords()
     } catch {
-      // Their first use opens them again, and reports the error to a caller that can handle it.
+      // The first use of the logs opens them again, and reports the error to a caller that can handle it.
     }
   }
 

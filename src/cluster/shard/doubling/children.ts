@@ -1,8 +1,8 @@
 /**
  * Builds the two children of a replica, and starts them after its last entry (docs/internals/doubling.md).
  *
- * Invariant: the journal marks both children as destroyed until their rows and records are complete and durable. One frame then gives
- * both their configurations. A crash before that frame therefore leaves nothing of them, and they have never voted.
+ * Invariant: the journal marks both children as destroyed until their rows and records are complete and durable. One journal frame then
+ * stores both configurations. A crash before that frame therefore leaves nothing of the children, and they have never voted.
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -29,19 +29,19 @@ import type { Checkpointer } from '../upkeep/checkpointer.ts'
 
 export const childLimits = {
   /**
-   * The rows of one increment, which the first three chunks of a range cover (storage/state/row-ranges.ts). It takes up to
-   * `backlogSteps` times as many while the parent's writes are ahead.
+   * The rows that one increment copies. The first three chunks of a range cover this many (storage/state/row-ranges.ts). While the copy
+   * lags behind the parent's writes, an increment copies up to `backlogSteps` times as many.
    */
   stepRows: 320,
-  /** The changes that one increment takes from each history of watches. Like the rows, they are more while the writes are ahead. */
+  /** The changes that one increment copies from each watch history. Like `stepRows`, it grows while the copy lags behind. */
   stepChanges: 2_000,
-  /** The children that are being filled are checkpointed at this size. The others share it, so that little is left for the pause. */
+  /** Children that are being filled are checkpointed at this size. Filled ones share this limit, so that the pause has little to write. */
   memtablesBytesMax: 4 * 1024 * 1024,
 }
 const backlogSteps = 20
 /** Each round loads one level of the parent's tree. */
 const loadRoundsMax = 4
-/** Beside clients, a node's share for the copying starts low and rises, because V8 has yet to compile that code. */
+/** While a node serves clients, the share of its time for copying starts low and rises, because V8 has yet to compile that code. */
 const slowStart = { shareMin: 0.1, riseMs: 10_000 }
 /** Children that are up to date check for new rows this often. */
 const idleMs = 50
@@ -51,7 +51,7 @@ export interface ChildrenOptions extends HostOptions {
   readonly replicas: Replicas
   readonly background: BackgroundBudget
   readonly checkpointer: Checkpointer
-  /** Keeps the first messages for a replica that does not run yet. The returned function delivers them, if it runs by then. */
+  /** Buffers the first messages for a replica that has not started. The returned function delivers them, if the replica runs by then. */
   readonly expect: (id: number) => () => void
   /** When the node started to build its first children of this doubling. */
   readonly sinceMs: number
@@ -62,12 +62,12 @@ export class Children {
   readonly parent: Replica
   /** The ID of the first child. */
   readonly firstId: number
-  /** They have all rows of the parent but those of its latest entries. */
+  /** Whether the children have all rows of the parent, except those of its latest entries. */
   isFilled = false
   private readonly options: ChildrenOptions
   private halves: Halves | null = null
   private isDropped = false
-  /** The entry that `flushRecords` was last called at, and the last one up to which the children have links to all record files. */
+  /** The parent's applied index at the last `flushRecords`, and the index up to which the children have links to all record files. */
   private flushIndex = 0
   private linkedIndex = 0
   private wake = () => {}
@@ -85,7 +85,7 @@ export class Children {
       : Math.min(0.99, (this.halves?.copiedRows ?? 0) / (this.parent.state.rowCount + 1))
   }
 
-  /** The split would have little left to do. */
+  /** Whether the children are so close to the parent that the split would have little left to do. */
   get isReady(): boolean {
     if (!this.isFilled || this.isDropped || this.isFlushing) return false
     return this.halves!.pendingRows <= backlogSteps * childLimits.stepRows
@@ -96,8 +96,8 @@ export class Children {
   }
 
   /**
-   * Has the parent write its buffered records, and then links its files. Each partition with such records needs a sync, and a new one
-   * also needs a directory in the parent and in its child. That would take too long in the pause.
+   * Makes the parent write its buffered records, so that `follow` can link the files before the pause, where that would take too long: each
+   * partition with such records needs a sync, and a new partition also needs a directory in the parent and in its child.
    */
   flushRecords(): void {
     const { parent } = this
@@ -118,7 +118,7 @@ export class Children {
     this.wake()
   }
 
-  /** Resolves when the children run. If it rejects, nothing is left of them. `shardCount` is the parent's. */
+  /** Resolves when the children run. If the promise rejects, nothing is left of them. `shardCount` is the count before the doubling. */
   build(shardCount: number): Promise<void> {
     const ids = [this.firstId, this.firstId + 1] as const
     // Another node may start its children first. Its votes and entries would otherwise have to wait for a timeout.
@@ -158,7 +158,7 @@ export class Children {
       parent.state.observe(null)
     }
     const applied = { index: parent.appliedIndex, term: parent.appliedTerm }
-    // Forced children keep the parent's distance from the terms of the lost voters.
+    // A forced recovery skips the terms that the lost voters may have used (replica/forced.ts). The children must skip them too.
     const { term } = configurations[0]!.forced === undefined ? applied : parent.raft
     const started = await Promise.all(
       ids.map((id, half) => replicas.start(id, configurations[half]!, applied, term)),
@@ -185,7 +185,7 @@ export class Children {
       const increment = async () => {
         this.check()
         const { children, rules } = parent
-        // The rows are between two entries only in these phases.
+        // The copy must see the rows between two entries, which only the phases that allow reads guarantee.
         if (children === null && rules.read !== 'go') return { children, isThrough: false, tookMs: null }
         // The children need the sessions and the clock, which the parent may have only in memory.
         if (children !== null) parent.prepareCheckpoint()
@@ -226,7 +226,7 @@ export class Children {
     }
   }
 
-  /** Has another thread load the next rows of the scan, or this one would wait for each page. Resolves to false if none is missing. */
+  /** Loads the scan's next rows in another thread, so that this one does not wait for the disk. Resolves to false if all are cached. */
   private load({ unscanned }: Halves): Promise<boolean> {
     return new Promise(resolve => {
       const rows = unscanned && this.parent.state.probe()
@@ -240,7 +240,7 @@ export class Children {
     return this.parent.state.recordBytes > 0 || this.parent.state.range(...range).next() !== null
   }
 
-  /** Once the parent has ended, clients are waiting, and `inheritRecords` links the rest without resting. */
+  /** Links the record files in the background. After the parent's last entry clients are waiting, so `inheritRecords` links the rest. */
   private async linkRecords(states: readonly ReplicaState[]): Promise<void> {
     const { parent, flushIndex } = this
     for (const child of states) {
@@ -298,7 +298,7 @@ export function firstIdAt({ voters, learners }: ChildMembers, node: string): num
 
 function configurationOf(parent: Replica, named: ChildMembers, half: number): Configuration {
   const { forced, members } = parent.configuration
-  // A parent that an operator has forced since the decision has lost the other voters of its children too (replica/forced.ts).
+  // If an operator has forced the parent since the decision, the other voters named for its children are lost too (replica/forced.ts).
   const own = named.voters.concat(named.learners).filter(({ node }) => node === members[0]!.node)
   const isForced = forced !== undefined && members.length === 1 && named.voters.some(each => each !== own[0])
   const { voters, learners } = isForced ? { voters: own, learners: [] } : named

@@ -21,10 +21,10 @@ interface Vacancy {
   /** Ticks until the next campaign, and from that one to the next. */
   ticks: number
   retryTicks: number
-  /** Ticks since it was opened. */
+  /** Ticks since the vacancy was opened. */
   ageTicks: number
   term: number
-  /** Whether it has left the current attempt to a better candidate. */
+  /** Whether the replica has left the current attempt to a better candidate. */
   hasYielded: boolean
   /** Whether this replica's own transfer has caused the vacancy. */
   readonly isOwn: boolean
@@ -62,7 +62,7 @@ export class Elections {
     this.open(replica, 0, false)
   }
 
-  /** Makes a leader that its successor has deposed campaign again, unless there is a leader within `ms`. */
+  /** Makes a leader that was deposed by its own transfer campaign again, unless the group has a leader within `ms`. */
   reclaim(replica: Replica, ms: number): void {
     const vacancy = this.open(replica, Math.ceil(ms / this.options.tickMs), true)
     if (ms === 0) this.attempt(replica, vacancy)
@@ -98,8 +98,9 @@ export class Elections {
   }
 
   /**
-   * Called when the election timeout of `first` has passed. If its leader's node leads all shards, clients would wait for the longest
-   * of all their random timeouts, and get several successors. So every replica that has not heard from that node since `tick` follows.
+   * Called when the election timeout of `first` has passed. While the leaders gather on one node, separate timeouts would make clients wait
+   * for the longest of them, and would elect successors on several nodes. So every other replica that has received nothing from the same
+   * leader's node since `tick` campaigns now too.
    */
   followTimeout(first: Replica, tick: number): void {
     const node = first.lastLeader
@@ -141,7 +142,7 @@ export class Elections {
     if (vacancy.hasYielded) return false
     // A replica that cannot campaign must not stand in the way.
     if (raft.role !== 'preCandidate') return true
-    // The sender may have ignored the first request, because it did not know of the death yet.
+    // This replica is the better candidate, so it repeats its request. The sender may have ignored the first, before it knew of the death.
     raft.campaign()
     this.loop.dirty.add(replica)
     return false

@@ -34,12 +34,12 @@ export interface HostOptions extends SharedOptions {
   readonly pace: {
     /** Whether snapshots pause in favor of clients. */
     readonly yieldsToClients: boolean
-    /** The share of the time that they then get (transfer/bulk-share.ts): on this node, or also on their sender. */
+    /** The share of the time that snapshots then get (transfer/bulk-share.ts). With `sender`, the load on that node counts too. */
     shareOf(sender?: string): number
   }
   /** Whether this node's snapshot of the group must not be paced, because others wait for it. */
   readonly isHurried: (group: number) => boolean
-  /** Whether the node has the cluster metadata, without which it serves no call. If absent, it has. */
+  /** Whether the node has the cluster metadata, without which it serves no call. Defaults to true. */
   readonly hasMetadata?: () => boolean
   /** While the leaders gather on one node: the nodes in the order in which they should win an election. Otherwise empty or absent. */
   readonly successorOrder?: () => readonly string[]
@@ -49,7 +49,7 @@ export interface HostOptions extends SharedOptions {
   readonly longRunner?: LongRunner | undefined
   /** If absent, disks are assumed never to fill up. */
   readonly freeSpace?: FreeSpace
-  /** The index through which the archives have a group's log: infinite if there are none, which is the default. */
+  /** The index through which the archives have a group's log. It is infinite if there is no archive, and by default. */
   readonly archivedIndex?: (replica: Replica) => number
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
@@ -60,7 +60,7 @@ export interface HostOptions extends SharedOptions {
   readonly onProgress: (replicas: ReadonlySet<Replica>) => void
 }
 
-/** What calls `Host.tick`. It may leave out the ticks of an idle host (node/ticker.ts). */
+/** The timer that calls `Host.tick`. While the host is idle, the timer may *rest*, which leaves out ticks (node/ticker.ts). */
 export interface TickSource {
   /** Called after a tick if the next `quietTicks` ticks would only advance timers. */
   rest(quietTicks: number): void
@@ -74,11 +74,11 @@ export interface HostLimits {
   /** A replica is checkpointed when its memtable holds this much. */
   readonly memtableBytesMax: number
   /**
-   * It may hold this many times as much while the entries since the last checkpoint are smaller than that. A short write changes a
-   * whole packed collection or tree node, but a restart replays only the write.
+   * The factor by which a memtable may exceed `memtableBytesMax` while the entries since the last checkpoint are smaller than that limit. A
+   * short write changes a whole packed collection or tree node, but a restart replays only the write.
    */
   readonly amplificationMax: number
-  /** It is also checkpointed after this many entries or `checkpointAgeMsMax`, to bound replay after a restart. */
+  /** A replica is also checkpointed after this many entries or `checkpointAgeMsMax`, to bound replay after a restart. */
   readonly entriesBetweenCheckpointsMax: number
   readonly checkpointAgeMsMax: number
   /**
@@ -125,7 +125,7 @@ export interface Loop {
   /** Replicas that the next turn processes. */
   readonly dirty: DirtyReplicas
   readonly delays: Delays
-  /** Follows an acknowledgment of entries. Most of them commit nothing, and then leave the replica without work. */
+  /** Called after a follower has acknowledged entries. Most acknowledgments commit nothing, and so do not make the replica dirty. */
   acknowledged(replica: Replica): void
   /** Adds the replica to `dirty` and schedules a turn. */
   touch(replica: Replica): void

@@ -34,7 +34,7 @@ const isSeriesDue = (replica: Replica) => replica.writes.isSeriesDue
 
 /** A follower without readers learns of a commit with the next append, or after this long. */
 const lateCommitMs = 20
-/** An election and the first append take three messages. */
+/** The messages buffered for a child that has yet to start. An election and the first append take three. */
 const earlyMessagesMax = 8
 
 /**
@@ -85,7 +85,7 @@ export class Host implements Loop {
   private readonly early = new Map<number, Host['inbox']>()
   private completions: (() => void)[] = []
   private isTickDue = false
-  /** The next tick sends heartbeats. Otherwise a few long turns in a row, with one tick each, would cause elections. */
+  /** If set, the next tick sends heartbeats. Otherwise a few long turns in a row, with one tick each, would cause elections. */
   private isAfterStall = false
   private isScheduled = false
   private isAnnouncementDue = false
@@ -281,7 +281,7 @@ export class Host implements Loop {
   /** Schedules a tick. Ticks missed during a stall are dropped, because a burst would trigger elections. */
   tick(missedTicks = 0): void {
     const { heartbeatTicks, electionTicks } = this.options.raft
-    // After a longer stall, the followers have not waited.
+    // After a stall of two election timeouts, the followers no longer wait for this node's heartbeats.
     this.isAfterStall ||= 2 * missedTicks >= heartbeatTicks && missedTicks < 2 * electionTicks
     this.isTickDue = true
     this.wake()
@@ -456,7 +456,7 @@ export class Host implements Loop {
     else if (isTick) ticker?.rest(this.quietTicks())
   }
 
-  /** Follows each review of the followers' lag. */
+  /** Called after each review of the followers' lag. */
   private reviewed(): void {
     this.compactor.retry()
     this.snapshotReceiver.discardLeftovers()
@@ -499,8 +499,8 @@ export class Host implements Loop {
   }
 
   /**
-   * Series of jobs may use the whole share, because each costs its shard a round trip, however short it is. The shards that they do not
-   * reach go first in the next turn.
+   * Runs the series of jobs that are due (docs/internals/scripts.md). They may use the whole time until `untilMs`, because even a short
+   * series costs its shard a round trip. The shards that get no time go first in the next turn.
    */
   private runDueSeries(due: Replica[], untilMs: number): void {
     const { clock } = this.options
@@ -605,12 +605,12 @@ export class Host implements Loop {
     if (replica.hasCommitted) this.dirty.add(replica)
   }
 
-  /** The replica has had its tick for deferred work since it was last dirty. New work always makes it dirty. */
+  /** Whether the replica has had its tick for deferred work since it was last dirty. New work always makes it dirty. */
   private isIdle(replica: Replica): boolean {
     return this.ticks - replica.activeTick > this.options.raft.heartbeatTicks
   }
 
-  /** A Ready that holds more than messages makes its replica dirty, at once or when its write is durable. */
+  /** Handles the replica's Ready now. A Ready with more than messages makes the replica dirty, at once or when its write is durable. */
   private takeNow(replica: Replica): void {
     this.ready.take(replica)
     const hasRequests = !this.isIdle(replica) && replica.hasPendingRequests

@@ -63,8 +63,8 @@ export class Recovery {
   }
 
   /**
-   * Whether entries that were committed before the start remain to be applied. That needs no other node, but with a cold page
-   * cache it takes seconds, during which calls wait behind the entries and their disk reads.
+   * Whether entries that were committed before the start remain to be applied. The replay needs no other node, but with a cold page cache
+   * it takes seconds, during which calls wait behind the entries and their disk reads.
    */
   get isReplaying(): boolean {
     const isLate = this.options.clock.now() >= this.replayUntilMs

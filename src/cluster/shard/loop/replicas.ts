@@ -51,7 +51,7 @@ export class Replicas {
   private readonly options: ReplicasOptions
   private readonly backlog: Backlog
   private readonly byId = new Map<number, Replica>()
-  /** The replicas that `isCurrent`, and the newest of them in each group. */
+  /** The replicas for which `isCurrent` is true, and the newest of them in each group. */
   private readonly currentById = new Map<number, Replica>()
   private readonly byGroup = new Map<number, Replica>()
   /** The shard epoch that the node's metadata shows. */
@@ -86,7 +86,7 @@ export class Replicas {
     )
   }
 
-  /** The replicas that serve calls. The others are parents, or children of a doubling of which the metadata knows nothing yet. */
+  /** The replicas that serve calls. The others are parents, or children of a doubling that the node's metadata does not show yet. */
   current(): Iterable<Replica> {
     return this.currentById.values()
   }
@@ -108,7 +108,7 @@ export class Replicas {
     )
   }
 
-  /** Makes the replicas of that shard count the current ones. */
+  /** Makes the replicas of that shard epoch the current ones. */
   setShardEpoch(shardEpoch: number): void {
     if (shardEpoch === this.shardEpoch) return
     this.shardEpoch = shardEpoch
@@ -159,7 +159,7 @@ export class Replicas {
     await this.start(id, configuration, initialPosition(configuration))
   }
 
-  /** Records a new replica whose log starts after `applied`, and opens it. A checkpoint must have any rows that it starts with. */
+  /** Records a new replica whose log starts after `applied`, and opens it. Its initial rows, if any, must already be in a checkpoint. */
   async start(
     id: number,
     configuration: Configuration,
@@ -281,7 +281,7 @@ export class Replicas {
   /** Deletes a replica that is marked as destroyed. The tombstone comes last, because it also removes the mark. */
   async erase(id: number): Promise<void> {
     const { journal, state } = this.options.host
-    // The rows may wait for a checkpoint or for disk space, and the entries must not hold journal segments meanwhile.
+    // Deleting the rows may wait for a checkpoint or for disk space, and the entries must not hold journal segments meanwhile.
     const last = journal.lastIndex(id)
     journal.compact(id, last, journal.term(id, last) ?? 0)
     await state.destroy(id)

@@ -22,9 +22,9 @@ import {
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
 const leaderTicksMax = 2
-/** A follower that has not served a read after this many ticks gives it up, so that it is forwarded. */
+/** A follower that has not served a read after this many ticks rejects it, so that the read is forwarded to the leader. */
 const followerTicksMax = 3
-/** How long a follower then accepts no reads. */
+/** After such a rejection, the follower accepts no reads for this long. */
 const followerPauseMs = 1_000
 
 /** The private parts of a replica that its reads need. */
@@ -44,7 +44,7 @@ interface Wave {
   leaderMs: number | null
   /** Its reads have waited for their rows, and do not wait again. */
   readonly isLoaded: boolean
-  /** When it was closed, on the monotonic clock. */
+  /** When `closeWave` created the wave, on the monotonic clock. */
   readonly closedMs: number
   /** The leader that a follower waits for, for the slow log. */
   readonly leader: string | null
@@ -68,7 +68,7 @@ export class Reads {
   private clockEntryIndex = 0
   readonly short: ShortReads
   readonly long: LongReads
-  /** The long reads whose run has met such a key. */
+  /** The long reads that have met a key which has expired by the wall clock but not by the log clock (`awaitClock`). */
   private readonly clockWanted = new WeakSet<Read>()
   /** Confirmed reads that wait for the disk, and since when. */
   private readonly loading = new ChurnMap<Read, number>()
@@ -190,7 +190,7 @@ export class Reads {
     return index === 0 || (leaderMs !== null && index > this.replica.appliedIndex)
   }
 
-  /** If the wave has been slow, tells its reads that it has waited for other replicas until this turn. */
+  /** If the wave has been slow, records in the traces of its reads that they have waited for other replicas until this turn. */
   private explain({ reads, closedMs, leader }: Wave): void {
     const { delays } = this.options
     if (delays.turnMs - closedMs < delays.floorMs) return
@@ -229,18 +229,18 @@ export class Reads {
     return true
   }
 
-  /** Returns true if the read waits for its rows. It then returns to the confirmed ones, which may be served at any later index. */
+  /** Whether the read must wait for its rows. Afterward it rejoins the confirmed reads, which any later index may serve. */
   private waitsForRows(read: Read, wave: Wave): boolean {
     return !wave.isLoaded && this.options.prefetcher.isCold(this.replica, 'read') && this.load(read, wave)
   }
 
   private load(read: Read, wave: Wave): boolean {
     const isLoading = this.options.prefetcher.read(this.replica, read, isLong => {
-      // It may have been settled meanwhile.
+      // The read may have been settled meanwhile.
       if (!this.loading.has(read)) return
       this.stopLoading(read)
       if (isLong && mayMoveToThread(read.command, read.args)) this.longOnDisk.add(read)
-      // Its index is applied, so it goes in front of those that wait for theirs.
+      // The index of this read is applied, so it goes in front of the reads that still wait for their index.
       const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
       this.confirmed.splice(position, 0, { ...wave, reads: [read], ticks: 0, isLoaded: true })
       this.hasArrivals = true
@@ -289,7 +289,7 @@ export class Reads {
     return null
   }
 
-  /** Returns what `serveAsFollower` returns. */
+  /** Returns the number of reads served if the time is up, and otherwise null. */
   private serveAsLeader(
     reads: readonly Read[],
     wave: Wave | null,
@@ -340,7 +340,7 @@ export class Reads {
   private serveAgain(read: Read, needsClock: boolean): void {
     if (needsClock) this.clockWanted.add(read)
     this.awaitingClock.push(read)
-    // Its run may have outlived its deadline.
+    // The read's run in a thread may have outlasted its deadline.
     this.replica.noteBusy()
     this.options.touch()
   }
@@ -367,7 +367,7 @@ export class Reads {
     this.failWaiting(this.long.abort())
   }
 
-  /** Like `failAll`, but the reads in threads continue. They need no leader any more, and might never end if others could restart them. */
+  /** Like `failAll`, but reads in threads continue. They no longer need a leader, and might never end if each failure restarted them. */
   failWaiting(aborted: readonly Read[] = []): void {
     const waves = [...this.confirmed, ...this.requested]
     for (const wave of waves) if (this.awaitsReplicas(wave)) this.explain(wave)

@@ -11,7 +11,7 @@ import type { CheckpointMeta } from '../ports.ts'
  */
 export interface Configuration {
   readonly group: number
-  /** The shard epoch under which the shard has that number. Absent: 0, and always for the meta shard. */
+  /** The shard epoch to which `group` refers. It is absent for epoch 0, and always for the meta shard. */
   readonly doublings?: number | undefined
   /** The index of the entry that created it. A change applies only if it expects this index. */
   readonly index: number

@@ -52,7 +52,7 @@ import { Work } from './work.ts'
 export const queuedMax = 50_000
 /** The most senders outside the configuration that a replica remembers. */
 export const sendersMax = 64
-/** A leader counts as busy for at least this long after `noteBusy`, in which the calls that have waited can finish. */
+/** After `noteBusy`, a leader counts as busy for at least this long, so that the calls that have waited can finish. */
 export const busyMs = 2_000
 
 /** A replica that is this far behind its leader no longer waits for listeners, because its journal would grow without limit. */
@@ -114,13 +114,13 @@ export class Replica {
   unwritten: HardState | null = null
   /** The host's last tick at which this replica was dirty or had a waiting request. */
   activeTick = 0
-  /** The node that this replica last followed, unless it has given up the leadership, and the tick and term of its last message. */
+  /** The node of the last leader, and the tick and term of its last message. Null if that leader has stepped down on its own. */
   lastLeader: string | null = null
   lastLeaderTick = 0
   lastLeaderTerm = 0
-  /** The known leader as the host last saw it, and whether there has been one since this replica was opened. */
+  /** The ID of the known leader as the host last saw it. */
   noticedLead = 0
-  /** The term whose leader has lost its vote by the latest configuration change, and so has stepped down. Otherwise null. */
+  /** If the latest configuration change removed the leader from the voters, the term in which it stepped down. Otherwise null. */
   vacatedTerm: number | null = null
   hasKnownLeader = false
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
@@ -153,7 +153,7 @@ export class Replica {
     const { table, random, spaceOf, subscribers, clock, log, longRunner, prefetcher, delays } = options
     const touch = () => options.touch(this)
     const common = { machine: this.machine, clock, log, longRunner, prefetcher, delays, touch }
-    // No spread is in first place, so that all replicas share their hidden classes (lib/extended.ts).
+    // No literal here starts with a spread, so that all replicas share their hidden classes (lib/extended.ts).
     this.writes = new Writes(this, {
       table,
       random,
@@ -219,7 +219,7 @@ export class Replica {
     return phase.kind === 'halted' ? phase.reason : null
   }
 
-  /** Storage messages wait meanwhile. */
+  /** Whether a snapshot is being installed. Raft's storage messages wait in `heldForInstall` meanwhile. */
   get isInstalling(): boolean {
     return this.phase.kind === 'installing'
   }
@@ -256,12 +256,12 @@ export class Replica {
     return this.machine.closedBy
   }
 
-  /** Null unless it is a parent that has applied its last entry. */
+  /** The members of the children, if this replica is a parent that has applied its last entry. Otherwise null. */
   get children(): ChildMembers | null {
     return this.machine.children
   }
 
-  /** The children get these rows, so a write or a read that came after this point would miss them or their later writes. */
+  /** Closes a parent after its last entry. The children would miss a later write, and a later read would miss the children's writes. */
   private noticeSplit(): void {
     if (this.machine.children === null) return
     this.close(new RoundhouseError('DOUBLING', {}))
@@ -321,7 +321,7 @@ export class Replica {
     return this.staleReads.isFresh
   }
 
-  /** The time since it last had everything that a leader reported as committed. Infinity if it never had. */
+  /** The time since this replica last had everything that a leader reported as committed. Infinity if it never had. */
   get lagMs(): number {
     return this.staleReads.lagMsAt(this.options.clock.now())
   }
@@ -332,7 +332,7 @@ export class Replica {
     return isFull && this.rules.apply === 'go' && !this.isPartial && !this.isTooLateToWait
   }
 
-  /** Its rings must then keep nothing for listeners. */
+  /** Whether the replica lags too far to wait for listeners. Its change rings must then retain nothing for them. */
   get isTooLateToWait(): boolean {
     return this.lagMs >= listenersLagMsMax
   }
@@ -494,7 +494,7 @@ export class Replica {
     return this.machine.sessionUsage(level)
   }
 
-  /** Whether its durable checkpoint is one that a backup has yet to copy. */
+  /** Whether the durable checkpoint is the one that a backup has yet to copy. */
   get awaitsCopy(): boolean {
     return this.halted === null && this.state.checkpointed?.index === this.copiedAt
   }
@@ -541,14 +541,14 @@ export class Replica {
   }
 
   /**
-   * Applies committed entries until `untilMs`, and at least one; true when none can be applied now. It stops in front of a
-   * background entry unless `budget` has time left. Raft is notified after each of its messages.
+   * Applies committed entries until `untilMs`, and at least one. Returns true if no further entry can be applied now. It stops in front of
+   * a background entry unless `budget` has time left. Raft is notified after each of its apply messages.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
     const { rowsWritten } = this.machine
     const isThrough = this.applyQueue.apply(untilMs, budget)
     this.work.rows += this.machine.rowsWritten - rowsWritten
-    // On every path: this turn may freeze the rows for a checkpoint, which must include the last index.
+    // This runs on every path, because this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.writeClock()
     if (isThrough && this.isCaughtUpLeader) this.staleReads.caughtUpAsLeader()
     return isThrough
@@ -651,17 +651,17 @@ export class Replica {
     if (this.isLeader) this.busyUntilMs = clock.now() + Math.max(busyMs, timeoutMsMax)
   }
 
-  /** This outlasts the leadership, or a handover would leave the outcome of every write that has waited in line unknown. */
+  /** Stays true after a loss of leadership. Otherwise a handover would time out every write that has waited, with an unknown outcome. */
   get suspendsDeadlines(): boolean {
     return this.options.clock.now() < this.busyUntilMs
   }
 
-  /** A former leader's writes wait for an election, and not behind the entries of other shards. */
+  /** How much the node's backlog extends deadlines. It is 0 at a former leader, whose writes wait for an election, not for other shards. */
   private get backlogMs(): number {
     return this.isLeader && this.writes.isWaiting ? this.options.backlog.delayMs : 0
   }
 
-  /** Whether callers should wait beyond their timeouts. A long read delays nothing else, so the others still time out here. */
+  /** Whether callers should wait beyond their timeouts. A long read delays nothing else, so it suspends no deadline at the replica. */
   get isBusyLeader(): boolean {
     return this.suspendsDeadlines || this.backlogMs > 0 || this.reads.long.isBusy
   }
@@ -677,13 +677,13 @@ export class Replica {
     this.appliedIndex = meta.index
     this.appliedTerm = meta.term
     this.staleReads.applied(this.appliedIndex)
-    // The snapshot covers these entries but does not reveal the outcome of their writes. It may have the first writes
-    // of one more, whose callers would otherwise get the results of the others.
+    // The snapshot covers these entries but does not reveal the outcome of their writes. It may also have the first writes of the next
+    // entry, whose callers would otherwise get the results of that entry's remaining writes.
     this.writes.abandonUpTo(meta.index + Number(this.isSplit), 'a snapshot replaced the entry')
     this.noticeSplit()
   }
 
-  /** Whether it has applied anything that its last checkpoint lacks. That may be only the start of a batch. */
+  /** Whether the replica has applied anything that its last checkpoint lacks, even if only the first writes of a batch. */
   get isAheadOfCheckpoint(): boolean {
     return this.appliedIndex > (this.state.checkpointed?.index ?? 0) || this.sharingWrites > 0
   }
@@ -706,7 +706,7 @@ export class Replica {
     return { index, term, configuration: encodeConfiguration(this.configuration) }
   }
 
-  /** Stops participating. The halt must be lasting if votes or acknowledged entries may be lost. */
+  /** Stops participating. The halt must be permanent if votes or acknowledged entries may be lost. */
   halt(why: string, isPermanent = true): void {
     if (this.halted !== null) return
     const error = new RoundhouseError('QUARANTINED', { shard: this.group, why })

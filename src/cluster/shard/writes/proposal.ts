@@ -21,13 +21,13 @@ export interface Write {
   readonly isOnlyCopy?: boolean
   /** The request of a transaction's step, if the node has already decoded it. */
   readonly request?: AnyPieceRequest | null | undefined
-  /** The `session` object of the next write of a forwarded bundle. If their response is lost, both are sent again. */
+  /** The `session` object of the next write of a forwarded bundle. If the bundle's response is lost, both writes are sent again. */
   readonly successor?: SessionUse | null
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined
   /**
-   * Set if the writes behind this one depend on its result, so that the leader runs it by itself if it can. `mustStop` means that
-   * the write will be sent again, so they must be withdrawn.
+   * Set if the writes behind this one depend on its result, so that the leader computes the result by itself if it can. `mustStop` means
+   * that this write will be sent again, so the writes behind it must be withdrawn.
    */
   readonly onComputed?: ((resultBytes: number, mustStop: boolean) => void) | undefined
   /** The only operation is a read, whose reply the session stores. It needs `onComputed`. */
@@ -66,11 +66,11 @@ export function reject(writes: readonly (Write | null)[], error: RoundhouseError
   for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
 }
 
-/** What a read that has passed the lock gate holds there (node/transactions/lock-gate.ts). */
+/** The claim on its keys that a read holds once it has passed the lock gate (node/transactions/lock-gate.ts). */
 export interface ReadClaim {
   /** Lets transactions lock the read's keys again. */
   release(): void
-  /** Calls `run` once, at the next moment when the keys are not locked, which may be now, or when the wait has failed. */
+  /** Calls `run` once: as soon as the keys are not locked, which may be now, or when the wait has failed. */
   whenUnlocked(run: () => void): void
 }
 
@@ -80,12 +80,12 @@ export interface Read {
   readonly database?: number | undefined
   /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
   readonly mayFollow?: boolean
-  /** Called when the read is about to run. If it returns true, the read is rejected with NOT_LEADER too. */
+  /** Called when the read is about to run. If it returns true, the read is rejected with NOT_LEADER. */
   readonly mustWaitAtLeader?: (() => boolean) | undefined
   /** The same object for all reads of one pipeline or stream. */
   readonly client?: object | undefined
   readonly claim?: ReadClaim | undefined
-  /** Only a long read looks at its signal, which a protocol may create on demand. */
+  /** Only a long read uses the caller's signal, so a protocol may create the signal on demand. */
   readonly caller?: { readonly signal?: AbortSignal | undefined }
   readonly startLeftMs?: (() => number) | null
   readonly deadline: number

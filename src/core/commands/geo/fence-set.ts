@@ -10,8 +10,8 @@ import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
 /**
- * The cluster sends this to each shard. A version older than the shard's changes nothing. With a checksum, it lists only the
- * added fences, followed by the IDs of the removed ones.
+ * The cluster sends this command to each shard. A version older than the shard's changes nothing. With a checksum, the command lists only
+ * the added fences, followed by the IDs of the removed ones.
  */
 export const fenceSet = write({
   name: 'FENCE.SET',

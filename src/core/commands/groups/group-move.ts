@@ -13,8 +13,9 @@ import {
 } from '../shared/groups.ts'
 
 /**
- * A conditional commit. With the first offset of the processed records as the limit, it fails if one of them has been committed
- * before, so a transaction that contains it applies their results once. With ANY, the owner of a partition moves back.
+ * A conditional commit of offsets. A consumer passes the first offset that it has processed as the limit. The command then fails if one of
+ * those records has been committed before, so a transaction that contains it applies their results only once. With ANY as the limit, the
+ * owner of a partition can move its offset back.
  */
 export const groupMove = write({
   name: 'GROUP.MOVE',

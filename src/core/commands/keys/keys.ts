@@ -181,7 +181,7 @@ function parseCopy(options: readonly Bytes[]): { isReplacing: boolean; database:
   return { isReplacing, database }
 }
 
-/** Leaves room for as many further revisions within the safe integers. */
+/** Half of the safe integers, which leaves the other half for later revisions. */
 const revisionMax = 2 ** 52
 
 const raise = write({

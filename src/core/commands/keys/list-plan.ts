@@ -1,12 +1,12 @@
 /**
  * Merges the sorted keys of all shards into one page of KEY.LIST.
  *
- * Each shard is asked for a little more than its share of the page, and names the key at which it has stopped. A key is *settled* once
- * every shard has been read beyond it. The page takes settled keys in order, and further steps read only the shards that hold it up.
+ * Each shard is queried for a little more than its share of the page, and returns the key at which it has stopped. A key is *settled* once
+ * every shard has been read beyond it. The page takes settled keys in order, and further steps read only the shards that lag behind.
  *
- * A caller that may read only some keys gets the page that it would get if the others did not exist, as in server/filtered-scan.ts. Its
- * cursor names only a key that it has received. If a call ends within a long run of other keys, the cursor also has a *bookmark*: a random
- * token for which the node remembers how far it has read. A node that does not know the bookmark only reads the run again.
+ * A caller that may read only some keys gets the same page as if the hidden keys did not exist, as in server/filtered-scan.ts. Its cursor
+ * names only a key that the caller has received. If a call ends within a long run of hidden keys, the cursor also has a *bookmark*: a
+ * random token for which the node remembers how far it has read. A node that does not know the bookmark reads the run again.
  */
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
@@ -39,7 +39,7 @@ import { threadCursors } from '../shared/numeric-cursors.ts'
 import { type ListQuery, listLimits, readListQuery } from './list-query.ts'
 
 const stepsMax = 32
-/** What a key counts for in a page besides its name and value. It covers its other fields in any protocol. */
+/** The bytes that a key adds to a page besides its name and value. They cover its other fields in any protocol. */
 const itemBytes = 64
 /** A shard may always return this much, so that many shards do not make the pages short. */
 const shardBytesMin = 16 * 1024
@@ -54,7 +54,7 @@ export interface ShardRead {
 export interface KeyPage extends ListReply {
   /** A forward list has passed all keys before this name. */
   readonly end: string
-  /** By shard. If only one shard can have keys of the list, it is the only element. */
+  /** The reads of each shard. If only one shard can have keys of the list, only that shard is included. */
   readonly reads: readonly (readonly ShardRead[])[]
 }
 
@@ -79,7 +79,7 @@ interface Source {
   readonly shard: number
   /** The name at which the shard has stopped. */
   readonly next: string
-  /** Its next key is larger than its share of the bytes. */
+  /** Whether the shard made no progress, because its next key is larger than its share of the bytes. */
   readonly isStuck: boolean
 }
 
@@ -198,7 +198,7 @@ class Merge {
     const [first] = sources
     if (first === undefined) {
       ranges.shift()
-      // The rules bound the number of ranges, so these steps need no other limit.
+      // The access rules bound the number of ranges, so these steps need no other limit.
       return ranges.length === 0 ? this.page(scanEnd) : this.start()
     }
     if (++this.steps >= stepsMax) return this.page(this.cursorAt(first.next), first.next)
@@ -206,7 +206,7 @@ class Merge {
     if (first.isStuck) return this.read([first])
     const last = found[this.query.keysMax - items.length - 1]?.name
     const isNeeded = ({ next }: Source) => last === undefined || this.compare(next, last) <= 0
-    // Once a page's worth of bytes is waiting, only the shard that holds it up is read.
+    // Once a page's worth of bytes is waiting, only the shard that is furthest behind is read.
     const isLight = found.reduce((bytes, { row }) => bytes + row.length, 0) < this.bytesLeft
     return this.read(isLight ? sources.filter(each => !each.isStuck && isNeeded(each)) : [first])
   }
@@ -246,7 +246,7 @@ const words = {
   bytes: fromLatin1('BYTES'),
 }
 
-/** One shard has all keys of a prefix with a complete hash tag, and of a range that is one name. */
+/** The shards to read. One suffices if the prefix has a complete hash tag, or if the range is a single name. */
 function shardsOf({ prefix, range }: ListQuery, shardCount: number): number[] {
   const name = range.to === `${range.from}\0` ? range.from : /^[^{]*\{[^}]+\}/.test(prefix) ? prefix : null
   return name === null ? [...Array(shardCount).keys()] : [shardOfSlot(slotOf(fromLatin1(name)), shardCount)]

@@ -23,12 +23,12 @@ export const listLimits = {
 
 export interface ListQuery {
   readonly prefix: string
-  /** What the prefix, the bounds and the cursor leave. */
+  /** The names that the prefix, the bounds and the cursor all allow. */
   readonly range: KeyRange
   readonly isReversed: boolean
   readonly hasValues: boolean
   readonly keysMax: number
-  /** Null without the option. */
+  /** Null without the BYTES option. */
   readonly bytesMax: number | null
   /** The cursor without its bookmark. */
   readonly cursor: string
@@ -48,7 +48,7 @@ export function readListQuery(args: readonly Bytes[]): ListQuery {
       rejectSyntax(
         `KEY.LIST takes ${withValue.join(', ')} with a value, and ${flags.join(' and ')}, each once`,
       )
-    // The least name above a key has one byte more, and a cursor has its name in base64.
+    // A bound just above the longest key is one byte longer than that key, and a cursor holds a name in base64.
     const max = name === 'CURSOR' ? 2 * limits.keyBytesMax : limits.keyBytesMax + 1
     if (value.length > max) throw new RoundhouseError('TOO_LARGE', { what: name, bytes: value.length, max })
     options.set(name, value)

@@ -68,7 +68,7 @@ export const keys = read({
   },
   run(keyspace, [pattern, cursor]) {
     if (cursor === undefined) return matchAll(keyspace, pattern!)
-    // While every replica ran a script, the number of pages counted toward its budget, so those entries keep their pages.
+    // Below this level every replica runs a script, and the number of pages counts toward its budget, so the page size must stay.
     const count = keyspace.level < featureLevels.effects ? limits.rowsVisitedMax : pageRows
     const { items, after } = matchPage(keyspace, pattern!, readElementCursor(cursor), count)
     return { kind: 'list', items, cursor: after === null ? scanEnd : writeElementCursor(after) }

@@ -67,7 +67,7 @@ export interface ReadOptions {
   readonly writeMebibytes?: number | undefined
   /** Whatever it throws ends the read. */
   readonly supervisor?: Supervisor | undefined
-  /** The same, for a read that keeps its limits. */
+  /** Like `supervisor`, it can end the read by throwing. It is for a read that keeps its limits. */
   readonly meter?: RowMeter | undefined
 }
 
@@ -108,7 +108,7 @@ const none: Progress = { kind: 'none' }
  */
 export class StateMachine {
   readonly sizes: DatabaseSizes
-  /** Set by the last entry of a parent. The caller must apply no further one. */
+  /** Set by the last entry of a parent. The caller must apply no further entry. */
   children: ChildMembers | null = null
   /** Returns the request of a transaction's step that this replica has proposed at this position of an entry, or null. */
   proposedRequest: (index: number, term: number, position: number) => AnyPieceRequest | null = () => null
@@ -200,7 +200,7 @@ export class StateMachine {
 
   /** The revision of the last applied write. It increases with each write and is never below the Raft index. */
   get revision(): number {
-    // A partly written batch may have raised the revisions already. A watch would pass them before their changes are recorded.
+    // A partly written batch may have raised the revisions already. A watch would skip those revisions before their changes are recorded.
     return this.progress.kind === 'writing' ? this.progress.revision : this.lastIndex + this.raised
   }
 
@@ -250,9 +250,9 @@ export class StateMachine {
   }
 
   /**
-   * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
-   * `flush`. The rows must not be checkpointed until then. If `isPaused` is true afterward, it must be called again with
-   * the same entry. So it must if `isSplit` is true, and each call then returns the results of the writes that it has applied.
+   * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to `flush`. The
+   * rows must not be checkpointed until then. While `isPaused` or `isSplit` is true afterward, the caller must call this method again with
+   * the same entry. For a split batch, each call returns the results of the writes that it has applied.
    */
   applyEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
@@ -263,8 +263,8 @@ export class StateMachine {
         return this.startEntry(index, bytes, term)
       case 'split': {
         const { split } = progress
-        // The batch was committed, so only a forced recovery can have put another entry in its place. A roll-forward ends with a
-        // single write of its own, which may have the index and term of a batch that it has left out.
+        // The batch was committed, so only a forced recovery can have put another entry in its place. A roll-forward ends with a single
+        // write of its own, which may have the index and term of a batch that the roll-forward has left out.
         const envelopes = split.index === index && split.term === term ? envelopesOf(bytes) : []
         if (envelopes.length > split.writes) return this.applyWrites(index, term, envelopes, split.writes)
         this.endSplit()
@@ -291,7 +291,7 @@ export class StateMachine {
     }
   }
 
-  /** Most entries are applied at once. Any other gets its first increment. */
+  /** Applies an ordinary entry at once. For an entry that needs increments, runs the first one. */
   private startEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
     if (isImageEntry(bytes)) {
       this.progress = this.startImage(index, bytes, term)
@@ -312,7 +312,7 @@ export class StateMachine {
   }
 
   private incrementsOf(index: number, term: number, envelopes: Envelopes): Progress {
-    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
+    // A batch never pauses, because watches could then read its earlier writes before the shard has their revisions.
     const only = envelopes.length === 1 ? envelopes[0] : null
     if (only == null) return none
     if (isSlicedWrite(only, this.table)) {
@@ -347,7 +347,7 @@ export class StateMachine {
     let bytesMax = count > 1 ? this.usedBytes + splitLimits.incrementBytesMax : 0
     for (let i = 0; i < count; i++) {
       const envelope = envelopes[first + i]!
-      // After a split, the proposer has only the remaining writes.
+      // Once the batch has been split, the proposer has only the remaining writes, so the positions no longer match.
       const request = first === 0 && hasPiece(envelope) ? this.proposedRequest(index, term, i) : null
       const result = this.applyWrite(index, index + this.raised + i, term, envelope, request, standIn)
       results[i] = result
@@ -357,7 +357,7 @@ export class StateMachine {
       const split = { index, term, writes: first + i + 1 }
       this.progress = { kind: 'split', split }
       writeSplit(this.base, split)
-      // This gives the shard the revision of the last write, and the remaining writes those that they would have had.
+      // This gives the shard the revision of the last applied write. The remaining writes get the same revisions as without a split.
       this.endEntry(index - 1, i + 1)
       return results.slice(0, i + 1)
     }
@@ -400,7 +400,7 @@ export class StateMachine {
     return this.progress !== none && !this.isSplit
   }
 
-  /** What a paused image entry needs from its image. The caller loads that, and then calls `noteLoaded`. */
+  /** What a paused image entry needs from its image. The caller loads it, and then calls `noteLoaded`. */
   get awaitedLoad(): AwaitedLoad | null {
     return this.progress.kind === 'loading' ? this.progress.load : null
   }
@@ -457,7 +457,7 @@ export class StateMachine {
   private startPartitions(index: number, term: number, timestampMs: number, image: Image): Progress {
     const revision = index + this.raised
     const loads = new PartitionLoads(this.keyspace.keys)
-    // A prepared append has promised the partition's first offset.
+    // A partition that is locked by a prepared append is skipped, because that append has been promised the first offset.
     const added = loads.awaited(image).filter(each => !this.locks.keys.has(lockOf(each)))
     const logs = added
       .filter(each => logStart(each) < each.end)
@@ -486,7 +486,7 @@ export class StateMachine {
     return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
   }
 
-  /** Does the same as `applyWrite`. */
+  /** Has the same effect as `applyWrite`, but pauses between increments. */
   private *applyLargeStep(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
     this.effects.interrupt(envelope)
     const { session, level = 1 } = envelope
@@ -519,7 +519,7 @@ export class StateMachine {
     this.participant.start('entry')
   }
 
-  /** What the session of a write would say to it at this time. It changes nothing. */
+  /** Returns whether a write with this session would be new, repeated or rejected at this time. It changes nothing. */
   checkSession(session: SessionUse, nowMs: number): SessionCheck {
     return this.keyspace.sessions.check(session, nowMs, featureLevels.effects)
   }
@@ -560,7 +560,7 @@ export class StateMachine {
   private commitWrite(revision: number, nowMs: number, isSweep: boolean): void {
     this.changes?.startOperation(revision, nowMs, isSweep, this.events)
     this.movements?.startOperation(revision, nowMs, isSweep)
-    // A watch that followed a rewind key by key would show a mix of both states. It ends instead, as after a flush.
+    // A watch that followed a rewind key by key would show a mix of both states. The watch ends instead, as after a flush.
     if (this.operations.gate.isHeld && !isSweep)
       for (const ring of [this.changes, this.movements]) ring?.withhold()
     const { steps } = this.events
@@ -609,7 +609,7 @@ export class StateMachine {
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
         const applied = this.operations.run(keyspace, revision, commands, operations, isIndependent)
-        // The caller tries again under the same sequence, and would otherwise get this rejection after its cause has ended.
+        // A transient rejection is not stored, or a retry under the same sequence would get it again after its cause has ended.
         const isTransient = applied.kind === 'rejected' && applied.error.kind === 'unavailable'
         if (!isFinal(applied) || (isTransient && level >= featureLevels.transientRejections)) return applied
         const response = isPlainSuccess(applied)

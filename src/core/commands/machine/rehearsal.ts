@@ -29,7 +29,7 @@ export interface Stage {
 
 const noRecords: RecordWriter = { append: () => {}, trim: () => {}, drop: () => {} }
 
-/** A rehearsal would draw other elements than the call. This is not `Outlasted`, which would send every draw to another thread. */
+/** Ends a rehearsal at a draw, where it would pick other elements than the call. `Outlasted` would send every draw to another thread. */
 function endAtDraw(): never {
   throw drawReached
 }
@@ -54,7 +54,8 @@ export class Rehearsal {
       },
       get: (key, isHeaderOnly) => view().get(key, isHeaderOnly),
       getReplaced: key => getReplaced(view(), key),
-      // The supervisor does not see tombstones, and each rehearsal of a sweep would pass over those of all earlier sweeps.
+      // Skips drained ranges. Otherwise each rehearsal of a sweep would read the tombstones of all earlier sweeps, unseen by the
+      // supervisor.
       range: (from, to) => view().range(this.stage!.gaps.endOfGap(from), to),
       lastIn: (from, to) => lastIn(view(), from, to),
       lots: endAtDraw,
@@ -91,7 +92,7 @@ export class Rehearsal {
     }
   }
 
-  /** Effects are stored without running a command. Only watches read rows then (effects/watched-changes.ts). */
+  /** Applying effects runs no command, so the only rows that it reads are those that watches need (effects/watched-changes.ts). */
   effects({ rows }: Stage, entry: Bytes): void {
     const head = readHead(entry)
     if (head.kind !== 'writes') return

@@ -45,7 +45,7 @@ function isArray(shape: ReplyShape): boolean {
   return !['ok', 'status', 'integer', 'bulk', 'double'].includes(shape)
 }
 
-/** The shapes in which the first item or the cursor has a place of its own. */
+/** The shapes that treat the first item or the cursor specially, and so cannot be converted item by item. */
 const wholeShapes: ReadonlySet<ReplyShape> = new Set(['page', 'popped', 'popped-pairs'])
 
 function listed(reply: ListReply, shape: ReplyShape): Aggregate {

@@ -41,7 +41,7 @@ export interface Backend {
   /** Commands of a later feature level are unknown. */
   readonly level: number
   readonly database: number
-  /** Whether it was full when the call started. Never true in an entry that every replica runs. */
+  /** Whether the database was full when the call started. Never true in an entry that every replica runs. */
   readonly isDatabaseFull: boolean
   /** The shards of that database. */
   readonly sharding: Sharding
@@ -58,7 +58,7 @@ export interface Backend {
   findPosition(search: CursorSearch, meter: Meter): Bytes
   /** Null if the caller may do everything. */
   readonly may: ((need: ScriptNeed) => boolean) | null
-  /** Null unless the caller wants to know which keys the script reads besides these. */
+  /** The script's declared keys, if the caller wants to know which other keys the script reads. Otherwise null. */
   readonly declaredKeys: readonly Bytes[] | null
 }
 
@@ -85,7 +85,7 @@ export interface Evaluated extends Readonly<Pick<ScriptCalls, 'messages' | 'deni
   readonly reads: ScriptReads
 }
 
-/** In steps (lua/budget.ts). */
+/** The costs in steps (lua/budget.ts). */
 const callCosts = { command: 600, argument: 60, error: 4_000, message: 2_000, cursorDigit: 20 } as const
 
 /** Redis has these commands, but they concern a connection or the server. */
@@ -183,10 +183,10 @@ export class ScriptCalls implements ScriptHost {
       isCurrent ? withoutLongKeys(name, args, this.backend.table) : args,
       meter,
     )
-    // A script can return what it has concluded from an error too.
+    // A failed read counts too, because the script's result may depend on the error.
     if (command.access === 'read') this.noteReads(command, args, reply)
     if (!(reply instanceof Error)) {
-      // A session stores the outcome.
+      // The flush is part of the outcome, which a session stores, so recording it needs a feature level.
       if (command.destroys && this.backend.level >= featureLevels.restoreTimes)
         this.flush ??= { command: name, stampMs: this.backend.nowMs() }
       return redisValue(command, args, scan === null ? reply : this.withCursor(scan, reply))

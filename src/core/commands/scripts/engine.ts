@@ -31,7 +31,7 @@ export interface Program {
 /** The work that is left for the scripts of one entry or read. */
 export class Budget {
   steps: number
-  /** Without one, the steps are limited: in entries of feature level 4, in stale reads, and across shards. */
+  /** Without a supervisor, the steps are limited. That applies to entries of feature level 4, stale reads and scripts across shards. */
   readonly supervisor: Supervisor | null
   readonly variant: Variant
   /** The programs that have been paid for. Holding them here means that none is compiled twice. */
@@ -74,7 +74,7 @@ export function setEngineMemory(wanted: EngineMemory): void {
   unloadEngine()
 }
 
-/** Loads the variant that runs all scripts but those of old log entries. */
+/** Loads the variant of the interpreter that runs all scripts except those of old log entries. */
 export function loadEngine(): void {
   loaded('supervised')
 }
@@ -198,7 +198,7 @@ export interface ScriptInput {
 }
 
 /**
- * Returns the script's reply. A script that fails returns a value of kind `error`, and its commands up to then count.
+ * Returns the script's reply. A script that fails returns a value of kind `error`, and its commands up to then stay in effect.
  * Throws SCRIPT_LIMIT and whatever the host throws; the caller must then undo the commands.
  */
 export function runScript(

@@ -19,22 +19,22 @@ import { type Grants, scriptActions, verdicts } from './grants.ts'
 export interface ScriptRequest extends ScriptInput {
   readonly routingKey: Bytes
   readonly script: Bytes
-  /** `script` is the body, or a SHA-1. If the shard lacks it, the node looks for it unless it has already done so. */
+  /** `script` is the body or a SHA-1. If the shard lacks the script, the node searches for it. `unknown-sha` marks a failed search. */
   readonly form: 'body' | 'sha' | 'unknown-sha'
   /** Any write command fails. */
   readonly isReadOnly: boolean
   /** An error of the script rejects the whole entry, as ATOMIC requires. */
   readonly isAllOrNothing: boolean
-  /** The request has not been sent before, and is not sent again once it is answered. It needs feature level 5. */
+  /** The request has not been sent before, and is not sent again once it has a response. It needs feature level 5. */
   readonly isOnlyCopy?: boolean
-  /** The cluster is at feature level 10 (decimal-cursors.ts). A read cannot tell that by itself. */
+  /** The cluster has at least feature level 10 (decimal-cursors.ts). A read cannot find that out by itself. */
   readonly hasShortCursors?: boolean
   /**
-   * The positions of cursors that the caller's node has looked up, by ID. One is empty if no node has it. If this is present, the
-   * shard may ask for more. It needs feature level 11.
+   * The positions of cursors that the caller's node has looked up, by ID. A position is empty if no node has it. If this map is present,
+   * the shard may request further positions. It needs feature level 11.
    */
   readonly positions?: ReadonlyMap<string, Bytes> | undefined
-  /** Only together with `positions`. It needs feature level 14. */
+  /** The outcome must list the undeclared keys that the script reads. It requires `positions` and feature level 14. */
   readonly reportsReads?: boolean
   readonly shardCount: number
   /** Absent: 0. Any other value needs feature level 15. */
@@ -45,7 +45,7 @@ export interface ScriptRequest extends ScriptInput {
   readonly grants: Grants | null
 }
 
-/** Each costs an attempt. The shard searches its data for any further cursors. */
+/** The most cursors that a node looks up for one call, each of which costs an attempt. The shard searches its data for further ones. */
 export const cursorAttemptsMax = 256
 
 export const noPositions: ReadonlyMap<string, Bytes> = new Map()

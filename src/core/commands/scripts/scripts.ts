@@ -47,7 +47,7 @@ function checkBody({ length }: Bytes): void {
   if (length > max) throw new RoundhouseError('TOO_LARGE', { what: 'script', bytes: length, max })
 }
 
-/** Each command that the script calls is authorized instead. */
+/** EVAL itself needs no rights on keys. Each command that the script calls is authorized instead. */
 const scriptRights: Rights = { kind: 'script' }
 
 function translated(): never {

@@ -1,11 +1,11 @@
 /**
  * SCAN for a caller that may read only some keys. An ordinary cursor is the last name that was visited, so filtering an ordinary
- * page would reveal other names. This plan reads on until it has COUNT visible keys, and its cursor is the last of them. The page
- * is therefore the same as if the other keys did not exist, even for a cursor or a pattern that the caller has made up.
+ * page would reveal hidden names. This plan reads on until it has COUNT visible keys, and its cursor is the last of them. The page
+ * is therefore the same as if the hidden keys did not exist, even for a cursor or a pattern that the caller has made up.
  *
- * A long run of other keys takes several calls. The cursor between them is a bookmark: a random name right after the last visible
- * key, for which the node remembers how far it has read. A bookmark is a valid position on its own, so a node that does not know
- * it only reads the run again.
+ * A long run of hidden keys takes several calls. The cursor between those calls is a bookmark: a random name right after the last visible
+ * key, for which the node remembers how far it has read. A bookmark is a valid position on its own, so a node that does not know it reads
+ * the run again.
  */
 import type { Sharding } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
@@ -29,7 +29,7 @@ export interface KeyFilter {
 /** Each step visits at most `rowsVisitedMax` rows. */
 const stepsPerPageMax = 16
 const rowsGrowth = 4
-/** It starts with the lowest byte, so that hardly any key sorts between a name and its bookmark. */
+/** The marker starts with the lowest byte, so that hardly any key sorts between a name and its bookmark. */
 const marker = '\0\0\0\0bookmark'
 const randomBytes = 12
 
@@ -74,7 +74,7 @@ function planPage(args: readonly Bytes[], shardCount: number, random: Random, fi
   }
 
   const readFrom = (from: KeyCursor, shards: number): Plan => {
-    // A fixed number would let a caller count the other keys between two positions, and so search for their names.
+    // A fixed number would let a caller count the hidden keys between two positions, and so search for their names.
     const rowsNow = steps++ === 0 ? rows : rows - random.below(Math.ceil(rows / 2))
     const options = [...args.slice(1), fromLatin1('COUNT'), fromLatin1(String(rowsNow))]
     return {

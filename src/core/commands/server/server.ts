@@ -116,7 +116,7 @@ const randomkey = read({
       request: shards.map(shard => ({ shard, command: dbsize.name, args: [] })),
       next(replies): Plan | Reply {
         const sizes = replies.map(reply => (reply.kind === 'count' ? Number(reply.count) : 0))
-        // The shard's own choice uses the seed as it is, and must not depend on this one.
+        // The choice within the shard uses the seed as it is. Inverting the seed here keeps the two choices independent.
         let rank = new Prng(~seed).below(sizes.reduce((sum, size) => sum + size))
         let first = 0
         while (first < shardCount && rank >= sizes[first]!) rank -= sizes[first++]!
@@ -126,7 +126,7 @@ const randomkey = read({
   },
   run({ keys, level }, [given]) {
     const seed = given === undefined ? 0 : parseSeed(given)
-    // Below that level every replica runs a script, and must get the reply that it got first.
+    // Below this level every replica runs a script, so replaying an old entry must give the same reply as its first run.
     const maySearch = level >= featureLevels.effects
     return valueOrNil(randomKey(keys, seed) ?? (maySearch ? anyLiveKey(keys, seed) : undefined))
   },

@@ -19,7 +19,7 @@ export interface KeyCursor {
   readonly shard: number
   /** null means the start of the shard. */
   readonly after: Bytes | null
-  /** The shard epoch under which `shard` counts. Absent: 0. */
+  /** The shard epoch to which `shard` refers. Absent: 0. */
   readonly shardEpoch?: number
 }
 

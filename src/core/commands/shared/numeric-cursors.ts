@@ -2,9 +2,10 @@
  * The scan cursors of Redis connections and of scripts. Both may convert a cursor to a double, of which Lua prints 14 digits.
  * A position (cursor.ts) is a name and does not fit, so the cursor is a fingerprint, which is the same on every node:
  *
- *     cursor = 10^13 + fingerprint(position) × shards + shard        (a scan within one shard has one, number 0)
+ *     cursor = 10^13 + fingerprint(position) × shards + shard
  *
- * `shards` is the cluster's first count, and `shard` the ancestor under it, so that a cursor keeps its meaning when the shards double.
+ * `shards` is the cluster's initial shard count, and `shard` is the position's shard under that count, so that a cursor keeps its meaning
+ * when the shards double. For a scan within one shard, `shards` is 1 and `shard` is 0.
  *
  * To resolve a cursor, its user tries in turn:
  *
@@ -13,7 +14,7 @@
  * 3. the data: it searches the shard or collection for the name with that fingerprint (`CursorSearch.pages`);
  * 4. the start of the shard or collection, if that name has been deleted. This repeats names and omits none.
  *
- * Progress is lost only in step 4, which takes a deletion each time, so a scan ends even if no cache ever has its position.
+ * Progress is lost only in step 4, and each such loss requires a deletion, so a scan ends even if no cache ever has its position.
  */
 import { LRUCache } from 'lru-cache'
 import { descendantsOf, type Sharding } from '../../../base/api/slot.ts'
@@ -40,7 +41,7 @@ export interface Scan {
 
 /** A cursor that the thread does not know. */
 export interface CursorSearch extends Scan {
-  /** Its name in every cache. */
+  /** The cursor's key in the caches of all nodes. */
   readonly id: string
   /** Yields the arguments of each page, receives the reply of its shard (`shardOfPage`), and returns the position. */
   readonly pages: Generator<readonly Bytes[], Bytes, Reply>
@@ -99,7 +100,7 @@ export class CursorCache {
     }
   }
 
-  /** Returns the position if that takes no request. */
+  /** Returns the cursor's position if that needs no request, and otherwise the search that finds it. */
   resolve(scan: Scan, { shardCount, shardEpoch }: Sharding, cursor: number): Bytes | CursorSearch {
     if (!Number.isSafeInteger(cursor) || cursor < counterEnd) return scanEnd
     const id = idOf(scan, cursor)
@@ -128,7 +129,7 @@ export class CursorCache {
     }
   }
 
-  /** The most recent comes last. */
+  /** Returns the most recently used positions, with the newest last. */
   recent(): KnownPositions {
     const recent: (readonly [string, string])[] = []
     for (const [id, position] of this.positions?.entries() ?? [])
@@ -149,7 +150,7 @@ const countOption = () => ['COUNT', String(cursorLimits.searchedNamesPerPage)].m
 const isPage = (reply: Reply): reply is Reply & { kind: 'list'; cursor: Bytes } =>
   reply.kind === 'list' && reply.cursor !== undefined && rejectionIn(reply) === undefined
 
-/** Searches the descendants of one of the first shards, for a position under any count that the cluster has had. */
+/** Searches the descendants of an initial shard for the wanted position, which may be from any shard epoch. */
 function* searchKeys(ancestor: number, shardEpoch: number, isWanted: IsWanted): CursorSearch['pages'] {
   for (const shard of descendantsOf([ancestor], shardEpoch))
     for (

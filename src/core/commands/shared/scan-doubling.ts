@@ -1,9 +1,9 @@
 /**
  * Continues a scan across doublings of the shards, so that it still returns each name once.
  *
- * A cursor names its shard under the count at which it was issued (cursor.ts). If it is in the middle of a shard that has split since,
- * each descendant has returned its names up to the same one. The scan therefore stays under the old count, and reads such a shard by
- * merging the pages of its descendants. It changes to the current count when a cursor is at the start of a shard.
+ * A cursor names its shard under the count at which it was issued (cursor.ts). If the cursor is in the middle of a shard that has split
+ * since, the scan has returned the names of each descendant up to the cursor's name. The scan therefore stays under the old count, and
+ * reads such a shard by merging the pages of its descendants. It changes to the current count when a cursor is at the start of a shard.
  */
 import { descendantsOf, type Sharding } from '../../../base/api/slot.ts'
 import { assert } from '../../../base/lib/assert.ts'
@@ -20,7 +20,7 @@ export function shardsOfCursor(cursor: KeyCursor, { shardCount, shardEpoch }: Sh
   return descendantsOf([cursor.shard], since)
 }
 
-/** `planFrom` plans a page as if the cluster had always had that many shards. The cursor is that of a scan or an area query. */
+/** Plans the next page of a scan or an area query. `planFrom` plans it as if the cluster had always had the count that it receives. */
 export function planScan(
   text: Bytes,
   sharding: Sharding,
@@ -53,7 +53,7 @@ const compareBytes = (a: Bytes, b: Bytes) => (toLatin1(a) < toLatin1(b) ? -1 : 1
 
 const bytesOf = ({ key, value }: ListItem) => key!.length + (value?.length ?? 0)
 
-/** The result is no larger than the largest page, and ends before any name that one of the shards has yet to visit. */
+/** Merges the descendants' pages. The result is no larger than the largest of them, and ends before any name that one has yet to visit. */
 function merged(replies: readonly Reply[]): Reply {
   const pages = replies.map(reply => {
     assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')

@@ -61,8 +61,8 @@ export interface Prepare extends PieceRequest {
   /** Only in a parallel commit, from level 15, and not at its primary shard. See `withdrawals`. */
   readonly mayBeWithdrawn?: boolean
   /**
-   * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
-   * applied here, nothing is prepared and the response has revision 0. Only the entries of earlier releases have it.
+   * The session of a write that may have been sent shard by shard before the cluster had transactions. If that write has been applied here,
+   * nothing is prepared and the response has revision 0. Only the entries of earlier releases have this field.
    */
   readonly unless?: Pick<SessionUse, 'id' | 'sequence'> | undefined
 }
@@ -105,7 +105,7 @@ export const standings = [
   'decided',
   /** The shard has neither an outcome nor a piece, and the deadline has passed. It may have removed the outcome. */
   'forgotten',
-  /** It has a piece of a parallel commit and no outcome. The piece's revision and its `shards` follow. */
+  /** The shard has a piece of a parallel commit and no outcome. The piece's revision and its `shards` follow. */
   'prepared',
 ] as const
 
@@ -130,7 +130,7 @@ const workFlagsOf = ([request]: readonly Bytes[]) =>
 /** Whether the piece of an encoded request has draws. */
 export const hasDraws = (args: readonly Bytes[]): boolean => (workFlagsOf(args) & flagDrawn) !== 0
 
-/** Whether it may take long, however small it is. */
+/** Whether the piece of an encoded request may take long, however small it is. */
 export const mayBeLong = (args: readonly Bytes[]): boolean => workFlagsOf(args) !== 0
 
 function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest, ownFlags = 0): ByteWriter {
@@ -312,8 +312,8 @@ export function responseOf(numbers: readonly number[], bytes: Bytes): Reply {
 }
 
 /**
- * Returns the first `count` integers and the bytes. A piece's rejection travels as a reply, which keeps its facts; it is
- * returned in their place.
+ * Returns the first `count` integers and the bytes. If the piece was rejected, returns that error instead. A rejection travels as a reply,
+ * which preserves its facts.
  */
 export function readResponse(
   reply: Reply,
@@ -342,7 +342,7 @@ export function decodeDrawn(reply: Reply): string[][] {
 
 const committedMark = 'committed '
 
-/** The reply of TXN.COMMIT. A retry under the same session receives that of the attempt that committed. */
+/** The reply of TXN.COMMIT. A retry under the same session receives the reply of the attempt that committed. */
 export interface Committed {
   readonly id: string
   readonly note: Bytes

@@ -1,8 +1,9 @@
 /**
  * Divides the rows of a parent between its two children while the parent keeps changing (docs/internals/doubling.md).
  *
- * One scan copies every row. A row that changes behind the scan is *renewed*: the children get what the parent has now. The
- * rows of a generation follow its owner (owners.ts), so the scan takes the owners first, and a later change of owner renews them.
+ * One scan copies every row. A row that changes after the scan has passed it is *renewed*: the children get its current value. The rows of
+ * a generation go to the child that has the generation's owner (owners.ts). The scan therefore copies the owners first, and a later change
+ * of owner renews the generation's rows.
  *
  * Invariant: every row behind the scan is either where rules.ts puts it, or waits for its renewal. When nothing waits, the
  * children are therefore a function of the parent's rows, whatever the order of steps and writes was.
@@ -44,7 +45,7 @@ const generationPrefixes = [prefixes.generationSize, prefixes.garbage, ...elemen
 /** A large row counts as several. */
 const costOf = (value: Bytes | undefined) => 1 + ((value?.length ?? 0) >> 10)
 
-/** The rows with one prefix that a store has, and that are to be renewed. */
+/** A range of rows with one prefix. Each row that `store` has in it must be renewed. */
 interface Range {
   readonly store: RowStore
   from: string
@@ -76,7 +77,7 @@ export class Halves {
     this.divider = dividerOf(place, generation => this.owners.sidesOf(generation))
   }
 
-  /** The rows that wait for their renewal. A range is assumed to have as many left as it has had so far. */
+  /** The number of rows that wait for their renewal. The current range is assumed to have as many left as it has renewed so far. */
   get pendingRows(): number {
     const [current] = this.ranges
     return this.notedOwners.size + this.noted.size + this.ranges.size + (current?.renewed ?? 0)
@@ -193,7 +194,7 @@ export class Halves {
     return left
   }
 
-  /** Returns its cost. */
+  /** Updates one row in both children, and returns the cost of that work. */
   private renew(row: string): number {
     if (isMark(row) || isCounter(row)) return 1
     const value = this.parent.get(row)

@@ -1,6 +1,6 @@
 /**
- * Says to which children a row of a parent goes (docs/internals/doubling.md). The tables are exhaustive, so a new namespace or
- * system row does not compile without a rule.
+ * Decides to which children a row of a parent goes (docs/internals/doubling.md). The tables are exhaustive, so a new namespace or system
+ * row does not compile without a rule.
  */
 import { shardOfDatabase } from '../../../base/api/databases.ts'
 import { type Sharding, slotCount, slotOf } from '../../../base/api/slot.ts'
@@ -74,7 +74,7 @@ const systemRules: Record<keyof typeof systemRows, Rule> = {
   fences: toBoth,
   limit: toBoth,
   scale: toBoth,
-  // The shards' counts are added up.
+  // The counts of all shards are added up, so only one child inherits the parent's.
   evicted: () => 1,
   keys: computed,
   groups: computed,
@@ -124,7 +124,7 @@ const rules: Record<keyof typeof prefixes, Rule> = {
   objects: computed,
   fence: toBoth,
   partition: (divider, _, value) => divider.ofKey(decodePartition(value).key),
-  // Half of the table would no longer show that it has been full, and a forgotten producer's duplicate could be accepted.
+  // A child with half of the table would not show that the table has been full, and could accept a forgotten producer's duplicate.
   producer: toBoth,
   session: toBoth,
   receipt: toBoth,
@@ -166,7 +166,10 @@ for (const [name, prefix] of Object.entries(prefixes))
 
 export const sidesOf: Rule = (divider, row, value) => rulesByCode[row.charCodeAt(0)]!(divider, row, value)
 
-/** The participants of an outcome have all finished, and their numbers would name other shards. A roll-forward would wait for those. */
+/**
+ * Returns the value that a child stores for a row. An outcome loses its participants: they have all finished, and after the doubling their
+ * numbers name other shards, for which a roll-forward would wait.
+ */
 export function inheritedValue(row: string, value: Bytes): Bytes {
   if (!row.startsWith(prefixes.outcome)) return value
   return encodeOutcome({ isCommitted: decodeOutcome(value).isCommitted, participants: new Map() })

@@ -40,7 +40,7 @@ export interface Fence {
   readonly isInitial: boolean
   /** The partition for this shard's events. `key` is its routing key, as a latin1 string. */
   readonly events: PartitionId & { readonly key: string }
-  /** If the shard has several of the fence's ranges (metadata/fence-ranges.ts), their partitions take the place of that one. */
+  /** If the shard has several of the fence's ranges (metadata/fence-ranges.ts), their partitions are used instead of `events`. */
   readonly ranges?: readonly (readonly [partition: number, slot: number])[] | undefined
 }
 
@@ -330,8 +330,8 @@ export function checksumOf(fences: readonly Pick<Fence, 'id'>[]): number {
 }
 
 /**
- * Gives each fence in a child of a doubling its partitions there. A fence without one is dropped: the metadata no longer has it,
- * or its stream would have been extended.
+ * Points each fence in a child of a doubling to that child's partitions. A fence without a partition there is dropped. Such a fence is no
+ * longer in the metadata, or the doubling would have added partitions to its stream.
  */
 export function redirectFences(
   rows: RowStore,

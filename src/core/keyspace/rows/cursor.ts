@@ -66,7 +66,7 @@ export abstract class Cursor implements Iterable<readonly [key: string, value: B
   /** Returns null at the end, and must not be called after that. */
   abstract next(): Row | null
 
-  /** About how many rows it has, or 0 if that is unknown. */
+  /** The approximate number of rows, or 0 if that is unknown. */
   get expected(): number {
     return 0
   }
@@ -167,7 +167,7 @@ class Merged extends Cursor {
   private readonly upper: Cursor
   private readonly lower: Cursor
   private readonly onSkip: ((bytes: number) => void) | null
-  /** The next row of each. Undefined once it has been returned, because moving on any earlier would overwrite it. */
+  /** The next row of each cursor. Undefined once that row has been returned: advancing before the next call would overwrite it. */
   private above: Row | null | undefined = undefined
   private below: Row | null | undefined = undefined
 

@@ -27,7 +27,7 @@ const listedMax = 8
 const transientValuesMax = 256
 /** Beyond this many rows, their memory matters more than the time for a copy. */
 const looseValuesMax = 65_536
-/** A meter counts this many bytes that are only copied as one that is written. */
+/** For a meter, this many bytes that are only copied count as one written byte. */
 const copiedBytesPerWritten = 32
 const headerCode = prefixes.header.charCodeAt(0)
 
@@ -38,7 +38,7 @@ export interface Savepoint {
   readonly recordWrites: number
   /** The savepoint that was open when this one was created. */
   readonly outer: Savepoint | null
-  /** The indexes of the rows whose earlier values were retained for it by `release`. */
+  /** The indexes of the rows whose earlier values `release` has retained for this savepoint. */
   retained: Set<number> | null
 }
 
@@ -97,7 +97,7 @@ export class Overlay implements RowStore {
   private undo: { readonly at: number; readonly value: RowValue | null }[] | null = null
   /** The last savepoint that has not been released. */
   private open: Savepoint | null = null
-  /** Is told about every access while a script's command runs. It may throw. */
+  /** Is notified of every access while a script's command runs. It may throw. */
   meter: RowMeter | null = null
   /** Buffered operations on the record logs, in order. */
   private readonly recordWrites: ((records: RecordWriter) => void)[] = []
@@ -114,7 +114,7 @@ export class Overlay implements RowStore {
   /** The size of the buffered rows. A write that would take it beyond `limit` throws WriteTooLarge. */
   bytes = 0
   limit: WriteLimit | null = null
-  /** About how much the base has copied for lookups. It differs between replicas, and its user resets it. */
+  /** About how many bytes the base has copied for lookups. The count differs between replicas, and the caller resets it. */
   readBytes = 0
 
   constructor(base: RowStore, growthOf = growthOfRows) {
@@ -245,8 +245,8 @@ export class Overlay implements RowStore {
   }
 
   /**
-   * Keeps the writes since the savepoint, which becomes invalid. An outer one needs only the first overwritten value of each
-   * row that is older than itself. Without this, a script would hold every version of every row.
+   * Keeps the writes since the savepoint, which becomes invalid. An outer savepoint needs only the first overwritten value of each row that
+   * is older than itself, so the other values are dropped. Otherwise a script would hold every version of every row.
    */
   release({ overwrites, outer }: Savepoint): void {
     const undo = this.undo!
@@ -330,7 +330,7 @@ export class Overlay implements RowStore {
     return (at === -1 ? this.base.get(key, true) : this.values[at]) != null
   }
 
-  /** The meter is told of this row alone, because the others that are read depend on a cache. */
+  /** The meter counts only the returned row, because the other rows that are read depend on a cache. */
   rowAt(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null {
     const found = this.counts(prefix, size).rowAt((from, to) => this.rowsIn(from, to, false), rank)
     this.meter?.read(found?.[1].length ?? 0)

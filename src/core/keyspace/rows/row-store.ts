@@ -44,13 +44,13 @@ export interface RowStore {
    */
   range(from: string, to: string, isDraining?: boolean): Cursor
   /**
-   * The greatest key with from ≤ key < to that has a row or a tombstone, or null if there is none. Only the stores that serve reads on
-   * the main thread have it.
+   * The greatest key with from ≤ key < to that has a row or a tombstone, or null if there is none. Only the stores that serve reads on the
+   * main thread have this method.
    */
   lastIn?(from: string, to: string): string | null
   /** The lots of the rows with from ≤ key < to, or null if they cannot be sampled. */
   lots?(from: string, to: string): Lots | null
-  /** These two serve only draws of feature level 9 (ranks.ts), among the `size` keys or elements with the prefix. */
+  /** `counts` and `rowAt` serve only draws of feature level 9 (ranks.ts), among the `size` keys or elements with the prefix. */
   counts?(prefix: string, size: number): BlockCounts
   rowAt?(prefix: string, size: number, rank: number): readonly [row: string, value: Bytes] | null
 }

@@ -2,8 +2,8 @@
  * Appends to the event log. A metadata command records its own effect with `appendEvent`, in the same entry. Everything else
  * is reported by nodes (node/event-log/event-log.ts) with `META.EVENTS`.
  *
- * Each topic has a queue, and each node has its own for its liveness and its health. A full log drops the oldest event of the
- * longest queue. A flapping node or a large rebalance therefore replaces only its own events once it has its share.
+ * Each topic has a queue, and each node has queues of its own for its liveness and its health. A full log drops the oldest event of the
+ * longest queue. Once a flapping node or a large rebalance has its share of the log, it therefore displaces only its own events.
  */
 import {
   clusterEventsMax,
@@ -29,7 +29,7 @@ import {
 } from './rows.ts'
 
 export const reportsPerEntryMax = 100
-/** Bounds the index in a cluster that keeps replacing its nodes. The queue that has been silent longest gives way. */
+/** Bounds the index in a cluster that keeps replacing its nodes. Beyond it, the queue that has been silent longest is dropped. */
 export const queuesMax = 512
 /** How far back a queue is searched for another node's report of the same change. */
 const neighborsMax = 32
@@ -79,8 +79,8 @@ function isKnownChange(keyspace: Keyspace, queue: Queue, report: EventReport): b
 }
 
 /**
- * Every winner of an election reports the silence that caused it. The winners take the silent node's shards and terms from
- * gossip, so their keys can differ, but each has observed for itself when the node fell silent.
+ * Every winner of an election reports the silence that caused it. The winners take the silent node's shards and terms from gossip, so the
+ * keys of their reports can differ. Duplicates are therefore detected by the time at which each winner saw the node fall silent.
  */
 function isKnownSilence(keyspace: Keyspace, queue: Queue, report: EventReport): boolean {
   if (keyspace.level < featureLevels.oneEventPerSilence) return false

@@ -39,7 +39,7 @@ export interface EventIndex {
   lastId: number
   /** The queue that was written last comes last. */
   readonly queues: Queue[]
-  /** The time of the latest `backup` event, which outlasts the event. */
+  /** The time of the latest `backup` event. It stays after that event has been dropped. */
   backupMs?: number
 }
 

@@ -113,7 +113,7 @@ export class RowUpdate {
         view.setUint32(keyEnd, checksum ^ salt, true)
         value.start = view.byteOffset + keyEnd
         value.end = view.byteOffset + end
-        // The declared result is void, but it says whether the row was written, which requires that it is the last one.
+        // `putSync` is declared void, but returns whether it wrote the row. An append fails unless the key is the last in the database.
         const isNewAndLarge = old === undefined && valueLength >= appendedBytesMin
         if (!isNewAndLarge || (database.putSync(row, value, appending) as unknown) !== true)
           void database.put(row, value)

@@ -28,7 +28,7 @@ export const probeEnded = new (class ProbeEnded {})()
 
 /** The reads of a replica's layers, with checks of the cache in front of the base. */
 export interface ProbedLayers {
-  /** A row that is not cached is missing. */
+  /** Treats a row that is not cached as missing. */
   getIfCached(cache: BaseCache, key: string, isHeaderOnly: boolean, isReplaced: boolean): Bytes | undefined
   /** Throws `probeEnded` where the cached rows end. */
   rangeIfCached(cache: BaseCache, from: string, to: string): Cursor

@@ -43,7 +43,7 @@ export interface ScrubTask {
 /** The child prints one JSON line with `start` before it reads a replica, and one with the finding after. */
 export type ScrubLine = { readonly start: number } | ScrubFinding
 
-/** A child that one of these signals has ended says nothing about the replica that it was reading. */
+/** If one of these signals ends the child, that is no evidence of damage in the replica that it was reading. */
 const operatorSignals = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2']
 
 export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]> {
