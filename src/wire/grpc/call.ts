@@ -206,7 +206,8 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   }
 
   private deliver(): void {
-    // The streams of other nodes are never canceled for one call, and Raft must not wait.
+    // A node that wakes from a pause holds calls back, except the streams of other nodes: such a stream is never canceled because of one
+    // call, and Raft must not wait.
     const isExempt = this.method.requestStream && this.connection.accepted.isNode
     const { pauses } = this.connection
     if (!isExempt && pauses?.isWaking === true) {
@@ -255,7 +256,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.memory.add(-framePrefixBytes - message.length)
   }
 
-  /** The message remains an upload of the request budget until it is decompressed, and that upload grows by the result. */
+  /** Decompresses a message. Meanwhile the request budget still counts the message as an upload, and adds the decompressed bytes to it. */
   private async inflate(message: Buffer): Promise<void> {
     const { memory, stream } = this
     this.isInflating = true

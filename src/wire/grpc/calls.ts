@@ -91,10 +91,12 @@ function reject(stream: Stream, memory: CallMemory, status: GrpcStatus): StreamR
   return { data: () => {}, complete: () => {}, taken, closed: () => memory.close() }
 }
 
-/** A rejection this long before the deadline tells the caller that nothing has happened, which a timeout would not. */
+/**
+ * A held call is rejected this long before its deadline. A rejection tells the caller that nothing was applied, and a timeout would not.
+ */
 const deadlineMarginMs = 100
 
-/** Leaves the call unread until the hold is off, or until its deadline is near. */
+/** Leaves the call unread until the hold on clients ends, or until the call's deadline is near. */
 function afterHold(
   hold: NonNullable<Connection['clientHold']>,
   stream: Stream,
@@ -201,7 +203,8 @@ export class GrpcCalls implements RequestService {
       return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
     const userAgent = headerOf(headers, 'user-agent')
     if (isOldClient(userAgent)) return reject(stream, memory, statusOf(oldClientError()))
-    // These checks precede authentication: another cluster has other users, and a caller would take a denial as final.
+    // These checks precede authentication. A caller that has reached the wrong cluster would be denied, because that cluster has other
+    // users, and the caller would treat the denial as final.
     const addressee = headerOf(headers, addresseeHeader)
     const reached = addressee && this.identity && reachedInstead(addressee, this.identity())
     const namesThisNode = () => addressee && this.identity && isForNamesake(path, addressee, this.identity())
@@ -370,7 +373,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.message = null
     this.method.serve(this, (rejection, message) => this.respond(rejection, message))
     if (this.lifetime !== 'input' || this.stream.hasResponded) return
-    // Only a blocking command needs a timer. The timeout of any other ends it by the deadline.
+    // Only a blocking command needs a timer. Any other command has a timeout that ends it by the deadline.
     this.memory.markLongLived()
     this.timer = atDeadline(this.deadlineMs, late => {
       this.respond(late)

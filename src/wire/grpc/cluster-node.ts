@@ -240,7 +240,7 @@ export class ClusterNodeHandlers {
     return key.length === 0 ? null : this.shards.ofCall(command, key, count)
   }
 
-  /** Never rejects. It calls `execute` in the order of the shard's requests, which the router keeps. */
+  /** Never rejects. For each shard, this calls `execute` in the order of the requests, and the router preserves that order. */
   private command(
     message: CommandRequest,
     stream: CommandStream,
@@ -327,7 +327,10 @@ function chainOf(
   return chain
 }
 
-/** Runs a blocking call. A client that has ended its input may have gone, so that ends the call too, but only once it has to wait. */
+/**
+ * Runs a blocking call. A client that has ended its input may be gone, so the end of the input cancels the call, but only once the call has
+ * to wait.
+ */
 async function untilInputEnds(
   canceled: AbortSignal,
   inputEnded: AbortSignal,

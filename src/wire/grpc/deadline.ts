@@ -22,7 +22,9 @@ export function timeLeftMs(deadlineMs: number, timeoutMsMax: number): number {
   return Math.max(1, Math.min(timeoutMsMax, deadlineMs - Date.now()))
 }
 
-/** Throws DEADLINE. A caller that has given up may have sent a newer write since, which this one must not overwrite. */
+/**
+ * Throws DEADLINE if the deadline has passed. The caller may have sent a newer write since then, which the late request must not overwrite.
+ */
 export function requireTimeLeft(deadlineMs: number): void {
   if (deadlineMs !== Number.POSITIVE_INFINITY && deadlineMs <= Date.now())
     throw new RoundhouseError('DEADLINE', { afterMs: 0, what: 'no time was left to start the request' })

@@ -3,7 +3,10 @@ export const grpcLimits = {
   requestBytesMax: 16 * 1024 * 1024,
   /** The size of any message. It also covers frames between nodes, in which one entry can be as large as a request. */
   messageBytesMax: 20 * 1024 * 1024,
-  /** Concurrent calls on one connection. Clients queue further ones. The limit rises with the long-lived calls, in these steps. */
+  /**
+   * Concurrent calls on one connection. Clients queue further calls. The limit rises with the number of long-lived calls, in steps of
+   * `concurrentStreamsStep`.
+   */
   concurrentStreamsMax: 1000,
   concurrentStreamsStep: 500,
   /** Requests per connection that are still running although their calls were canceled or timed out. */

@@ -12,7 +12,10 @@ export class PacedWriter {
   isWaiting = false
   private wake: () => void = () => {}
 
-  /** With `readsAhead`, a message takes no memory until it is written, so the call slows down when memory is short. */
+  /**
+   * Pass `readsAhead` if the call's data takes no memory until the call reads and writes it, as for a watch. Such a call slows down when
+   * memory is short.
+   */
   constructor(call: Call<unknown>, readsAhead = false) {
     this.readsAhead = readsAhead
     this.call = call
@@ -20,8 +23,8 @@ export class PacedWriter {
   }
 
   /**
-   * Returns null if more may be written at once, and otherwise a promise to wait for first. Other calls may hold a `shared` message too,
-   * and a `reply` counts in the node's budget of replies (reply-budget.ts).
+   * Returns null if the caller may write more at once, and otherwise a promise to wait for first. A `shared` message may also be held by
+   * other calls. A `reply` counts in the node's budget of replies (reply-budget.ts).
    */
   write(message: Buffer, kind: 'own' | 'shared' | 'reply' = 'own'): Promise<void> | null {
     const { call } = this

@@ -29,7 +29,7 @@ export const pubsubMethods = rawMethods(PubSubService)
 
 /** Each key of a wait costs a watch and a read. */
 const waitKeysMax = 1_000
-/** The messages of one request that are in flight at a time, so that those of other publishers can come between. */
+/** How many messages of one request are in flight at a time. The limit lets the messages of other publishers come between them. */
 const publishedMax = 1_024
 const emptyMessage = Buffer.alloc(0)
 

@@ -85,13 +85,13 @@ export class Serving {
         const { request, principal, sessionText } = call
         if (request.message === null) throw request.error
         requireTimeLeft(call.deadlineMs)
-        // It has started, and a change is completed even if its call is canceled.
+        // The handler starts now, and completes a change even if the call is canceled.
         call.lifetime = 'client'
         return handle(request.message, principal.service, sessionOf(sessionText), call)
       })
   }
 
-  /** A generated service that has only such calls. Its functions return messages. */
+  /** Builds the handlers of a generated service that has only unary calls. The functions in `handles` return messages, not bytes. */
   unaries<Methods extends Record<string, GeneratedMethod<unknown, never>>>(
     methods: Methods,
     handles: Unaries<Methods>,
@@ -159,7 +159,10 @@ export class Serving {
     call.once('close', () => this.ends.delete(end))
   }
 
-  /** Ends those calls with SHUTTING_DOWN. A stream of requests first gets the responses to those that have started. */
+  /**
+   * Ends the calls that `endAtShutdown` has registered with SHUTTING_DOWN. A stream of requests first gets the responses to the requests
+   * that have started.
+   */
   endStreams(): void {
     const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const end of [...this.ends]) end(status)

@@ -1,4 +1,4 @@
-/** roundhouse.v1.Shards: the shard map, at once or when the cluster has a node that the caller does not know. */
+/** roundhouse.v1.Shards: returns the shard map. `nextMap` first waits until the cluster has a node that the caller does not know. */
 import { addressesIn, nextMapWaitMs } from '../../base/api/next-map.ts'
 import { MapResponse } from '../../base/gen/roundhouse/v1/admin.ts'
 import { type NextMapRequest, ShardsService } from '../../base/gen/roundhouse/v1/shards.ts'
@@ -12,7 +12,10 @@ import type { Serving } from './serving.ts'
 
 export const shardsMethods = rawMethods(ShardsService)
 
-/** All waiting calls share one status per interval. A node that stops responds at once, so none misses its successor. */
+/**
+ * All waiting calls share one status per interval. A node that is stopping responds to them at once, so that no client misses the node that
+ * replaces it.
+ */
 const checkMs = 2_000
 
 interface Waiter {

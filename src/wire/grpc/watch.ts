@@ -22,7 +22,7 @@ export const watchMethods = rawMethods(WatchContract)
 export const watchStreamLimits = {
   /** The approximate size limit of a message. A longer entry is split over several. */
   messageBytes: 512 * 1024,
-  /** The same for its changes, so that encoding it is one increment. */
+  /** The most changes in a message, so that encoding it takes one increment. */
   messageChanges: 512,
   progressMs: 10_000,
   progressMsMin: 100,
@@ -96,7 +96,8 @@ class Watching {
           if (update.mark === 'loading') this.sentCursor.clear()
           await this.write({ $case: update.mark, value: true })
         }
-        // After a doubling or a load, one message has the whole cursor before any change names one of its shards.
+        // After a doubling or a load, the cursor has shards that the client does not know. A progress message sends them at once, before
+        // any change names one of them.
         if (update.kind === 'idle' && watch.cursor.size > this.sentCursor.size) dueMs = 0
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
@@ -165,7 +166,8 @@ class Watching {
   /** Waits while the client does not read. */
   private async write(update: NonNullable<WatchResponse['news']>): Promise<void> {
     const message = encodeMessage(WatchResponse, { news: update })
-    // Only a value from a shard makes a message this large. Counted as a reply, it delays the reads of other watches while it is unsent.
+    // Only a value from a shard makes a message this large. The message counts as a reply, so it delays the reads of other watches until it
+    // has been sent.
     await this.writer.write(message, message.length > aheadBytesMax ? 'reply' : 'own')
   }
 

@@ -1,7 +1,7 @@
 /**
- * `/livez` and `/readyz`, for orchestrators and load balancers. A process that responds is live, because a restart
- * would fix nothing else. A node is ready if it has joined and can serve, even if other nodes are down: a lost quorum
- * must not take all nodes out of service at once. One whose credentials the others reject is not ready.
+ * `/livez` and `/readyz`, for orchestrators and load balancers. A process that responds is live, because a restart would fix nothing else.
+ * A node is ready if it has joined and can serve, even if other nodes are down: a lost quorum must not take all nodes out of service at
+ * once. A node whose credentials the other nodes reject is not ready.
  */
 import { missingVoters } from '../../base/api/cluster-readiness.ts'
 import { clockJump } from '../../base/api/health/clocks.ts'
@@ -26,9 +26,10 @@ export function checkRoutes({
 }: Pick<ProtocolOptions, 'node' | 'isNewNode' | 'isLockedOut'>): readonly Route[] {
   let hasHadVoters = !isNewNode
   /**
-   * A new node waits once for the voters that its arrival makes possible, so that the last node of a new cluster is ready only when
-   * the cluster tolerates a failure. It never waits for another node to start, which would block a bootstrap. A restarted node never
-   * waits, and no node fails later, because either could take all nodes out of service during a long rebalancing.
+   * The check `voters`. A new node is not ready until the voters that its arrival makes possible exist, so that the last node of a new
+   * cluster is ready only when the cluster tolerates a failure. The check never waits for another node to start, which would block a
+   * bootstrap. It always passes on a restarted node, and on a node that has been ready once. Otherwise it could take all nodes out of
+   * service during a long rebalancing.
    */
   const votersCheck = (isOtherwiseReady: boolean): Check => {
     const status = hasHadVoters ? null : statusMessage(service.status())
@@ -42,7 +43,7 @@ export function checkRoutes({
     const jump = status.timeMs === 0 ? clockJump(statusMessage(status)) : null
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
     const peers = nodes.filter(each => each !== own && each.state !== 'left').map(({ address }) => address)
-    // When two halves reject each other, the meta shard's leader is in the one that still works.
+    // If two halves of the cluster reject each other, the half with the meta shard's leader still works, so that leader stays ready.
     const isRejected = meta?.leader !== service.nodeId && (await isLockedOut?.(peers)) === true
     return [
       { name: 'joined', reason: clusterId === '' ? 'it has not joined a cluster yet' : null },
@@ -81,7 +82,8 @@ export function checkRoutes({
       produces: ['text/plain'],
       need: 'anyone',
       async serve({ query, connection }) {
-        // Only the node's own container can know that it is being stopped, and this route needs no credentials.
+        // This route needs no credentials, so `terminating` is accepted only from localhost. Only the node's own container can know that
+        // the node is being stopped.
         const isTerminating =
           query.get('peers') === 'terminating' && isLoopback(connection.socket.remoteAddress ?? '')
         const isClusterTerminating = isTerminating && (await service.announceTermination())

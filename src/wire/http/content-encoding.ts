@@ -9,7 +9,7 @@ const supported = 'gzip, deflate, br'
 
 const codingOf = (request: Request) => request.header('content-encoding')?.toLowerCase() || 'identity'
 
-/** Returns the response to a request whose body could not be decoded, and null for any other. */
+/** Returns a 415 response if the request's `Content-Encoding` is not supported, and otherwise null. */
 export function unsupportedEncoding(request: Request): HttpResponse | null {
   const coding = codingOf(request)
   if (coding === 'identity' || canDecompress(coding)) return null

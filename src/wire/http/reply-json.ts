@@ -72,7 +72,7 @@ const itemsOf = (reply: Reply) => jsonOfReply({ reply, revision: 0, lagMs: 0 }, 
 const itemsText = (items: readonly unknown[]) => jsonText(items).slice(1, -1)
 const write = (parts: Parts, text: string) => parts.add(Buffer.from(text))
 
-/** Only numbers and the name of the type precede it, so its first occurrence is the member. */
+/** In a response, only numbers and the name of the type precede the member `reply`, so the first occurrence of this text is that member. */
 const emptyMember = '"reply":[]'
 
 function* writeLong(parts: Parts, result: CallResult, reply: LongReply, first: object): Pausable<void> {

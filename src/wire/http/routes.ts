@@ -25,8 +25,8 @@ import { webUiRoutes } from './web-ui/routes.ts'
 const namesMsMax = 1_000
 
 /**
- * `monitored` is the unrestricted node. Only the cluster-wide views get it, which all callers with the `status` or `monitor`
- * right share. `stats` returns the counters of the node and its connections.
+ * `monitored` is the unrestricted node. It serves only the cluster-wide views, which are the same for all callers with the `status` or
+ * `monitor` right. `stats` returns the counters of the node and its connections.
  */
 export function httpRoutes(
   options: ProtocolOptions,

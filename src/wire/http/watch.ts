@@ -16,7 +16,7 @@ import type { Route } from './service.ts'
 
 const messageBytes = 256 * 1024
 const waitMsMax = 60_000
-/** The event ID during a load. An empty one would make a client that reconnects fall back to `?from=`. */
+/** The event ID during a load. An empty ID would make a client that reconnects fall back to `?from=`. */
 const noCursor = 'load'
 
 export function watchRoute({ clock }: ProtocolOptions): Route {
@@ -44,7 +44,9 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       // The event stream never runs for a client that has gone, or for HEAD, whose response has no body.
       if (request.signal.aborted || request.method === 'HEAD') watch.close()
       request.signal.addEventListener('abort', () => watch.close(), { once: true })
-      /** The cursor before changes that are only partly sent. That of the watch has passed them all. */
+      /**
+       * While a batch of changes is only partly sent, the cursor before the unsent ones. `watch.cursor` is already past the whole batch.
+       */
       let partial: ReadonlyMap<number, number> | null = null
       const run = async (events: EventWriter) => {
         writer = events

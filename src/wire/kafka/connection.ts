@@ -155,10 +155,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   async readAhead(): Promise<void> {
     const { pipeline } = this
     const { pauses } = this.connection
-    // Further requests would otherwise stay in the socket, in front of the close.
+    // Unblock reading. Otherwise further requests would stay in the socket, and hide a close that follows them.
     const { isExclusive } = pipeline
     if (isExclusive) pipeline.setBlocked(true)
-    // A close that has arrived with the request is reported by the next poll, which lies between these two.
+    // If a close has arrived with the request, the event loop's next poll for I/O reports it. That poll lies between these two waits.
     await setImmediate()
     await setImmediate()
     while (pauses?.isWaking === true) await new Promise<void>(resume => pauses.hold(resume))
@@ -175,7 +175,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   }
 
   interrupt(): void {
-    // The pipeline reports this only if requests wait in it, and a running one may not have acted yet either.
+    // The pipeline calls `abandoned` only if requests are waiting in it, but a running request may not have taken effect yet either.
     if (!this.interruptSignal.aborted && this.connection.pauses?.isWaking === true) this.abandoned()
     this.onInterrupt.abort()
   }
@@ -218,7 +218,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       throw new Malformed(
         `it has ${frame.length} bytes, and the limit for ${schema.name} is ${controlRequestBytesMax}`,
       )
-    // Requests that overlap must start in order, so only one that runs alone can pause here.
+    // Requests that overlap must start in order, so only a request that runs alone can pause here.
     const request =
       frame.length > incrementBytes && api.concurrency === undefined
         ? await expand(this.options.clock, {
@@ -227,7 +227,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
             start: () => readLargeRequest(reader, schema, header.version),
           })
         : readRequest(reader, schema, header.version)
-    // A producer that wants no response may close the connection without giving anything up.
+    // A producer with acks=0 expects no response, so closing the connection does not mean that it has abandoned its request.
     if (this.abandonedSignal.aborted && !(api === produce && (request as { acks: number }).acks === 0))
       return noResponse
     if (api.mayWait === true) this.pipeline.noteWaiting()
@@ -235,7 +235,8 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     const startedMs = clock.now()
     let response: unknown
     try {
-      // FindCoordinator reads no data. A kafkajs consumer stops for good if it fails, but outlasts the errors of a coordinator.
+      // FindCoordinator reads no data, so it is served during a restore. A kafkajs consumer stops permanently if FindCoordinator fails, but
+      // survives errors from the coordinator itself.
       const passesHold = api === findCoordinator
       if (api.isPublic !== true)
         this.connection.admit(context.principal, 'client', `call ${schema.name}`, passesHold)

@@ -241,7 +241,7 @@ const upTo = (max: number) => (value: unknown) => isCount(value) && value !== 0 
 const isSent = (value: unknown) =>
   Array.isArray(value) ? value.length > 0 : Boolean(value) && value !== 'ok'
 
-/** The hints that are a field of the record as it is. */
+/** The hints that carry one field of the record unchanged. */
 const plainHints: readonly [hint: string, field: keyof Hints, isValid: (value: unknown) => boolean][] = [
   ['disk', 'disk', value => value !== 'ok' && diskStates.some(each => each === value)],
   ['failures', 'failures', isFailures],

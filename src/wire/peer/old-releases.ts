@@ -1,6 +1,7 @@
 /**
- * A rolling upgrade starts from the previous release. An older node could misread this one's calls and entries, so the two are
- * kept apart, as by a network partition, which Raft tolerates. Nothing is lost, and the old node returns once it is upgraded.
+ * A rolling upgrade starts from the previous release. A node of an older release could misread this node's calls and entries, so the two
+ * nodes are kept apart as if the network were partitioned, which Raft tolerates. Nothing is lost, and the old node returns once it is
+ * upgraded. In the table, "it" is the old node.
  *
  *   from it   Its heartbeats are rejected. Before 0.13.0 they name no addressee, and neither do its Raft frames, which are rejected
  *             too. The frames of later releases are understood, but get no response, so this node is in none of its quorums.
@@ -14,13 +15,16 @@ import { framesPath, heartbeatPath } from './addressee.ts'
 /** The release of `levelMin`. */
 const peerVersionMin = '0.15.0'
 
-/** Only frames and heartbeats count. Other calls may lack an addressee in any release if the caller is unsure who has the address. */
+/**
+ * Returns the error for a Raft frame or a heartbeat without an addressee, which shows an old release. Other calls may lack an addressee in
+ * any release, if the caller does not know which node has the address.
+ */
 export function oldCallerError(path: string, addressee: string | undefined): RoundhouseError | null {
   if (addressee !== undefined || (path !== framesPath && path !== heartbeatPath)) return null
   return callerError()
 }
 
-/** Takes the version that the sender of a heartbeat reports. */
+/** Throws if the version that the sender of a heartbeat reports is too old. */
 export function requireRelease(version: string | undefined): void {
   if (version !== undefined && isOld(version)) throw callerError()
 }
@@ -50,7 +54,7 @@ export class OldReleases {
     this.log = log
   }
 
-  /** Takes the record of the node that has responded at the address. */
+  /** Records whether the node that has responded at the address runs a release that is too old. */
   note(address: string, { nodeId, version }: Pick<MemberRecord, 'nodeId' | 'version'>): void {
     // Releases before 0.5 report no version.
     if (version !== undefined && !isOld(version)) {

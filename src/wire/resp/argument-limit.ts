@@ -1,7 +1,7 @@
 /**
- * Each argument of a running command takes space in V8's heap, and a full heap aborts the process. Node.js fixes the heap's limit when it
- * starts, in a container to half of the memory, so that limit and not `--memory` decides how many arguments fit. The other protocols
- * accept too few for this to matter.
+ * Each argument of a running command takes space in V8's heap, and a full heap aborts the process. Node.js sets the heap's limit at
+ * startup, in a container to half of the memory. That limit, and not `--memory`, therefore decides how many arguments fit. The other
+ * protocols accept too few arguments for this to matter.
  */
 import { getHeapStatistics } from 'node:v8'
 import { LimitError } from '../../base/errors.ts'
@@ -13,7 +13,9 @@ const mebibyte = 2 ** 20
 const youngBytesMax = 192 * mebibyte
 /** What an idle node takes, and the survivors of a minor collection. */
 const reservedBytes = 64 * mebibyte
-/** The peak of an MGET across shards, which takes the most. Each command of a transaction counts as one more argument. */
+/**
+ * The peak memory per argument of an MGET across shards, which needs the most. Each command of a transaction counts as one more argument.
+ */
 const bytesPerArgument = 440
 
 export function fittingArguments(heapLimitBytes: number): number {

@@ -98,14 +98,14 @@ export class RespClient implements PipelineProtocol<Request> {
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
   lastCommand = 'NULL'
   lastCommandMs: number
-  /** The trace of the latest command. One that overlaps with later commands must take it before it first waits. */
+  /** The trace of the latest command. A command that overlaps with later ones must read this field before it first waits. */
   trace = new Trace()
   private hasRunScript = false
   transaction: TransactionPort<RespClient> | null = null
   watched = new WatchSet()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
-  /** Called once it takes no more commands or messages, as after QUIT or CLIENT KILL. */
+  /** Called once the connection takes no more commands or messages, as after QUIT or CLIENT KILL. */
   readonly endListeners = new Set<() => void>()
   isEnding = false
   private readonly abort = new AbortController()
@@ -118,11 +118,11 @@ export class RespClient implements PipelineProtocol<Request> {
   private queued: CallMemory | null = null
   /** Ends the wait of a blocking command. */
   private blocked: AbortController | null = null
-  /** That command has found that it must wait. Until then, the end of the client's input does not concern it. */
+  /** True once the blocking command has found that it must wait. Until then, the end of the client's input does not cancel it. */
   private isWaiting = false
   /** The number of commands that have blocked. */
   private blocks = 0
-  /** A blocking read is not shown as `lastCommand` until it waits or ends, so that CLIENT UNBLOCK then works. */
+  /** A blocking read is shown as `lastCommand` only once it waits or ends, so that CLIENT UNBLOCK works as soon as CLIENT LIST shows it. */
   private unshownCommand: string | null = null
   private isMalformed = false
 
@@ -159,7 +159,10 @@ export class RespClient implements PipelineProtocol<Request> {
     this.connection.clientName = name
   }
 
-  /** Whether its commands keep their order across shards. The other databases have one shard, and Redis Cluster has no such order. */
+  /**
+   * Whether the connection's commands keep their order across shards. Only database 0 has several shards, and Redis Cluster promises no
+   * such order.
+   */
   get isOrderTotal(): boolean {
     return (
       this.database === 0 &&
@@ -168,7 +171,10 @@ export class RespClient implements PipelineProtocol<Request> {
     )
   }
 
-  /** The order that the command which is starting must enter, besides that of its shards. One that runs alone needs none. */
+  /**
+   * The order across shards that the starting command must enter, besides the order of its own shards. A command that runs alone needs
+   * none.
+   */
   get totalOrder(): TotalOrder | undefined {
     const { pipeline } = this
     if (this.isOrderTotal ? pipeline.isExclusive : pipeline.runningGroup !== scriptsAcrossGroup)
@@ -177,7 +183,7 @@ export class RespClient implements PipelineProtocol<Request> {
     return this.ownTotalOrder
   }
 
-  /** In the getter, these closures would cost every command an allocation. */
+  /** This is separate from the getter, where these closures would cost every command an allocation. */
   private newTotalOrder(): TotalOrder {
     const { pipeline, dispatcher } = this
     return new TotalOrder({
@@ -319,7 +325,8 @@ export class RespClient implements PipelineProtocol<Request> {
     const isExec = this.transaction !== null && request.name === 'EXEC'
     const units = isExec ? this.transaction!.units : unitsOf(known?.command, args)
     const isUnknown = !this.hasRunScript && known?.command?.keys === 'script'
-    // A call without a bound, such as XREADGROUP without COUNT, usually finds little. Its cost shows if it does not.
+    // A call without a bound, such as XREADGROUP without COUNT, usually finds little. If it finds much, its measured cost corrects the
+    // estimate.
     const us = commandUs(Number.isFinite(units) ? units : 0, bytes) + (isUnknown ? prices.unknownScript : 0)
     return this.connection.costs.expectedMs(us / 1_000, request.name)
   }
@@ -376,23 +383,24 @@ export class RespClient implements PipelineProtocol<Request> {
     const isSilent = this.replies !== 'on'
     if (this.replies === 'skipped') this.replies = 'on'
     const reply = (value: RespReply | Error) => {
-      // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
+      // A blocking command runs alone, so if `blocks` has changed, this command has blocked. Its wait does not count as latency.
       if (request.kind === 'command')
         this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs, trace)
       // The dispatcher samples a transaction as one call, with the keys of its commands.
       if (this.dispatcher.slowLog.sampler.isActive && request.kind === 'command' && !isQueued)
         this.sampleRequest(request, value, trace)
-      // After a forced close the pipeline writes nothing more, so no later reply can be taken for this one.
+      // After a forced close the pipeline writes nothing more, so no later reply can be mistaken for this one.
       const isDropped = isSilent || this.connection.isForceClosed
       const isRetryable = hasCode(value) && invitesRetry(value.message)
       if (request.kind === 'command') inFlight.noteAnswered(mayWrite && isRetryable)
-      // The commands that fail together with this one are all counted first.
+      // The reply is deferred, so that all commands that fail together with this one are counted before it is encoded.
       if (isRetryable)
         queueMicrotask(() => respond(this.encode(value, isDropped || this.connection.isForceClosed)))
       else if (isDropped || value instanceof Error || value.kind === 'pushes' || !isLongValue(value))
         respond(this.encode(value, isDropped))
       else this.encodeLong(value, respond)
-      // Each further write could wait for a whole timeout too, and the last would take effect long after its client has gone.
+      // The client is gone and a shard is unavailable, so the remaining commands are dropped. Each further write could wait for a whole
+      // timeout too, and the last would take effect long after the client left.
       if (this.pipeline.isGone && isOutage(request, value)) this.abandoned()
     }
     if (result instanceof KeyCall) result.onReply = reply
@@ -423,7 +431,7 @@ export class RespClient implements PipelineProtocol<Request> {
     this.ownTotalOrder?.resume()
   }
 
-  /** For other clients it is gone at once, although its socket stays open until its client has read the last replies. */
+  /** From now on, other clients see this connection as gone, although its socket stays open until its client has read the last replies. */
   ending(): void {
     this.isEnding = true
     this.blocked?.abort()
@@ -436,7 +444,7 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   closed(): void {
-    // Possibly for the second time, because a command that was still running may have subscribed since.
+    // This may be the second call of `ending`. A command that was still running may have subscribed since the first.
     this.ending()
     this.dispatcher.totals.noteClosed(this)
     this.gone()

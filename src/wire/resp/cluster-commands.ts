@@ -44,8 +44,9 @@ const cluster: Run<RedisValue> = (client, [first, ...args]) => {
 }
 
 /**
- * Unlike NODES and SHARDS, this reply has no place for a master without slots, and redis-py and ioredis forget a node that it omits. Such
- * nodes, for which no shard is left to borrow or which are out of reach, therefore appear as replicas. They get only the last slot, because they would redirect a client that reads from replicas.
+ * The reply to CLUSTER SLOTS. Unlike NODES and SHARDS, it cannot list a master without slots, and redis-py and ioredis forget a node that
+ * the reply omits. A node has no slots if no shard is left for it to borrow, or if it is unreachable. Such nodes are listed as replicas,
+ * but only of the last slot, because they would redirect a client that reads from replicas.
  */
 function slots(nodes: readonly MapNode[], client: RespClient): RedisValue {
   const all = nodes

@@ -19,7 +19,7 @@ import { MapHistory } from './map-history.ts'
 const settledMs = 2_000
 /** Minimum interval between reads of the cluster status. */
 export const freshMs = 100
-/** The same for a command that this node serves itself, which is correct however old the map is. */
+/** Replaces `freshMs` for a command that this node serves itself. Serving it is correct however old the map is. */
 const servedFreshMs = 500
 /** How long other nodes may take to learn that a borrower has become the leader of some shard. */
 const loanEndMs = 10_000
@@ -58,7 +58,10 @@ export class ClusterMap {
   private reachable: readonly string[] = []
   private readonly former: FormerShards
   private leads = new Map<number, Lead>()
-  /** The shard that this node has last borrowed. Until then, a redirect could reach a node that sends the client back. */
+  /**
+   * The shard that this node borrowed last. Until `untilMs`, this node does not redirect for it, because the other node might still send
+   * the client back.
+   */
   private loan = { shard: -1, untilMs: 0 }
   private nodes: readonly MapNode[] = []
   private byId = new Map<string, MapNode>()
@@ -119,8 +122,8 @@ export class ClusterMap {
   }
 
   /**
-   * A redirect makes node-redis fetch the map, and close its connection to a node that has no slots left with all calls
-   * in flight. During a stop, only the stopping node therefore redirects, once that is safe (redirect-clients.ts).
+   * A redirect makes node-redis fetch the map. If a node has no slots left, node-redis then closes the connection to it, even with calls in
+   * flight. While a node is stopping, only that node therefore redirects, and only once that is safe (redirect-clients.ts).
    */
   private isStopInProgress(): boolean {
     return this.reachable.some(nodeId => this.isStopping(nodeId))
@@ -189,7 +192,8 @@ export class ClusterMap {
     this.followDoublings()
     const nowMs = this.clock.now()
     if (nowMs - this.readMs < ageMsMax) return
-    // The map is refreshed only on use. After a pause its leaders may be long gone, and it would disagree with other nodes.
+    // The map is refreshed only when it is used. After an idle period its leaders may be long outdated, and keeping them would make it
+    // disagree with the maps of other nodes.
     if (nowMs - this.readMs >= settledMs) this.leads.clear()
     this.readMs = nowMs
     const { nodes, shards, shardCount, epoch, level } = this.service.status()
@@ -219,8 +223,8 @@ export class ClusterMap {
     }
     this.shardCount = shardCount
     this.epoch = epoch
-    // A client may forget every node that the map omits. Any majority includes a node of the next one, and without a majority, any
-    // member may be the one that survives.
+    // A client may forget every node that the map omits. If the usable nodes are a majority, listing them is enough, because every later
+    // majority includes one of them. Otherwise all members are listed, because any of them may be the one that survives.
     const members = speaking.filter(({ state }) => state !== 'left')
     const usable = members.filter(({ nodeId }) => up.has(nodeId) && !this.avoided.has(nodeId))
     const contacts = new Set(isCutOff(this.service) || 2 * usable.length <= members.length ? members : usable)
@@ -239,8 +243,8 @@ export class ClusterMap {
   }
 
   /**
-   * Every shard gets an owner as long as any live node has a Redis Cluster port. Even without a quorum it is a node that this one
-   * reaches, because node-redis waits for a connection to every owner, and fetches no other map meanwhile.
+   * Every shard gets an owner as long as any live node has a Redis Cluster port. Even if the shard has no quorum, its owner is a node that
+   * this node can reach, because node-redis waits for a connection to every owner, and fetches no other map meanwhile.
    */
   private ownerOf(
     { shardId, voters }: ShardStatus,

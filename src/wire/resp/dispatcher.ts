@@ -132,7 +132,7 @@ export class Dispatcher {
     }
     if (client.mode === 'sentinel' && !sentinelPortCommands.has(name))
       throw new RespError(unknownCommandError(written, args))
-    // The commands of this protocol itself reach data only through calls that the node rejects.
+    // The protocol's own commands need no check here, because they reach data only through calls that the node rejects during a restore.
     const hold = own === undefined && name !== 'PING' ? this.connections.restoreHold() : null
     if (hold !== null) {
       transaction?.abort()

@@ -1,4 +1,4 @@
-/** When the slot map has changed, from which redirects.ts infers what the map of a client may lack. */
+/** Records when the slot map changed. From this, redirects.ts infers which nodes a client's older map may lack. */
 import { inherited } from '../../base/api/slot.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 

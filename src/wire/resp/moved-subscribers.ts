@@ -1,7 +1,8 @@
 /**
- * Moves the shard channels of ioredis along with their slots. Any node can deliver any channel, so the subscriptions of other clients
- * stay where they are, and miss nothing. But ioredis subscribes at a slot's new node whenever it fetches the map, and leaves it to the
- * old node to end the first subscription. Only the slot's node therefore delivers to it (subscriptions.ts), and the old one makes it move.
+ * Moves the shard channel subscriptions of ioredis along with their slots. Any node can deliver any channel, so the subscriptions of other
+ * clients stay where they are, and miss nothing. But whenever ioredis fetches the map, it subscribes at the slot's new node, and expects
+ * the old node to end the earlier subscription. Therefore only the slot's current node delivers to ioredis (subscriptions.ts), and the old
+ * node makes the client move.
  */
 import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
 import { fromLatin1 } from '../../base/lib/bytes.ts'
@@ -53,10 +54,11 @@ function move(client: RespClient, hasMoved: (name: string) => boolean, clock: Cl
   if (name === undefined) return
   const isNotified = isRecentIoredis(client.library)
   if (isNotified) void turnBudgetOf(clock).run('unsubscribing from channels', endSharded(client, hasMoved))
-  // The client fetches the map from any node, and subscribes again only if that map has changed. So it must fetch it once more.
+  // The client may fetch the map from a node that does not show the change yet, and it subscribes again only if the map has changed. So it
+  // is made to fetch the map once more, when all nodes agree.
   clock.after(movedSubscriberLimits.agreedMs, () => {
     if (client.isEnding) return
-    // Older versions fetch it only when the connection closes. In RESP2, only a subscriber can be notified.
+    // Older versions of ioredis fetch the map only when the connection closes. In RESP2, only a subscriber can be notified.
     if (!isNotified || (client.version === 2 && subscriptions.isEmpty)) return client.end()
     if (subscriptions.names('sharded').has(name)) return
     const words = [text('sunsubscribe'), bulk(fromLatin1(name)), integer(subscriptions.count('sharded'))]

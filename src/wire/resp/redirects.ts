@@ -1,11 +1,11 @@
 /**
  * Decides whether a command for another node's slot gets MOVED or is forwarded.
  *
- * MOVED is how a client learns of nodes, but it can fail the calls of ioredis. Every version fails a queued pipeline whose keys a new
- * map separates, and leaders move without anybody's request, which must not fail a call. A connection that has sent a pipeline, and has
- * not named another library, is therefore forwarded as long as its client certainly knows the slot's node.
+ * MOVED is how a client learns of nodes, but it can make calls fail in ioredis. Every version of ioredis fails a queued pipeline if a new
+ * map puts its keys on different nodes. Leaders move automatically, and that must not fail a call. So if a connection has sent a pipeline
+ * and has not named another library, its commands are forwarded as long as its client certainly knows the slot's node.
  *
- * Before 6.2, ioredis also fails the calls of a pipeline that has MOVED among other replies, and keeps its old map. It is
+ * Before 6.2, ioredis also fails the calls of a pipeline that has MOVED among other replies, and keeps its old map. Such a client is
  * redirected only in reply to a command that has arrived alone.
  */
 import { descendantsOf, shardOfSlot } from '../../base/api/slot.ts'
@@ -38,7 +38,7 @@ export class Redirects {
   private readonly clock: Clock
   private readonly connectedMs: number
   private redirected = { slot: -1, untilMs: 0 }
-  /** The shards of nodes that the client may lack, for which it could not be redirected. */
+  /** The shards whose commands were forwarded because the client could not be redirected, although its map may lack their nodes. */
   private forwarded = { shardEpoch: 0, shards: new Set<number>() }
 
   constructor(library: Library, clock: Clock) {
@@ -53,7 +53,8 @@ export class Redirects {
     if (node === null || map.isLeaving || !this.hasPipelined || !mayBeIoredis.test(this.library.name))
       return node
     const shard = shardOfSlot(slot, map.shardCount)
-    // If the client expects a shard here that had left before it connected, its map is older than that, and may lack any node.
+    // The client's map has the shard on this node. If this node lost the shard before the client connected, the map is older than the
+    // connection, and may lack any node.
     const { history } = map
     if (history.hasHeld(shard, this.connectedMs) && history.isMasterSince(node.nodeId, this.connectedMs))
       return null
@@ -70,8 +71,9 @@ export class Redirects {
   }
 
   /**
-   * The shards that SCAN and KEYS must cover for other nodes. Without MOVED the client keeps its map, and lists keys only on the
-   * masters of that map. Those cover their own shards, so this node adds only what it has lost to a node that the map may lack.
+   * Returns the shards of other nodes that SCAN and KEYS must cover on this node. A client that gets no MOVED keeps its old map, and lists
+   * keys only on the masters of that map. Those masters cover their own shards, so this node adds only the shards that it has lost to a
+   * node that the client's map may lack.
    */
   strandedShards(map: ClusterMap): number[] {
     const forwarded = [...this.forwardedShards(map)]

@@ -1,6 +1,7 @@
 /**
- * Some clients, such as go-redis and redis-py, send a whole pipeline again after one error that invites a retry. That would repeat
- * its other writes. Such an error therefore gets the prefix `ERR` unless the commands that travel with it certainly write nothing.
+ * Some clients, such as go-redis and redis-py, send a whole pipeline again after one error that invites a retry. That would repeat the
+ * pipeline's other writes. Such an error therefore gets the prefix `ERR`, which clients do not retry, unless the other commands in flight
+ * certainly write nothing.
  */
 
 import type { RedisRequest } from './ports.ts'
@@ -13,11 +14,11 @@ const ownWrites = /^(EXEC|S?PUBLISH|B[A-Z]+)$/
 export const mayChangeData = ({ name, known }: RedisRequest): boolean =>
   known?.command?.access === 'write' || (known?.isOwn === true && ownWrites.test(name))
 
-/** The commands that a connection has received since it last had none without a reply. */
+/** Counts the commands that a connection has received since the last moment at which all its commands had replies. */
 export class CommandsInFlight {
   private unstarted = 0
   private unanswered = 0
-  /** Those that may write, and have not failed with such an error. */
+  /** The commands that may write, and have not failed with an error that invites a retry. */
   private writes = 0
 
   noteReceived(): void {
@@ -30,7 +31,7 @@ export class CommandsInFlight {
     if (mayWrite) this.writes++
   }
 
-  /** `isUnappliedWrite`: it was started as one that may write, and has had no effect. */
+  /** `isUnappliedWrite` is true if the command was counted as a possible write, but has had no effect. */
   noteAnswered(isUnappliedWrite: boolean): void {
     this.unanswered--
     if (isUnappliedWrite) this.writes--

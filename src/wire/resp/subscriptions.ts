@@ -64,7 +64,7 @@ interface Generation {
 export class Subscriptions {
   /** Whether the client has sent a plain INFO. That identifies the releases of ioredis that do not send their name. */
   hasCheckedReadiness = false
-  /** Whether it has subscribed to a shard channel of another node's slot since moved-subscribers.ts last checked. */
+  /** Whether the client has subscribed to a shard channel of another node's slot since moved-subscribers.ts last checked. */
   hasForeignChannel = false
   private readonly client: SubscribedClient
   private readonly budget: TurnBudget
@@ -112,13 +112,19 @@ export class Subscriptions {
     return this.count(kind)
   }
 
-  /** A sentinel finds its listeners by their names, and its announcements need no other node. */
+  /**
+   * Whether the subscription is for the sentinel's announcements, which need no other node. The sentinel finds its listeners by the channel
+   * names that they subscribe to.
+   */
   private isOfSentinel(name: string): boolean {
     if (this.client.mode === 'sentinel' || name === switchChannel) return true
     return /^[+-]/.test(name) && this.own.names.channel.has(switchChannel)
   }
 
-  /** Sends the error, at once or after a confirmation, and closes the connection, because clients subscribe again only on a new one. */
+  /**
+   * Sends the error and closes the connection, because clients subscribe again only on a new connection. A client that would forget a
+   * rejected subscription gets a confirmation first.
+   */
   private reject(error: RoundhouseError | RemoteError): void {
     const { client } = this
     const { name } = client.library

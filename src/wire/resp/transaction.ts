@@ -74,8 +74,8 @@ export class Transaction {
   }
 
   /**
-   * Whether EXEC consists of one call that takes its position at once, and of messages. A cursor may have to be resolved first,
-   * and a script in database 0 may use further shards.
+   * Whether EXEC consists only of published messages and of one call that takes its position in the connection's order at once. That is not
+   * so if a cursor must be resolved first, or if a script in database 0 may use further shards.
    */
   get isOneEntry(): boolean {
     const { commands } = this
@@ -130,9 +130,9 @@ export class Transaction {
       }
     }
     const command = dispatcher.find(name, args)
-    // It could not see the shards as they are at its position among the commands.
+    // KEY.LIST could not see the shards as they are at its position among the transaction's commands.
     if (command.name === 'KEY.LIST') throw new RespError('ERR Command not allowed inside a transaction')
-    // The other commands must not be applied without a forbidden flush.
+    // A forbidden flush aborts the transaction here, because the other commands must not be applied without it.
     client.principal.restrictions.checkCommand(command.name)
     const keys = keysOf(command, args)
     dispatcher.checkRedirect(client, keys)

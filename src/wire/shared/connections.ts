@@ -1,8 +1,9 @@
 /**
  * A connection of any protocol: who is at its other end, and how much memory it may make this node hold.
  *
- * This file is the ledger: each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been
- * sent. Four files keep the total low. They cannot share a queue, because each learns a size at another time and has another remedy:
+ * This file does the accounting: each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been
+ * sent. Four other files keep the total low. They cannot share a queue, because each learns the size at a different time and reacts
+ * differently:
  *
  *     file                            the size is               while memory is short
  *     request-budget.ts               known as it arrives       the request waits in the socket
@@ -10,18 +11,18 @@
  *     node/routing/reply-budget.ts    known after the read      the reply is dropped, and the read runs again later
  *     slow-readers.ts                 already spent             a connection that takes nothing is closed
  *
- * The ledger has two rules of its own:
+ * The accounting has two rules of its own:
  *
  * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
  *   fail with OVERLOADED. A call that waits behind running ones does not time out.
- * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit
- *   is closed. If all connections together exceed theirs, those that do not read are closed, and then the largest. Their
- *   calls have an unknown outcome, as after any broken connection.
+ * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit is closed. If all
+ *   connections together exceed the node's hard limit, those that do not read are closed first, and then the largest. Their calls have an
+ *   unknown outcome, as after any broken connection.
  *
- * Another node's connection carries the calls of all its clients, so one of them must neither delay the others nor get the
- * connection closed. Its calls start at once, and do not count toward the hard limits unless it stops taking responses.
- * At the node's hard limit, single replies are dropped instead (`mayRespond`).
+ * Another node's connection carries the calls of all its clients, and one client must neither delay the others nor get the connection
+ * closed. These calls start at once, and do not count toward the hard limits unless the other node stops reading responses. At the node's
+ * hard limit, single replies are dropped instead (`mayRespond`).
  *
  * On a streaming call, the handler takes over the accounting of each complete request (`handOver`). An incomplete one
  * stays charged here, even if the caller claims to be a node.
@@ -82,11 +83,14 @@ export class Connection {
   wasUnauthenticated = false
   /** Total bytes charged to this connection. */
   bytes = 0
-  /** Since when another node has been over the hard limit without taking a response. `bytes` leaves out its started calls. */
+  /**
+   * For the connection of another node: since when it has been over the hard limit without reading a response. `bytes` does not include
+   * that node's started calls.
+   */
   stalledSinceMs: number | null = null
   /** All its unsent responses. */
   unsentBytes = 0
-  /** Set by a protocol that has its own. */
+  /** Set by a protocol that has its own flow control. */
   flowControl: FlowControl | null = null
   /** The unsent responses of unary calls. */
   unreadBytes = 0
@@ -129,8 +133,8 @@ export class Connection {
   }
 
   /**
-   * Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. While a
-   * restore holds off clients, it admits only a request with `passesHold`, because the node itself accepts what a restore writes.
+   * Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. During a restore, only a
+   * request with `passesHold` is admitted. The check must be made here, because the node itself accepts writes, which the restore needs.
    */
   admit(principal: Principal, need: Need, description: string, passesHold = false): void {
     try {
@@ -170,19 +174,19 @@ export class Connection {
     return !this.accepted.isNode && this.connections.isFull()
   }
 
-  /** Whether it holds so much that it should receive nothing without a reservation. */
+  /** Whether the connection holds so much memory that it should receive nothing without a reservation. */
   get isCrowded(): boolean {
     if (this.bytes < crowdedBytesMin || this.accepted.isNode) return false
     const { budget, bytes } = this.connections
     return this.bytes > budget.shareBytesMax || bytes > budget.bytesMax
   }
 
-  /** How far a streaming call may be ahead of its client, if all calls of the connection are. */
+  /** How many bytes a streaming call may be ahead of its client, assuming that all calls of the connection are that far ahead. */
   get aheadBytesMax(): number {
     return this.connections.reads.sizeFor(this, this.calls)
   }
 
-  /** Counts a pause in reading because it is crowded. */
+  /** Counts a pause in reading because the connection is crowded. */
   noteDelayed(): void {
     this.connections.budget.waits++
   }
@@ -219,7 +223,7 @@ export class Connection {
     )
   }
 
-  /** Its first request is complete, which ends the deadline for it. */
+  /** Records that the connection's first request is complete, which cancels the deadline for that request. */
   spoke(): void {
     this.accepted.stopDeadline()
   }
@@ -229,7 +233,7 @@ export class Connection {
     this.connections.add(this, bytes)
   }
 
-  /** Like `top`, it tells clients apart by their name, or else by their host. */
+  /** Like `top`, this identifies a client by its name, or else by its host. */
   openFlow(onTurn: () => void): Flow {
     const clientOf = () => this.clientName || this.from.replace(/^::ffff:|:\d+$/g, '')
     return this.connections.shares.open(clientOf, onTurn)
@@ -318,7 +322,7 @@ export class CallMemory {
     return this.obeysHold ? (this.connection?.clientHold ?? null) : null
   }
 
-  /** What learns this call's cost. */
+  /** The estimates that this call's measured cost updates. */
   get costs(): CallCosts | null {
     return this.ticket?.lane.costs ?? this.connection?.costs ?? null
   }
@@ -383,7 +387,7 @@ export class CallMemory {
     this.connections.replies?.charge(bytes)
   }
 
-  /** Like `addResponse`, for a reply that is being encoded. The caller must take it back, also after `close`. */
+  /** Like `addResponse`, for a reply that is being encoded. The caller must release the bytes, even after `close`. */
   addEncoding(bytes: number): void {
     this.addResponse(bytes)
     this.connections.replies?.noteEncoding(bytes)
@@ -491,7 +495,10 @@ export class CallMemory {
     if (this.isClosed && this.connection !== null) this.connection.lingering--
   }
 
-  /** False if the node is at its hard limit, and this is a large response to another node that is behind. */
+  /**
+   * Returns false if a large response to another node must be dropped: this node is at its hard limit, and the other node is behind in
+   * reading.
+   */
   mayRespond(bytes: number): boolean {
     if (!this.isForwarded || bytes < replyLimits.largeBytes) return true
     const { limits, allBytes } = this.connections
@@ -507,7 +514,8 @@ export class CallMemory {
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
-      // Whole bytes, so that the total returns to exactly 0, and at least one, so that every running call shows in it.
+      // The estimate is in whole bytes, so that `expectedBytes` returns to exactly 0. It is at least 1, so that `expectedBytes` is positive
+      // while any call runs.
       connection.responseBytes = Math.max(1, bytes, connection.responseBytes >>> 1)
       connection.expectedBytes -= this.expectedBytes
       this.expectedBytes = 0
@@ -653,7 +661,10 @@ export class Connections {
     else if (this.bytes > allBytesMax) this.shed()
   }
 
-  /** One turn can add many replies of writes, so this closes as many connections as it takes to return to the limit. */
+  /**
+   * Closes as many connections as it takes to return to the limit. One may not be enough, because a single turn can add the replies of many
+   * writes.
+   */
   private shed(): void {
     const { allBytesMax } = this.limits
     let { bytes } = this
@@ -701,7 +712,7 @@ export class Connections {
     const max = this.limits.unreadBytesMax
     const expire = () => {
       const { expectedBytes, unreadBytes, responseBytes } = connection
-      // Running calls end by themselves, so behind them this one only waits for its turn.
+      // Running calls end by themselves, so a call that only waits behind them does not time out.
       if (expectedBytes > 0 || unreadBytes === 0 || unreadBytes + responseBytes <= max) {
         waiting.cancelTimer = this.clock.after(Math.max(timeoutMs, recheckMsMin), expire)
         return
@@ -729,7 +740,7 @@ export class Connections {
     })
   }
 
-  /** A throttled call must not wait forever behind one that is slow for another reason, so one starts periodically. */
+  /** A throttled call must not wait forever behind a call that is slow for another reason, so one waiting call is started periodically. */
   private retryLater(connection: Connection): void {
     if (connection.isRetryDue || !connection.isThrottled) return
     connection.isRetryDue = true
@@ -766,7 +777,7 @@ export class Connections {
     const { readers } = this
     let worst: Connection | null = null
     for (const each of this.open.keys()) {
-      // Closing another node's connection would free none of `bytes` for its calls.
+      // The calls of another node are not counted in `bytes`, so closing its connection would not lower that total.
       if (each.isForceClosed || each.bytes < each.unsentBytes) continue
       if (
         worst === null ||

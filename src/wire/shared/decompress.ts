@@ -13,7 +13,7 @@ const decoders = new Map<string, { readonly decode: Decode; readonly windowBytes
   ['deflate', { decode: promisify(inflate), windowBytes: 0 }],
   ['br', { decode: promisify(brotliDecompress), windowBytes: 2 ** 24 }],
 ])
-/** Only data that expands further waits for as much memory as its limit. */
+/** The first attempt reserves memory for this ratio. Only data that expands further waits for as much memory as its size limit. */
 const usualRatioMax = 16
 
 export const canDecompress = (coding: string): boolean => decoders.has(coding)

@@ -21,7 +21,7 @@ export interface RequestService {
 const heldStreams = new WeakSet<Stream>()
 
 /**
- * Applies the request budget to a stream's flow control. Of its incomplete request of `expectedBytes`, `heldBytes` have
+ * Applies the request budget to a stream's flow control. The stream's incomplete request has `expectedBytes`, of which `heldBytes` have
  * arrived.
  */
 export function creditOf(
@@ -37,7 +37,7 @@ export function creditOf(
     source.endRequest()
     return 'narrow'
   }
-  // While clients are held, an upload waits with its sender, because no budget bounds the requests that are complete.
+  // While clients are held, the rest of a large request stays with its sender, because no budget limits requests that are complete.
   if (clientHold !== null && !isBetweenRequests && !source.isSmall(expectedBytes)) {
     source.endRequest()
     if (!heldStreams.has(stream)) clientHold.wait(() => heldStreams.delete(stream) && stream.returnCredit())
@@ -88,7 +88,8 @@ export class Http2Protocol implements Protocol {
         const close = () => memory.close()
         return { data: () => {}, complete: () => {}, closed: close }
       },
-      // Another node repeats its calls by itself, and a caller that has left a paused node has given its calls up (node/pauses.ts).
+      // The calls of another node end with its connection, because that node retries them itself. So do the calls of a client that left
+      // while this node was paused, because the client has abandoned them (node/pauses.ts).
       mayOutliveClient: () => !held.isPeer && !held.accepted.isNode && held.pauses?.isWaking !== true,
       lingeringMax: grpcLimits.lingeringMax,
       lingering: () => held.lingering,
@@ -106,7 +107,7 @@ export class Http2Protocol implements Protocol {
     return {
       drain: () => connection.drain(),
       tick: () => {
-        // Only now, because clients limit how often the settings may change.
+        // The window is restored only at a tick, because clients limit how often the settings may change.
         if (!held.isCrowded) connection.setNarrow(false)
         streamLimit.lower()
         connection.tick(mayBeSlow)

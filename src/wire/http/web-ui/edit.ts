@@ -1,4 +1,7 @@
-/** `POST /page/edit` runs the commands of a user who has a key open. They change that key only if it is still what the user saw. */
+/**
+ * `POST /page/edit` runs the commands of a user who has a key open in the web UI. The commands change that key only if it is unchanged
+ * since the user loaded it.
+ */
 import { bytesOfJson } from '../../../base/api/json/bytes.ts'
 import { hasCode, invalid } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
@@ -51,7 +54,7 @@ export function editRoute(options: ProtocolOptions): Route {
         return await respondWith(clock, request, result.reply, commandJson(result, { isGuarded }))
       } catch (error) {
         if (!isGuarded || !hasCode(error, 'CONDITION_NOT_MET')) throw error
-        // Nothing was written. This read only tells the guard from a command's own condition, such as NX.
+        // Nothing was written. This read only determines whether the guard failed or a command's own condition, such as NX.
         const { reply } = await run(request, 'KEY.REVISION', [key])
         const current = reply.kind === 'count' ? Number(reply.count) : 0
         if (current === revision) throw error

@@ -59,7 +59,7 @@ export class Feed {
   private readonly requested = new Set<string>()
   /** The last known leader of each shard. */
   private readonly leaders = new Map<number, string>()
-  /** The count under which `leaders` is numbered. */
+  /** The shard count to which the shard numbers in `leaders` refer. */
   private shardCount = 0
   /** The parts as last sent. */
   private parts = new Map<Part, string>()
@@ -253,7 +253,9 @@ export class Feed {
     }
   }
 
-  /** A job that has turned to another node is known to both for a while. */
+  /**
+   * The backups and restores in progress. One that has switched to another node is reported by both nodes for a while, and is listed once.
+   */
   private jobs(nowMs: number): ClusterPart['jobs'] {
     const jobs = [...this.reports.values()]
       .flatMap(({ metrics, atMs }) => (nowMs - atMs < freshMs ? (metrics.jobs ?? []) : []))

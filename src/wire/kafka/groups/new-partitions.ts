@@ -1,6 +1,7 @@
 /**
- * A Kafka consumer starts a partition without an offset at its end, by default. If the partition is newer than the group's subscription,
- * that skips the records that arrived before a member noticed it. OffsetFetch therefore reports the first record of such a partition.
+ * By default, a Kafka consumer reads a partition without a committed offset from its end. If the partition is newer than the group's
+ * subscription, the group would skip the records that arrived before a member noticed the partition. For such a partition, OffsetFetch
+ * therefore reports the offset of the first record.
  */
 import { hasCode } from '../../../base/errors.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
@@ -23,7 +24,8 @@ function isNewerThanSubscription(
   { sinceMs, hasOffsets, isSubscribed }: Reader,
 ): boolean {
   const addedMs = growths.findLast(({ from }) => from <= partition)?.atMs
-  // If the order is unknown, a group may receive older records than it asked for, but it misses none.
+  // If it is unknown which came first, the partition or the subscription, a group may receive older records than it asked for, but it
+  // misses none.
   if (sinceMs === null || addedMs === beforeRestoreMs) return addedMs !== undefined && hasOffsets
   if (addedMs !== undefined) return addedMs >= sinceMs
   // The records of a restored stream are older than its creation time.
@@ -39,7 +41,7 @@ export interface Uncommitted {
   readonly onStart: (offset: number) => void
 }
 
-/** Rejects if a start is unknown, because the consumer would take the lack of an offset for permission to skip. */
+/** Rejects if the first offset of a partition cannot be determined. Without an offset, the consumer would skip to the partition's end. */
 export async function findStarts(
   partitions: readonly Uncommitted[],
   { service }: RequestContext,
@@ -53,7 +55,7 @@ export async function findStarts(
       // This consults the meta shard if the client knows of more partitions than this node.
       const location = await streams.find(name, partition, id)
       const stream = streams.known(id)
-      // Retention may have removed offset 0, and the consumer would then go to the end after all.
+      // The actual first offset is needed: if retention has removed offset 0, a consumer that is sent there goes to the end after all.
       if (stream !== undefined && isNewerThanSubscription(stream, partition, reader))
         onStart((await streams.rangeOf(location)).start)
     } catch (error) {

@@ -171,7 +171,7 @@ export class FetchSession {
     for (const cursor of this.active) {
       const { watched, errorCode, batches } = cursor
       if (errorCode !== 0) {
-        // The client still counts the partition as part of the session, so it must start another one.
+        // The client still counts the partition as part of the session, so the client must start a new session.
         this.id = 0
         this.remove(cursor)
         continue

@@ -39,7 +39,7 @@ export async function respondToPartitions<Partition, Response>(
   return mapPartitions(topics, () => responses[next++]!)
 }
 
-/** Our own APIs take an empty name for the stream `default`. Throws KafkaError. */
+/** Throws KafkaError for an empty topic name, which Roundhouse's own APIs would take to mean the stream `default`. */
 export function streamName(topic: string): string {
   if (topic === '') throw new KafkaError('UNKNOWN_TOPIC_OR_PARTITION', 'the topic name is empty')
   return topic

@@ -35,8 +35,8 @@ const incrementCommands = 128
 const endsIncrement = (i: number) => i >= stepCommandsMax && i % incrementCommands === 0
 
 /**
- * Returns false, with nothing applied, if a watched key has changed. For a transaction that `isOneEntry`, it makes its call before
- * it first waits, because later commands would otherwise overtake it.
+ * Returns false, with nothing applied, if a watched key has changed. If the transaction `isOneEntry`, this function makes its call before
+ * it first waits, because later commands would otherwise overtake the call.
  */
 export async function runCall(
   client: RespClient,
@@ -96,7 +96,7 @@ export async function runCall(
   let next = watched.size
   for (const [i, item] of items.entries()) {
     if (endsIncrement(i)) await pause(client)
-    // Another client may have created a key since the size was read, which this call has then deleted.
+    // The size can be negative if this call has deleted a key that another client created after the size was read.
     if (item.kind === 'size') respond(item.command, integer(Math.max(0, size)))
     else {
       const own = replyAt(reply!, next++)
@@ -140,7 +140,7 @@ function responseOf(
   sent: ParsedOperation,
   reply: Reply,
 ): RedisValue {
-  // The other replies are lost with it, so the error is that of the whole call.
+  // If this reply was lost, the other replies were lost too, so the error fails the whole call.
   rejectLostReply(table.get(sent.command)!, sent.args, reply)
   const value = redisValue(table.get(sent.command)!, sent.args, reply)
   if (command.kind === 'keyless') return value

@@ -1,4 +1,4 @@
-/** Runs the commands of one EXEC. It selects their database, and its caller restores the connection's. */
+/** Runs the commands of one EXEC. It selects their database, and its caller must select the connection's database again. */
 
 import type { Trace } from '../../../cluster/node/slow-log/trace.ts'
 import type { RedisValue } from '../../../core/commands/redis/value.ts'

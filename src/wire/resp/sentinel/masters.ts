@@ -1,6 +1,6 @@
 /**
- * Decides which node a master name leads to. Every node serves every key, so no choice is wrong unless the node cannot
- * serve. The choice depends only on the cluster status and on recent failures, so nodes that have seen the same agree.
+ * Decides which node a master name leads to. Every node serves every key, so no choice is wrong unless the node cannot serve. The choice
+ * depends only on the cluster status and on recent failures, so nodes with the same information choose the same master.
  */
 
 import { createHash } from 'node:crypto'
@@ -9,7 +9,7 @@ import { shardingOf } from '../../../base/api/slot.ts'
 import type { ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { NodeView, SentinelSettings } from '../../shared/options.ts'
 
-/** Silence advances once per heartbeat, so these limits lie between two of its values. */
+/** A node's silence is measured in whole heartbeats, so these limits lie between two whole numbers. */
 const inTouchHeartbeatsMax = 1.5
 const silentHeartbeatsMax = 2.5
 
@@ -23,15 +23,15 @@ export class Masters {
   readonly status: ClusterStatus
   /** The nodes that can serve. Empty if this node cannot serve, because its view is then unreliable. */
   readonly serving: readonly NodeStatus[]
-  /** Those of `serving` that clients are sent to: the ones without a recent failure, or else the one with the oldest. */
+  /** The nodes of `serving` that clients are sent to: those without a recent failure, or else the node whose failure is the oldest. */
   readonly candidates: readonly NodeStatus[]
   /** If this node cannot serve, the others that most likely can. */
   private readonly guesses: readonly NodeStatus[]
   /** Whether this node has finished starting and is not stopping, but cannot serve, while another node might. */
   readonly isStranded: boolean
   /**
-   * Whether at least half of the nodes with replicas showed a sign of life in the last gossip round. A node that
-   * is being cut off loses this before it considers any other node down.
+   * Whether at least half of the nodes with replicas showed a sign of life in the last gossip round. On a node that is being cut off, this
+   * becomes false before the node considers any other node down.
    */
   readonly isInTouch: boolean
   /** Whether this node cannot serve because of its own disk or network, and not just because of an election. */
@@ -57,7 +57,8 @@ export class Masters {
       each.state === 'alive' &&
       each.isUnreachable !== true &&
       isWilling(each) &&
-      // Gossip takes seven heartbeats to suspect a node. Raft confirms a shorter silence by replacing its leaders.
+      // Gossip takes seven heartbeats to suspect a node. After a shorter silence, a node counts as down once Raft has replaced all its
+      // leaders.
       (isHeard(each, silentHeartbeatsMax) || each.leaders > 0)
 
     const areAllLed = shards.every(({ leader }) => leader !== null)
@@ -74,7 +75,7 @@ export class Masters {
       return all.filter(({ nodeId }) => stableForMs(nodeId) === longestMs)
     }
     this.candidates = preferStable(this.serving)
-    // The nodes that a node still hears while it is cut off are on its side of the partition.
+    // If this node is cut off, the nodes that it still receives from are on its own side of the partition, so they are poor guesses.
     const isBeyond = (each: NodeStatus) =>
       isWilling(each) && (each.isUnreachable === true || !isHeard(each, inTouchHeartbeatsMax))
     const others = isServing ? [] : holders.filter(({ nodeId }) => nodeId !== node.nodeId)
@@ -100,7 +101,7 @@ export class Masters {
   }
 }
 
-/** Rendezvous hashing spreads the names, and the loss of a node moves only its own. */
+/** Rendezvous hashing spreads the names, and the loss of a node moves only the names that led to it. */
 function firstFor(name: string, nodes: readonly NodeStatus[]): NodeStatus | null {
   const ranked = nodes
     .map(node => ({ node, rank: createHash('sha1').update(`${name} ${node.nodeId}`).digest() }))
