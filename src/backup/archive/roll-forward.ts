@@ -1,10 +1,10 @@
 /**
  * Applies an archive to the shards of a backup, up to a moment, without a cluster.
  *
- * Each shard gets the entries in front of its first later timestamp. A write is stamped after it has begun and before it is
- * acknowledged, so that includes all that were acknowledged by the moment, and none that began after it. An entry also waits for
- * those of other shards that it depends on (causality.ts). All shards therefore advance together, one block at a time.
- * They also split together, at the first file of a doubling's children.
+ * Each shard applies its entries up to the first one whose timestamp is after the moment. A write gets its timestamp after it has started
+ * and before it is acknowledged. So the result includes all writes that were acknowledged by the moment, and none that started after it. An
+ * entry also waits for the entries of other shards that it depends on (causality.ts). All shards therefore advance together, one block at a
+ * time. They also double together, at the first file of a doubling's children.
  */
 
 import { notReady } from '../../base/errors.ts'
@@ -39,7 +39,7 @@ export interface RollForwardOptions {
   readonly atMs: number
   /** By log: the rows as of a backup whose timestamps are all at or before the moment. Nothing else may use them meanwhile. */
   readonly states: readonly ReplicaState[]
-  /** It has the states, and shard n is its replica n + 1. A doubling replaces them by others. */
+  /** The store that holds `states`. Shard n is its replica n + 1, until a doubling replaces the replicas. */
   readonly store: Pick<StateStore, 'open' | 'destroy' | 'images'>
   readonly storage: Storage
   /** Consecutive files of the backup's run, from one that starts at or before the backup. */
@@ -73,9 +73,11 @@ class Shard {
   read: LogPosition
   readonly waiting: Waiting[] = []
   waitingBytes = 0
-  /** While too much waits, its excerpts are passed over, from this one of the files on. */
+  /**
+   * While too many of the shard's entries are waiting, its excerpts are skipped. This is the index of the file in which skipping started.
+   */
   skipsFrom: number | null = null
-  /** It has reached an entry after the moment. */
+  /** True once the shard has reached an entry after the moment. */
   isComplete = false
 
   constructor(replica: number, state: ReplicaState, isMeta: boolean) {
@@ -157,8 +159,9 @@ export class RollForward {
   }
 
   /**
-   * Returns null at the moment, or the file from which to read again. One log can be hours behind the others in the archive, while
-   * its shard has no quorum or its image is copied. The entries that depend on it are then read twice instead of held in memory.
+   * Returns null once the moment is reached, or else the file from which to read again. One log can be hours behind the others in the
+   * archive, while its shard has no quorum or its image is copied. The entries that depend on that log are then read twice instead of held
+   * in memory.
    */
   private async applyFrom(first: number): Promise<number | null> {
     const { storage, files, atMs, signal, onProgress } = this.options
@@ -184,8 +187,8 @@ export class RollForward {
   }
 
   /**
-   * Replaces the shards by their children. The archive has had all that a parent's entries depend on, so a parent that is not at its
-   * last entry by now never gets there. It is split as it is, and its children get no entries.
+   * Replaces the shards by their children. At this point in the archive, all entries that a parent's entries depend on have been read. So a
+   * parent that has not reached its last entry by now never will. Such a parent is split as it is, and its children get no entries.
    */
   private async double(): Promise<void> {
     const { store, signal, memtablesBytesMax = memtablesBytesDefault } = this.options
@@ -196,7 +199,8 @@ export class RollForward {
       parent.isComplete = true
       parent.waiting.length = 0
     }
-    // No child existed while any shard had a piece, so the entries of all children depend on the FINISH that is left out.
+    // A shard that still has a prepared piece lacks that transaction's FINISH. In the cluster, no child existed while any shard had a
+    // piece, so the entries of all children depend on that FINISH, and are left out too.
     if (ended.length === 0 || parents.some(({ machine }) => machine.locks.size > 0)) {
       this.droppedMs = Math.min(this.droppedMs, ...ended.map(({ machine }) => machine.logClockMs))
       return
@@ -206,7 +210,7 @@ export class RollForward {
     await this.checkpointing
     for (const [shard, parent] of parents.entries()) {
       if (parent.state.checkpointed!.index < parent.applied.index) await parent.checkpoint()
-      // Each count has a range of IDs, above those of the backup.
+      // Each shard count has its own range of replica IDs, above the IDs that the backup uses.
       const id = metaGroup + 2 * (shardCount + shard)
       const states = [store.open(id), store.open(id + 1)] as const
       await splitShard(
@@ -229,7 +233,8 @@ export class RollForward {
   private enqueue(excerpt: Excerpt, { positions }: Header, file: number): void {
     const { atMs, waitingBytesMax = waitingBytesDefault } = this.options
     const isMeta = excerpt.log === positions.length - 1
-    // These are the entries of ancestors, which the rows include, or of children that the moment precedes.
+    // The file has a different shard count. Its entries belong to ancestors, which the rows already include, or to children that were
+    // created after the moment.
     if (!isMeta && positions.length !== this.shards.length) return
     const shard = this.shards.at(isMeta ? -1 : excerpt.log)!
     const { index, term } = shard.read
@@ -318,18 +323,18 @@ export class RollForward {
     shard.machine.noteLoaded()
   }
 
-  /** One checkpoint runs beside the applying, which waits for it only at the limit. */
+  /** One round of checkpoints runs while entries are applied. Applying waits for it only at the memory limit. */
   private async freeMemory(): Promise<void> {
     const { memtablesBytesMax = memtablesBytesDefault } = this.options
     const total = () => this.shards.reduce((sum, shard) => sum + shard.unwrittenBytes, 0)
     while (total() > memtablesBytesMax / 2) {
       if (!this.isCheckpointing) {
-        // This reports the failure of the previous one.
+        // This throws if the previous round has failed.
         await this.checkpointing
         const largest = this.shards.toSorted((a, b) => b.unwrittenBytes - a.unwrittenBytes)
         const some = largest.slice(0, Math.ceil(largest.length / 4)).filter(shard => shard.unwrittenBytes > 0)
         this.isCheckpointing = true
-        // It rejects only once all have ended, so that the store can be closed.
+        // The promise rejects only once all checkpoints have ended, so that the store can be closed.
         this.checkpointing = inParallel(some, some.length, shard => shard.checkpoint()).finally(() => {
           this.isCheckpointing = false
         })
@@ -341,15 +346,15 @@ export class RollForward {
   }
 
   /**
-   * Follows `apply`. Does what the cluster would have done next by itself: it applies the prepared pieces of the transactions that
-   * have committed, and advances the clocks to the moment. The others stay prepared, and a restore ignores them. It ends with a
-   * checkpoint of each shard.
+   * Call this after `apply`. It does what the cluster would have done next by itself: it applies the prepared pieces of the transactions
+   * that have committed, and advances the clocks to the moment. Other transactions stay prepared, and a restore ignores them. Finally it
+   * checkpoints each shard.
    */
   async complete(): Promise<void> {
     const { level } = this.metadata
     const { atMs } = this.options
     const shards = this.shards.slice(0, -1)
-    // All are decided first, because the outcome of a parallel commit depends on the pieces of the other shards.
+    // All transactions are decided first, because the outcome of a parallel commit depends on the pieces of the other shards.
     const committed = shards.map(({ machine }, log) =>
       machine.locks.holders.keys().filter(id => this.causality.isCommitted(log, id)),
     )

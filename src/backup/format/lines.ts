@@ -27,8 +27,8 @@ export type Element = JsonBytes | readonly JsonBytes[] | readonly [JsonBytes, Js
 
 export interface KeyLine {
   /**
-   * Absent for database 0. In the text of any other line, the name is in `database_key` instead of `key`, so that an earlier
-   * release rejects the line instead of writing the key to database 0.
+   * Absent for database 0. For any other database, the line's text has the key's name in `database_key` instead of `key`, so that an
+   * earlier release rejects the line instead of writing the key to database 0.
    */
   readonly database?: number
   readonly key: JsonBytes

@@ -19,7 +19,7 @@ import { parseNote } from '../restore/note.ts'
 import { endRestore, type RestoreTarget, restore } from '../restore/restore.ts'
 import { createTemporaryDirectory } from '../temporary-directory.ts'
 
-/** Stands for the cluster in the note of such a restore. */
+/** Takes the place of the cluster ID in the note of such a restore. */
 const origin = 'import'
 const bufferedCharsMax = 1024 * 1024
 
@@ -49,12 +49,12 @@ export class ReplacedStreams {
     this.isReplaced = isReplaced
   }
 
-  /** Passes the texts on, with blank ones in place of those that it takes. Throws INVALID_ARGUMENT. */
+  /** Passes the lines on, but replaces each line that it sets aside with an empty one. Throws INVALID_ARGUMENT. */
   async *divert(texts: AsyncIterable<string>, numbering: Numbering): AsyncGenerator<string> {
     let number = 0
     for await (const text of texts) {
       number++
-      // This only spares most other lines a second parse.
+      // The pattern is only an optimization: it saves most other lines from being parsed twice.
       const line = /stream|\\u/.test(text) ? lineOf(text, number, numbering) : null
       if (line !== null && 'partitions' in line && (await this.isReplaced(line.stream))) {
         this.lines.push(line)
@@ -111,7 +111,7 @@ export class ReplacedStreams {
     const choice = { prefixes: [], streams: [...this.streams.keys()], as: null }
     const options = { ...choice, rule: 'overwrite', isDryRun: false, signal, onProgress: () => {} } as const
     const { records } = await restore(storage, manifest, target, options).catch(async (error: unknown) => {
-      // Nothing can resume this restore, and it would keep producers out.
+      // Nothing can resume this restore, and it would block producers until it is abandoned.
       const abandon = async () => {
         const note = parseNote(await target.readNote())
         if (note?.backup?.startsWith(manifest.cluster_id)) await endRestore(target, note.nonce!)

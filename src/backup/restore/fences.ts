@@ -71,7 +71,10 @@ export function reorderingIn(
   return null
 }
 
-/** The same for the streams that an export defines. Up to release 0.15.0, an export has no slots, which only one partition can do without. */
+/**
+ * Like `reorderingIn`, for the streams that an export defines. An export of release 0.15.0 or earlier has no slots, which is safe only for
+ * a stream with one partition.
+ */
 export function reorderingOfLines(
   lines: readonly StreamLine[],
   fences: readonly FenceLine[],

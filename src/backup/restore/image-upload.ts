@@ -11,7 +11,10 @@ import type { ImageKind } from '../../core/keyspace/rows/image.ts'
 const chunkBytes = 1024 * 1024
 
 export interface InstallTarget {
-  /** The shards can double until the restore is recorded. If the time is unknown, it is 0, and sweeps remove the expired keys later. */
+  /**
+   * Returns the sharding and the cluster time. The shards can still double until the restore is recorded. If the time is unknown, it is 0,
+   * and sweeps remove the expired keys later.
+   */
   describe(): Promise<Sharding & { readonly timeMs: number }>
   /** Whether the shard could load an image of keys. */
   isVacant(shard: number): Promise<boolean>
@@ -74,7 +77,10 @@ export class ImageUpload {
     this.sending.catch(() => {})
   }
 
-  /** Keeps the node from discarding an upload that has nothing to send. It ignores a chunk that it has already. */
+  /**
+   * Keeps the node from discarding an upload that has nothing to send. This sends an empty chunk at a position that the node already has,
+   * which the node ignores.
+   */
   keepAlive(): void {
     // At position 0, a node that has lost the upload would start a new one, and fail it with an error that is not retried.
     const chunk = { id: this.id, position: 1, part: '', data: new Uint8Array(0), crc: 0 }

@@ -71,7 +71,7 @@ export interface RestoreOptions extends Pick<Run, 'onKeys' | 'onRows' | 'onParti
   readonly skipsDamaged?: boolean
   /** Accepts that a fence sends an object's later events to another partition. */
   readonly mayReorderEvents?: boolean
-  /** Gives each item the time to live that it had left at the moment of its shard. */
+  /** Gives each item the time to live that it had left when its shard was backed up. */
   readonly extendsTtl?: boolean
   readonly signal: AbortSignal
   /** Called with each further share of the shards' `sizeOf` that is done. */
@@ -88,7 +88,7 @@ const replacedPerCallMax = 1_000
 const entriesASecondMax = 100_000
 /** How far this machine's clock may be behind the clock that timed the backup. */
 const clocksApartS = 86_400
-/** Each save is a change of the cluster metadata. A resumed restore merges the shards that were finished since the last. */
+/** Each save is a change of the cluster metadata. A resumed restore merges the shards again that were finished after the last save. */
 const saveIntervalMs = 1_000
 const advice =
   '--overwrite replaces data that is also in the backup, --keep-existing keeps it, --rewind also deletes the rest'
@@ -179,7 +179,8 @@ export async function restore(
     if (!isDryRun) saving = saving.then(write)
     return saving
   }
-  // The cluster ignores the names of streams that it does not have. The fences of a resumed restore may be its own.
+  // The cluster ignores the names of streams that it does not have. The check for fences is skipped once a resumed restore has published
+  // its streams, because the fences may then be its own.
   const isChecked = rule === 'overwrite' && !note.hasStreams && note.images?.areStreamsPublished !== true
   const replaced = isChecked ? manifest.streams.flatMap(({ name }) => filter.stream(name) ?? []) : []
   // The earlier attempt may still hold off all clients.
@@ -222,7 +223,7 @@ export async function restore(
     rule: hasRemains && filter.isAll ? 'overwrite' : rule,
     leastId,
     restoreId: note.nonce,
-    // A stream under another name is there for its old records.
+    // A stream that is restored under another name is wanted for its old records, so its retention is extended.
     retentionOf: (stream: StreamEntry) =>
       restoredRetention(
         stream,
@@ -267,7 +268,7 @@ async function restoreImages(
 ): Promise<void> {
   const { storage, manifest } = source
   const { filter, note, report, rule, isDryRun, signal } = run
-  // A backup in JSON lines has made its progress while it was converted.
+  // For a backup in JSON lines, the progress was already reported during its conversion.
   const onProgress = run.storage === storage ? run.onProgress : () => {}
   if (note.images?.rule !== rule)
     note.images = {
@@ -296,7 +297,8 @@ async function restoreImages(
   let savedMs = performance.now()
   const onDone = async (shard: number, part: Partial<Report>) => {
     addToReport(report, part)
-    // Unless clients are held, they may flush a finished shard before the next run. That run also lists what is skipped.
+    // A shard is recorded as finished only if clients are held, because they could otherwise flush it before the next run. A shard with
+    // skipped items is not recorded either, so that the next run lists those items too.
     if (!(filter.isAll || run.hold !== undefined) || part.skipped!.length > 0) return
     addToReport(stored, part)
     Object.assign(progress, { shards: bitmapOf(done.add(shard)), counts: stored })
@@ -329,8 +331,8 @@ async function restoreImages(
 }
 
 /**
- * A client that reconnects to a new cluster creates its topics again, with default settings. A full restore replaces those
- * while they have no records, and says so.
+ * A client that reconnects to a new cluster creates its topics again, with default settings. A full restore replaces such topics if they
+ * have no records, and reports that.
  */
 async function chooseStreams(run: Omit<Run, 'streams'>, target: RestoreTarget): Promise<ChosenStream[]> {
   const { storage, manifest, filter, rule, note, report } = run

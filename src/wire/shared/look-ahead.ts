@@ -1,8 +1,8 @@
 /**
- * The requests of a connection or stream that have arrived and not started. It decides which one starts next.
+ * The requests of a connection or stream that have arrived and not started. This queue decides which request starts next.
  *
- * In order of arrival, the calls in flight would be spread over all shards, and nearly each would need a Raft entry and messages of its
- * own. So the oldest request takes the later ones of its shard along, as a *group*:
+ * If requests started in order of arrival, the calls in flight would be spread over all shards, and nearly every call would need its own
+ * Raft entry and messages. So the oldest request starts together with the later requests of its shard, as a *group*:
  *
  *     waiting     a1 b1 c1 a2 c2 b2 a3 KEYS a4
  *     started     a1 a2 a3 · b1 b2 · c1 c2 · KEYS · a4
@@ -24,9 +24,14 @@ export const lookAheadLimits = {
   bytesMax: 1024 * 1024,
   /** A larger request gains nothing from a group, and is a barrier. */
   requestBytesMax: 16 * 1024,
-  /** The estimated cost at which a group ends, unless its client's share is smaller. A group starts whole, and can exceed that share. */
+  /**
+   * The estimated cost at which a group ends, unless its client's share is smaller. A group starts as a whole, so it can exceed that share.
+   */
   groupMsMax: 2,
-  /** Passed requests start until the responses exceed their limit by this factor, because later responses wait for theirs. */
+  /**
+   * A request that later ones have passed may start until the unsent responses exceed their limit by this factor, because the later
+   * responses wait for its response.
+   */
   passedResponsesFactor: 4,
   /** The responses that may wait for an earlier one. Beyond it, no further input is read. */
   slotsMax: 4_096,
@@ -142,13 +147,13 @@ export class LookAhead<Request, Slot> {
     return bytes - this.bytes
   }
 
-  /** Chains the requests of each shard, up to the first barrier. That one is looked at again each time, until it has started. */
+  /** Chains the requests of each shard, up to the first barrier. The barrier is checked again on each call, until it has started. */
   private link(): void {
     for (let each = this.firstUnlinked; each !== null; each = this.firstUnlinked = each.next) {
       const shard = each.bytes < lookAheadLimits.requestBytesMax ? this.owner.shardOf(each.request) : null
       if (shard === null) return
       this.lastByShard ??= new Map()
-      // After a doubling, a request must not pass one that is chained under the number of its shard's parent.
+      // After a doubling, a request must not pass a request that is chained under the number of its shard's parent.
       if (this.lastByShard.size > 0 && shardEpochOf(shard) !== this.shardEpoch) return
       this.shardEpoch = shardEpochOf(shard)
       each.shard = shard
@@ -177,7 +182,10 @@ export class ShardFinder {
     this.node = node
   }
 
-  /** A routed command such as SPUBLISH is a barrier, because it must follow the earlier calls of all shards. DEL may have one key. */
+  /**
+   * A routed command such as SPUBLISH is a barrier, because it must follow the earlier calls of all shards. A command such as DEL has a
+   * shard only if it names one key.
+   */
   ofCall(
     command: Command | undefined,
     firstArgument: Bytes | undefined,

@@ -17,7 +17,7 @@ import type { IsTrusted } from '../auth/trusted-networks.ts'
 import type { AdvertiseSettings } from './advertised.ts'
 import type { NodeLoad } from './fair-shares.ts'
 
-/** What `createServer` takes. It keeps the unrestricted node and the security settings from the protocols. */
+/** The options of `createServer`. The protocols do not get the unrestricted node or the security settings among them. */
 export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly service: NodeService
   readonly peerService: PeerService
@@ -36,7 +36,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly openFilesMax?: number | null
   /** While it returns true, a client's next requests wait for its earlier ones. */
   readonly isShortOfMemory?: () => boolean
-  /** The same, for a node that has enough calls in flight. */
+  /** Like `isShortOfMemory`, for a node that has enough calls in flight. */
   readonly isFull?: () => boolean
   /** Holds requests back while the node wakes from a pause. */
   readonly pauses?: Pick<Pauses, 'isWaking' | 'hold' | 'extend'>
@@ -86,7 +86,7 @@ export interface ProtocolOptions {
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void
-  /** Who this node is. With it, a call that another node has addressed to a third one is rejected. */
+  /** This node's identity. With it, this node rejects a call that a peer has addressed to a different node. */
   readonly identity?: () => Identity
   /** Called if a heartbeat for this node's ID comes from a caller that is not admitted as a peer. */
   readonly onDeniedHeartbeat?: (from: string) => void

@@ -43,7 +43,7 @@ class Usage {
     return source === this.finisher || this.runningBytes + this.reservedBytes + addedBytes <= bytesMax
   }
 
-  /** `isStuck`: the running requests may be waiting for this one. */
+  /** `isStuck` is true if the running requests may be waiting for this source's request. */
   admits(source: RequestSource, bytesMax: number, isStuck: boolean): boolean {
     if (this.fits(source, bytesMax)) return true
     return this.finisher === null && this.runningBytes <= (isStuck ? 2 * bytesMax : bytesMax / 2)
@@ -82,7 +82,10 @@ export class RequestSource {
   /** How much of the request had arrived at its latest progress, and when that was. */
   progressBytes = 0
   progressMs = 0
-  /** When its upload started, and when its latest wait started. A wait moves `sinceMs`, because it is not the sender's fault. */
+  /**
+   * When the upload started, and when its latest wait started. `sinceMs` is moved forward by each wait, because that time is not the
+   * sender's fault.
+   */
   sinceMs = 0
   waitingSinceMs = 0
   private runningBytes = 0
@@ -123,8 +126,8 @@ export class RequestSource {
   }
 
   /**
-   * Resolves once its running request may take `bytes` more, as it does when it is decoded, or once the source is closed. The request
-   * counts as an upload meanwhile, because it would otherwise wait for its own end.
+   * Resolves once the source's running request may take `bytes` more, which it needs for decoding, or once the source is closed. Meanwhile
+   * the request counts as an upload. If it counted as running, it would wait for its own end.
    */
   async expand(bytes: number): Promise<void> {
     const { budget, runningBytes } = this
@@ -185,7 +188,7 @@ export class RequestBudget {
     this.nodeCount = nodeCount
   }
 
-  /** All nodes may forward to one leader, so they divide the limit. A smaller cluster gets no more than one of three. */
+  /** All nodes may forward to one leader, so they divide the limit. A node gets at most a third, even in a cluster of one or two nodes. */
   get bytesMax(): number {
     const { requestBytesMax } = this.limits
     const divided = Math.floor(requestBytesMax / Math.max(3, this.nodeCount()))
@@ -335,7 +338,7 @@ export class RequestBudget {
       if (!this.slow.grow(source, source.heldBytes, this.bytesMax)) return false
       this.releaseNode(source)
     }
-    // It stays in its share for longer, so that a client that pauses does not start ever more requests.
+    // A slow upload counts toward its connection's share for longer, so that a client that pauses cannot start ever more requests.
     if (ageMs >= budgetLimits.shareKeptMs) this.releaseShare(source)
     return true
   }
@@ -355,7 +358,7 @@ export class RequestBudget {
     })
   }
 
-  /** No request passes one that waits for the node's limit, so a large one is not starved. */
+  /** No request passes a request that waits for the node's limit, so a large request is not starved. */
   private grantNext(isStuck: boolean): RequestSource | null {
     const source = this.nextInLine(isStuck)
     if (source === null || !this.node.admits(source, this.bytesMax, isStuck)) return null
@@ -394,7 +397,7 @@ export class RequestBudget {
       for (const { progressMs, share } of this.reading)
         if (progressMs <= nowMs - stalledMsMax)
           share.close(`it stopped for ${stalledMsMax} ms in the middle of a request while others waited`)
-    // Running requests can wait for one that is unread, as the members of a Kafka group do for each other.
+    // Running requests can be waiting for a request that has not been read yet, as the members of a Kafka group wait for each other.
     if (this.grantedMs <= nowMs - budgetLimits.reviewMs) this.grantNext(true)?.onReady()
     this.grantSoon()
     this.reviewLater()

@@ -1,7 +1,7 @@
 /**
  * The limit on the concurrent streams of an HTTP/2 connection. A client queues further calls without an error, which bounds a burst of
- * short calls at no cost to the node. Long-lived calls would hold that queue up forever, so the limit rises with their number.
- * `Connection.admit` rejects calls once there are too many of them.
+ * short calls at no cost to the node. Long-lived calls would block that queue forever, so the limit rises with their number.
+ * `Connection.admit` rejects calls once there are too many long-lived ones.
  */
 import type { ServerConnection } from '../../base/net/http2/server-connection.ts'
 import { grpcLimits } from '../grpc/limits.ts'

@@ -1,9 +1,10 @@
 /**
- * Copies geo objects and fences. The streams of the fences are copied with the source's events, so the destination must have
- * no fence while objects are written: it would append each event a second time. Fences are therefore created last.
+ * Copies geo objects and fences. The streams of the fences are copied with the source's events, so the destination must have no fence while
+ * objects are written: a fence would append each event a second time. Fences are therefore created last.
  *
- * The ledger has the position and expiry of each copied object, and while it is being replaced, the old and the new ones. An object
- * that differs from those, or is missing before it is due, was changed by a client, and stays so.
+ * The ledger has the position and expiry of each copied object. While an object is being replaced, the ledger has both the old and the new
+ * values. If an object in the destination differs from those values, or is missing before it expires, a client has changed it, and the
+ * import leaves it alone.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -28,7 +29,7 @@ import { fencesOf, idsOf, namespacesOf, objectsOf, reorderingOf } from './reads.
 export type Context = Sides & StreamsContext
 
 const geoLimits = {
-  /** Each has a watch, and a source of 0.15.0 allows only 1,000 concurrent calls per connection. */
+  /** Each namespace has a watch, and a source of 0.15.0 allows only 1,000 concurrent calls per connection. */
   namespacesMax: 500,
   /** The changed objects of all namespaces. A namespace whose changes do not fit is compared as a whole. */
   changedMax: 200_000,
@@ -46,7 +47,10 @@ export const fenceEntry = ({ namespace, fence }: FenceLine) => Buffer.from(JSON.
 const objectEntry = (namespace: Buffer, id: Buffer) =>
   Buffer.from(JSON.stringify([toLatin1(namespace), toLatin1(id)]))
 
-/** Whether a copy that had this position and expiry can be missing by itself. The empty text stands for a missing object. */
+/**
+ * Whether a copy with this position and expiry can be missing although no client has deleted it. The empty text stands for a missing
+ * object.
+ */
 const mayBeGone = (object: string) =>
   object === '' || Number(object.split(' ')[2]) <= Date.now() + clocksApartMs
 
@@ -75,8 +79,9 @@ export class GeoCopy {
   }
 
   /**
-   * Watches the namespaces that have objects on either side. Any other was equal in the last call, which followed `from`, so
-   * a watch from there misses nothing. With `isUnknown`, nothing is known about the destination's objects.
+   * Watches the namespaces that have objects on either side. A namespace that is not watched yet was equal on both sides in the previous
+   * call, which ran after `from`, so a watch from that cursor misses nothing. With `isUnknown`, nothing is known about the destination's
+   * objects.
    */
   async discover(from: WatchCursor, isUnknown = false): Promise<void> {
     const { source, target, signal } = this.context
@@ -145,7 +150,7 @@ export class GeoCopy {
     throw new RemoteError('MIRROR', why)
   }
 
-  /** Returns the ID of an object that it has not copied, because a client has changed it. */
+  /** Returns the ID of an object that was not copied because a client has changed it, if there is one. */
   private async copyObjects(
     namespace: Buffer,
     ids: readonly Buffer[],
@@ -175,7 +180,8 @@ export class GeoCopy {
       const args = [id, 'GEO.MATCH', '3', namespace, id, here, ...write]
       return target.run('ATOMIC', args).catch(nullIf('CONDITION_NOT_MET'))
     })
-    // An object that is gone on both sides is forgotten, and one whose earlier write was interrupted is complete.
+    // Objects that are already equal can need an update of the ledger: one that is gone on both sides is removed from it, and one whose
+    // earlier write was interrupted is recorded as complete.
     const equal = objects.filter(
       each =>
         each.wanted === each.here && each.copied.join() !== each.here && (!each.here || mayChange(each)),
@@ -200,7 +206,7 @@ export class GeoCopy {
       )
   }
 
-  /** The fences that exist are those of clients. */
+  /** The import has deleted its own earlier fences (`deleteFences`), so any fence that exists was created by a client. */
   async createFences(
     fences: readonly FenceLine[],
     {

@@ -1,4 +1,7 @@
-/** Reads what a cluster has besides keys and streams. Geo objects and fences have forms that are equal for a cluster and its copy. */
+/**
+ * Reads what a cluster has besides keys and streams. Geo objects and fences are returned in a form that is the same for a cluster and its
+ * copy, so they can be compared.
+ */
 import { jsonOf } from '../../../base/api/json/bytes.ts'
 import { hasCode, importError, nullIf } from '../../../base/errors.ts'
 import { AdminClient } from '../../../base/gen/roundhouse/v1/admin.ts'
@@ -100,7 +103,7 @@ export async function requireEventOrder({ source, target }: Sides): Promise<void
   if (why !== null) throw importError(`${source.address}`, why)
 }
 
-/** Returns why a copy of the fence would change that order, or null. Either side may have changed since the import started. */
+/** Returns why a copy of the fence would change the order of its events, or null. Either side may have changed since the import started. */
 export async function reorderingOf(fence: FenceLine, { source, target }: Sides): Promise<string | null> {
   const [[original], [copy]] = await Promise.all([
     readerOf(source).list(fence.events),

@@ -47,7 +47,7 @@ export interface ClusterSourceOptions extends Sides {
 }
 
 const reachedPollMs = 10
-/** A node records a flush only after it has ended, and sends its events five times per second. */
+/** A node records a flush only after the flush has ended, and sends its events five times per second. */
 const flushEventMs = 500
 const mayBeRolledBack =
   'the source has restarted or lost writes, so it may have gone back to an earlier state'
@@ -163,14 +163,14 @@ export class ClusterSource implements Source {
       await requireEventOrder(context)
     this.hasStarted = true
     this.latest = now
-    // Nothing says how far the destination has followed.
+    // If this is true, it is unknown which of the source's changes the destination has.
     const isUnknown =
       changes.isDryRun || position === null || !(await isContinued(now, position, this.options.uptimesMs))
     let from = isUnknown ? now : position
 
     let flushes = await lastFlushOf(source)
     const confirm = async () => {
-      // Everything that another cluster at this address lacks would be deleted.
+      // If another cluster had taken over this address, everything that it lacks would be deleted from the destination.
       await this.checkSource()
       await pause(flushEventMs, signal)
       flushes = await lastFlushOf(source)
@@ -208,7 +208,7 @@ export class ClusterSource implements Source {
       const hasGeoObjects = (await geo?.copy(overwrites && !this.hasCopied)) ?? true
       this.hasCopied = true
       from = milestone
-      // A process that resumed after what was left out would neither copy nor report it.
+      // If some geo objects were not copied, no position is saved. A process that resumed after them would neither copy nor report them.
       return hasGeoObjects ? positionText(milestone) : null
     }
     const finish = async () => {
@@ -218,7 +218,8 @@ export class ClusterSource implements Source {
       await geo?.createFences(fences, this.options)
       await this.noteAuditStream(auditStream)
     }
-    // Failed work has consumed changes of geo objects, so it ends the subscription. The next one resumes at the position.
+    // Failed work has already consumed the reported changes of geo objects, so a failure ends the subscription. The next subscription
+    // resumes at the saved position.
     const once =
       <Args extends unknown[], Result>(work: (...args: Args) => Promise<Result>) =>
       (...args: Args) =>
@@ -235,7 +236,7 @@ export class ClusterSource implements Source {
     return { cursor, takenMs, diverged: divergedIn(await this.checkSource()) }
   }
 
-  /** The destination may have the only copy of what the source has lost. */
+  /** Throws if the source has gone back to an earlier state, because the destination may have the only copy of what the source has lost. */
   private requireNoRollback(now: Position, earlier: Position | null): void {
     const { vanished } = this.options
     if (earlier === null || !isBehind(now, earlier)) return

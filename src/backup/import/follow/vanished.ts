@@ -1,14 +1,18 @@
 /**
- * Stops an import before it follows the loss of its source's data. A server that was flushed, has restarted empty, or is another
- * one behind the same address looks like a source that has deleted its keys. The application may already use their copies. So after
- * a flush, and unless a server descends from the one that was copied, it must have every copied key before anything is deleted.
+ * Stops an import before it repeats a loss of the source's data in the destination. If the source was flushed, has restarted empty, or is
+ * another server at the same address, it looks as if its keys were deleted. But the application may already use the copies of those keys.
+ * So after a flush, or if the server does not descend from the one that was copied, the source must still have every copied key before the
+ * import deletes anything.
  */
 import { importError } from '../../../base/errors.ts'
 import { quote } from '../../../base/lib/bytes.ts'
 import type { Subscription } from '../source.ts'
 import type { Destination } from './copy-keys.ts'
 
-/** `keep` gives the keys that are gone at the start to the application, and is `stop` for keys afterward. */
+/**
+ * With `keep`, the keys that the source lacks at the start stay in the destination, and the import no longer manages them. After that,
+ * `keep` acts like `stop` for keys.
+ */
 export type VanishedRule = 'stop' | 'delete' | 'keep'
 
 export class VanishedKeys {
@@ -37,7 +41,7 @@ export class VanishedKeys {
     const [lineage, flushes = []] = [from.lineage?.(), from.flushes?.()]
     const text = JSON.stringify([lineage, flushes])
     if (ledger === null || text === this.checked) return
-    // Each earlier server must have a successor.
+    // The source is related to the one that was copied if each of the earlier servers has a successor among the current ones.
     const earlier = (await ledger.get('lineage'))?.split('\n') ?? ['']
     const isRelated = !lineage || earlier.every(ids => lineage.flat().some(id => ids.includes(id)))
     const known = (await ledger.get('flushes'))?.split(' ') ?? []

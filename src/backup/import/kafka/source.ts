@@ -44,14 +44,17 @@ const alwaysOmitted = 'users, ACLs, quotas, and the state of idempotent and tran
 
 export class KafkaSource implements Source {
   readonly name: string
-  /** That of a Roundhouse cluster's Kafka port is the cluster's own. */
+  /** If the source is the Kafka port of a Roundhouse cluster, this is that cluster's own ID. */
   readonly clusterId: string | null
   readonly databases = []
   preview: Preview | undefined
   private readonly options: KafkaSourceOptions
   private readonly from: KafkaStreams
   private readonly failures: Failures
-  /** A failure for each topic whose records are copied without some timestamps. No wave reads them again, so it does not expire. */
+  /**
+   * A failure for each topic whose records are copied without some timestamps. No wave reads those records again, so the failure does not
+   * expire.
+   */
   private readonly lostTimes = new Map<string, string>()
   private streams: StreamsCopy | null = null
   private compared = 0

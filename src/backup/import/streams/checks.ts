@@ -1,4 +1,7 @@
-/** Finds out before the first copy, and without writing, what would stop it. A node checks rights first, so no probe needs to be applied. */
+/**
+ * Finds what would stop an import before anything is copied, and without writing. Rights are probed with calls that cannot succeed, which
+ * works because a node checks rights first.
+ */
 import { randomUUID } from 'node:crypto'
 import { hasCode, RemoteError } from '../../../base/errors.ts'
 import { Record } from '../../../base/gen/log/v1/log.ts'
@@ -28,8 +31,8 @@ const denialOf = (probe: Promise<unknown>) =>
   )
 
 /**
- * Returns the streams that can be copied, and adds the others to the failures. It reads the first record of each partition, or
- * all in a dry run, because only that shows a missing right, an old message format or a record that cannot be stored.
+ * Returns the streams that can be copied, and adds the others to the failures. It reads the first record of each partition, or all records
+ * in a dry run, because only reading reveals a missing right, an old message format or a record that cannot be stored.
  */
 export async function checkStreams(
   context: Pick<StreamsContext, 'from' | 'target' | 'failures' | 'isCopied' | 'check'>,
@@ -98,7 +101,7 @@ export async function checkRights(context: StreamsContext, isAll: boolean, log: 
       `warning: ${denied[0]}. This concerns ${amount(denied.length, 'stream')}. Records that the source's retention ` +
         'deletes stay here until the drain, and any other denied change makes the import incomplete',
     )
-  // With a selection, the user may have rights only on its streams, and this probe would be denied for its name.
+  // With a selection, the user may have rights only on the selected streams, so this probe with a random name would be denied.
   if (!isAll || context.vanished !== 'delete') return
   const denial = await denialOf(
     target.call('write', StreamsClient, each => each.delete, { name: randomUUID() }),

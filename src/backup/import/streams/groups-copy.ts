@@ -1,10 +1,11 @@
 /**
  * Copies the committed offsets of native and Kafka consumer groups. Nothing reports commits, so they are polled.
  *
- * An offset that the import has not written belongs to consumers that have moved, and stays. If the source's has changed too, the
- * group reads on both sides, and only the operator knows which position is right.
+ * If the destination has an offset that the import did not write, the group's consumers have moved to the destination, and the offset
+ * stays. If the source's offset has changed too, the group reads on both sides, and only the operator knows which position is right.
  *
- * A source that has lost its offsets looks like one whose groups were deleted. Their copies therefore stay, as those of streams do.
+ * A source that has lost its offsets looks like one whose groups were deleted. The copies of such groups therefore stay, like the copies of
+ * deleted streams.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -76,7 +77,8 @@ export class GroupsCopy {
       const hasMoved = ({ key, here }: Pair) =>
         here !== undefined && !this.own.of(key).includes(offsetText(here))
       const moved = pairs.filter(hasMoved)
-      // Consumers that have moved also need the offsets that they have not committed again, when those expire at the source.
+      // Once consumers have moved to the destination, they also need the copied offsets that they have not committed again, even if those
+      // offsets expire at the source.
       const mayDelete = vanished === 'delete' && moved.length === 0
       const own = pairs.filter(each => !hasMoved(each) && (each.wanted || mayDelete))
       const name = Buffer.from(group, 'latin1')
@@ -118,8 +120,8 @@ export class GroupsCopy {
   }
 
   /**
-   * No call is forced, so the destination rejects it while the group has members. That also protects what they have committed since
-   * the offsets were read.
+   * Writes a group's offsets. No call is forced, so the destination rejects the calls while the group has members. That also protects what
+   * the members have committed since the offsets were read.
    */
   private async writeGroup(
     name: Buffer,
@@ -147,7 +149,7 @@ export class GroupsCopy {
         const args = some.flatMap(({ stream, partition }) => [`${ids.get(stream)}`, `${partition}`, 'NONE'])
         await run(target, 'GROUP.RESET', [name, ...args])
       }
-      // It may have offsets in streams that were not copied.
+      // The group may have offsets in streams that were not copied.
       if ((await run<unknown[]>(target, 'GROUP.OFFSETS', [name])).length === 0)
         await run(target, 'GROUP.DELETE', [name])
     } catch (error) {

@@ -29,12 +29,12 @@ import { isSameRecord } from './same-record.ts'
  * Mirrors one partition: reads from the source at the offset where the copy ends, and appends the records at the same
  * offsets.
  *
- * Each record is copied exactly once without any stored state, because the copy's end is the position and an append at any
- * other offset is rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same
- * result. The existing copy is trusted only if its last record equals the source's; otherwise another producer is writing
- * to it. An import also knows where its own records end, and so accepts producers that have moved from the source to the copy.
+ * Each record is copied exactly once without any stored state, because the copy's end is the position and an append at any other offset is
+ * rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same result. The existing copy is trusted
+ * only if its last record equals the source's; otherwise another producer is writing to it. An import also records where the copied records
+ * end, so it can accept later records from producers that have moved from the source to the copy.
  *
- * The copy stops at the source's first open Kafka transaction. Aborted records take their offsets in it too.
+ * The copy stops at the source's first open Kafka transaction. Aborted records use up their offsets in the copy too.
  */
 export interface PartitionOptions extends StreamSides {
   readonly stream: string
@@ -59,7 +59,10 @@ export interface PartitionOptions extends StreamSides {
   describeAgain(): Promise<Ranges>
 }
 
-/** The copy is described first, because another mirror may append to it. */
+/**
+ * The ranges of a partition on both sides. The copy is described before the source, because another mirror may append to the copy in
+ * between.
+ */
 export interface Ranges {
   /** Absent if the copy is trusted. */
   readonly copy: StreamPartition | undefined
@@ -88,7 +91,7 @@ const recordsMax = 5_000
 const appendBytesMax = 4 * 2 ** 20
 /** A plain log returns one record per call, so this many calls are made together. */
 const plainCallsMax = 256
-/** A gap that compaction may have left is filled like one of aborted records only up to this length. */
+/** A gap that compaction may have left is treated as a gap of aborted records, and filled, only up to this length. */
 const filledGapMax = 50_000
 /** The pace of a partition's producers is read from this many of its last offsets. */
 const paceOffsets = 100
@@ -102,7 +105,10 @@ export class PartitionMirror {
   isTrusted = false
   /** The records before this offset are copies. Null if that is unknown. */
   ownEnd: number | null
-  /** The copy has stopped, because the source has removed the tombstone of one of its keys. Only a new copy removes that key. */
+  /**
+   * True if copying has stopped because the source has removed a tombstone that the copy lacks. The deleted key disappears from the
+   * destination only if the partition is copied again.
+   */
   lacksTombstones = false
   /** The copy may have passed a gap of compaction, and has not reached the source's end since. */
   private hasPassedGap = false
@@ -140,7 +146,10 @@ export class PartitionMirror {
       : null
   }
 
-  /** Lowers a group's offset among aborted or open records that the copy lacks, since it would skip the next ones here. */
+  /**
+   * Returns the offset in the copy for a group's offset at the source. An offset among aborted or open records that the copy lacks is
+   * lowered to the copy's end, because the group would otherwise skip the next records that are appended to the copy.
+   */
   positionOf(offset: number): number {
     return offset > (this.source?.logEnd ?? 0) ? offset : Math.min(offset, this.progress.next)
   }
@@ -186,13 +195,16 @@ export class PartitionMirror {
     }
   }
 
-  /** A short or repeated copy sees no write of a slow producer, but the last records show when its next one is due. */
+  /**
+   * Reads how often the partition's producers write. A short or repeated import may see no write of a slow producer, but the times of the
+   * last records show when its next write is due.
+   */
   private async readPace({ start, end }: Range, isKafka: boolean): Promise<void> {
     const { target, stream, partition, onCopied } = this.options
     const at = { stream, partition, offset: Math.max(start, end - paceOffsets) }
     const timesMs: number[] = []
     try {
-      // The copy of a Kafka record has the time of its copy, beside that of its producer.
+      // The copy of a Kafka record has two times: when it was copied, and the producer's timestamp.
       for await (const record of recordsOf(readerOf(target), at, end))
         timesMs.push(Number((isKafka ? record.producerTimestampMs : record.timestampMs) ?? 0))
     } catch (error) {
@@ -223,8 +235,9 @@ export class PartitionMirror {
   /** Call it after `verify`, which checks the offsets after the copy's last record. */
   private async checkGaps(copy: StreamPartition, source: Range): Promise<void> {
     const { restored, createdMs, compactAfterMs } = this.options.copy
-    // JSON lines do not mark a stream as restored, but their records are older than the stream that they create. A newer
-    // one comes from a mirror, which made this check first. An ordinary restart therefore does not read the whole copy.
+    // The check is needed only for a copy that was restored or imported from JSON lines. An import does not mark the stream as restored,
+    // but its records are older than the stream. A record that is newer than the stream comes from a mirror, which has already made this
+    // check. An ordinary restart therefore does not read the whole copy.
     if (!restored && copy.timestampMs > createdMs) return
     const { start, end: to, logEnd } = rangeOf(copy)
     const from = Math.max(start, source.start, this.checkedTo)
@@ -249,7 +262,7 @@ export class PartitionMirror {
       )
     if (source !== null && source.stable < next)
       throw this.notACopy(`it ends at ${next} here but at ${source.stable} at the source`)
-    // An import would delete these records as it follows the source's start.
+    // An import would delete these records when it truncates the copy to the source's start.
     if (hasOthers && source !== null && source.start >= next && copy.start < next)
       throw this.notACopy(
         `the source lacks the records from ${ownEnd} on, which a client may have written here`,
@@ -277,7 +290,7 @@ export class PartitionMirror {
         )
       throw error
     })
-    // If the source has compacted that record away, another one whose origin is unknown stands for it.
+    // If compaction has removed that record at the source, an earlier record that is not yet known to be a copy is compared instead.
     const theirs = found ?? (await this.one(from, Math.max(first, this.ownEnd ?? last), last))
     if (theirs === undefined) return
     const offset = found === undefined ? Number(theirs.offset) : last
@@ -305,7 +318,8 @@ export class PartitionMirror {
       throw this.rejection(
         `${gap}; --vanished delete deletes the earlier ones here, and continues after the gap`,
       )
-    // The source no longer has the copy's records, so only an import can tell them from those of a client. A mirror keeps them.
+    // The source no longer has the copy's records, so only an import, which has a ledger, can distinguish them from records that a client
+    // wrote. A mirror keeps them.
     const keeps = !isEmpty && mayDelete === undefined
     if (keeps && this.options.copy.compactAfterMs !== undefined)
       throw this.rejection(
@@ -333,7 +347,8 @@ export class PartitionMirror {
     const copy = rangeOf(partitions[partition]!)
     // This comes first, so that a destination which denies truncations is not left with the placeholder below.
     if (copy.start < start) await this.truncate(Math.min(start, copy.logEnd))
-    // The source has no records, but the next one here must get the same offset. Only an append can move the end.
+    // The source has no records, but the copy's next record must get the same offset as the source's. Only an append can move the copy's
+    // end, so a placeholder is appended and then truncated.
     if (copy.logEnd < start) {
       const records = [Record.fromPartial({ timestampMs })]
       // If a response was lost, the retry finds the record.
@@ -365,19 +380,20 @@ export class PartitionMirror {
   }
 
   /**
-   * Whether this page ends a delay in which the source may have removed tombstones that the copy lacks. The keys are compared before
-   * it is appended, so a copy that is interrupted earlier still looks delayed. Half of a tombstone's life is left for the rest.
+   * Whether this page ends a period in which the copy was so far behind that the source may have removed tombstones that the copy lacks.
+   * The keys are compared before the page is appended, so a copy that is interrupted before the comparison still looks behind. A copy
+   * counts as behind after half of a tombstone's lifetime, which leaves the other half for copying the rest.
    */
   private endsDelay(page: Page, isLast: boolean, { tombstoneMs, isCompacted }: Ranges): boolean {
     const beforeMs = Date.now() - tombstoneMs / 2
     this.hasPassedGap ||= !(page.areGapsAborted ?? this.areGapsAborted) || (this.isResumed && isCompacted)
     if (!this.hasPassedGap || this.syncedMs === null) return false
-    // The copy of a Kafka topic has the times of copying, which do not tell how far behind it is.
+    // The records in the copy of a Kafka topic have the time of copying, which does not show how far behind the copy is.
     if (page.areGapsAborted !== undefined) return isLast && (this.isResumed || this.syncedMs < beforeMs)
     return this.syncedMs < beforeMs && (isLast || [...page.records()].at(-1)!.timestampMs >= beforeMs)
   }
 
-  /** Most gaps are only superseded records, so the keys decide. */
+  /** Most gaps contain only superseded records, so the keys of both sides are compared to find out whether a tombstone is missing. */
   private async checkTombstones(): Promise<void> {
     const { target, stream, partition, describeAgain } = this.options
     const copy = rangeOf((await describe(target, stream)).partitions[partition]!)
@@ -400,7 +416,10 @@ export class PartitionMirror {
       await this.append(some, fills)
   }
 
-  /** Appends the batches and fills the gaps up to `end`. Returns false at a batch that only its single records can replace. */
+  /**
+   * Appends the batches and fills the gaps up to `end`. Returns false if the node rejects a batch, whose records must then be appended
+   * without their batch.
+   */
   private async appendBatches(batches: readonly KafkaBatch[], end: number): Promise<boolean> {
     const { target, stream: name, partition } = this.options
     const { progress } = this
@@ -426,7 +445,10 @@ export class PartitionMirror {
     return true
   }
 
-  /** A Kafka group can be positioned after these records, and their removal at the source must not look like a loss. */
+  /**
+   * Extends the copy over the aborted records at the source's end. A Kafka group can be positioned after them, and their removal at the
+   * source must not look like a loss.
+   */
   private async copyAbortedTail({ stable }: Range): Promise<void> {
     const { next } = this.progress
     if (next < stable && next >= this.skippedTo)
@@ -445,7 +467,10 @@ export class PartitionMirror {
     this.options.onCopied(`partition ${this.name}`)
   }
 
-  /** A plain log does not report its end, which is the first offset that it lacks. `before` sizes its read. */
+  /**
+   * A plain log does not report its end, so the first offset that it lacks is taken as the end. The previous page, `before`, determines how
+   * many records to request.
+   */
   private async read(from: number, before: Page | undefined): Promise<Page | null> {
     const { from: source, stream, streamId, partition, isPlainLog } = this.options
     if (!isPlainLog) return await source.read({ stream, streamId, partition, offset: from })
@@ -483,7 +508,10 @@ export class PartitionMirror {
   }
 }
 
-/** Calls go by name, so an import checks before it deletes records that a client has not replaced the copy. Throws NOT_READY. */
+/**
+ * Calls name a stream and not its ID. So before an import deletes records, it checks that no client has replaced the copy with another
+ * stream. Throws NOT_READY.
+ */
 export function requireSame(copy: Stream, found: Stream): void {
   if (found.id !== copy.id) throw notReady(`${copy.name} was recreated in the destination`)
 }

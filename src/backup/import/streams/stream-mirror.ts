@@ -25,7 +25,7 @@ export type StreamOptions = Pick<
   'skipGaps' | 'isPlainLog' | 'checksGaps' | 'signal' | 'ownEndOf' | 'mayDelete' | 'onCopied'
 >
 
-/** Each holds a few MiB of records. */
+/** Each partition that is being copied holds a few MiB of records. */
 export const partitionsAtOnce = 16
 
 /** The settings by which a stream deletes records. A higher value keeps more, and an absent one keeps all. */
@@ -51,7 +51,7 @@ export class StreamMirror {
   readonly parts: PartitionMirror[] = []
   /** The copy as it was last created or changed. */
   copy: Stream
-  /** The settings that the copy had when it last deleted nothing that the source keeps, or null if it always did. */
+  /** The copy's settings at the last time that its limits were no stricter than the source's, or null if they have always been stricter. */
   private followed: Stream | null
   private readonly sides: StreamSides
   private readonly options: StreamOptions
@@ -109,7 +109,7 @@ export class StreamMirror {
   /** Returns this many parts, with the ranges for their `run`. Throws MIRROR if the source has recreated the stream. */
   async plan(partitions: number): Promise<{ part: PartitionMirror; ranges: Ranges }[]> {
     if (this.copy.partitions < partitions) {
-      // Partitions cannot be removed again, so the copy gains some only after its existing ones have proved to be copies.
+      // Partitions cannot be removed again, so partitions are added only after the existing ones have been verified as copies.
       await this.verify()
       await this.change({ partitions, force: true })
     }
@@ -165,7 +165,10 @@ export class StreamMirror {
     if (source !== undefined) await this.followLimits(source)
   }
 
-  /** Lifts the limits of a mirror's copy as far as the source has. Throws MIRROR for a stricter limit that a client may have set. */
+  /**
+   * Raises each limit of a mirror's copy to the source's, if the source has raised or removed it. Throws MIRROR for a stricter limit that a
+   * client may have set.
+   */
   private async followLimits(source: Stream): Promise<void> {
     // An import sets no limits until its drain.
     if (this.options.ownEndOf || stricterLimits(this.copy, source).length === 0) return

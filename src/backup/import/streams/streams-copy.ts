@@ -1,8 +1,8 @@
 /**
  * Keeps the streams of the destination equal to those of the source. Each wave mirrors the partitions that have grown.
  *
- * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may
- * have changed meanwhile, and no later wave could put them back. It follows the source's retention instead.
+ * A copy has no retention or compaction until `finish`. It would otherwise delete records under settings that the source may have changed
+ * meanwhile, and no later wave could put them back. Instead, the import truncates the copy as retention deletes records at the source.
  *
  * A source that has lost its disk looks like one that has deleted its streams, and the copies may then be all that is left. So
  * nothing is deleted merely because the source lacks it, unless the rule for vanished data is `delete`.
@@ -31,7 +31,7 @@ import {
 import { partitionsAtOnce, StreamMirror } from './stream-mirror.ts'
 import { requireRead } from './unread-records.ts'
 
-/** Each truncation is an event of the destination, so those of retention are followed only this often. */
+/** Each truncation creates an event in the destination, so deletions by the source's retention are followed only this often. */
 const retentionMs = 60_000
 
 /** A stream's name in the ledger. With the ID, a restart notices that the source has recreated the stream. */
@@ -73,7 +73,7 @@ export class StreamsCopy {
   private readonly groups: GroupsCopy
   /** By entry. It has every stream in the ledger, with null until its mirror is open. */
   private readonly mirrors = new Map<string, StreamMirror | null>()
-  /** The starts of the source that the copy does not follow. */
+  /** For each partition, a start offset of the source to which the copy was not truncated. */
   private readonly retained = new WeakMap<PartitionMirror, number>()
   private truncatedMs = Number.NEGATIVE_INFINITY
   /** The last wave has not ended normally. */
@@ -101,7 +101,8 @@ export class StreamsCopy {
     const { from, target, isCopied, failures } = this.context
     if (this.isInterrupted) distrust(this.parts)
     this.isInterrupted = true
-    // What a mirror knows does not apply to another stream of the same name. A deleted copy is created again only by a drain.
+    // If the destination now has another stream of the same name, the mirror's state does not apply to it, and is dropped. A copy that was
+    // deleted is created again only by a drain.
     const ids = new Map((await catalogOf(target)).streams.map(({ name, id }) => [name, id]))
     for (const [entry, mirror] of this.mirrors)
       if (mirror !== null && ids.get(mirror.name) !== mirror.copyId && (isDraining || ids.has(mirror.name)))
@@ -130,7 +131,7 @@ export class StreamsCopy {
       async ({ stream, part, ranges }) => {
         const range = ranges.source!
         if (!(await this.attempt(stream, () => part.run(ranges).then(() => true)))) return
-        // A consumer's offset can be at the end of an empty partition, so that end must not wait.
+        // An empty partition is followed at once, because a consumer's offset can be at its end.
         if (followsRetention || !hasRetention(stream) || range.startOffset === range.endOffset)
           await this.attempt(stream, () => this.followStart(stream, part, range), 'the truncation of stream')
       },
@@ -148,7 +149,7 @@ export class StreamsCopy {
     const { from, target, failures, isCopied } = this.context
     const selected = async (side: StreamReader) => (await side.list()).filter(({ name }) => isCopied(name))
     this.truncatedMs = Number.NEGATIVE_INFINITY
-    // This precedes the last wave, which then has the last commit of a member that leaves in between.
+    // The members are listed before the last wave, so that the wave includes the last commit of a member that leaves in between.
     const active = await from.activeGroups(await selected(from))
     const streams = await this.sync(true)
     const hasMembers = 'it still has members at the source; stop them, and repeat the import with --overwrite'
@@ -159,7 +160,8 @@ export class StreamsCopy {
       const mirror = this.mirrors.get(streamEntry(stream))
       if (mirror == null) return
       await this.attempt(stream, async () => {
-        // Committed records may be among them, whose transactions are already copied in other partitions and in groups.
+        // The records that an open transaction holds back may include committed ones, whose transactions have already been copied in other
+        // partitions and in groups.
         for (const { name: partition, heldBack: why } of mirror.parts)
           if (why !== null)
             throw rejection(partition, `${why}; once it has ended, repeat the import with --overwrite`)
@@ -175,7 +177,10 @@ export class StreamsCopy {
     await this.own.set([...this.mirrors.values()].flatMap(mirror => (mirror === null ? [] : endsOf(mirror))))
   }
 
-  /** Deletes the copies that have keys which the source has deleted. It then throws NOT_READY, and the next wave copies them. */
+  /**
+   * Deletes the copies that still have keys which the source has deleted, and then throws NOT_READY. The next wave copies those streams
+   * again.
+   */
   private async restartOutdated(verified: readonly Stream[]): Promise<void> {
     const deleted: string[] = []
     const reason = 'the source has removed tombstones that were not copied'
@@ -196,7 +201,7 @@ export class StreamsCopy {
     return await mirror.plan(stream.partitions)
   }
 
-  /** Gives the copy these settings, except for each that a client has changed. */
+  /** Gives the copy these settings, except those that a client has changed. */
   private async configure(mirror: StreamMirror, stream: Partial<Stream>): Promise<void> {
     const [key, wanted] = [settingsKeyOf(mirror), settingsOf(stream)]
     const store = (...all: Settings[]) => this.own.set([[key, all.map(each => JSON.stringify(each))]])
@@ -226,7 +231,7 @@ export class StreamsCopy {
   private async followStart(stream: Stream, part: PartitionMirror, range: StreamPartition): Promise<void> {
     const start = Number(range.startOffset)
     if (start <= part.start || this.retained.get(part) === start) return
-    // The copy's own limit will delete the records, once it is turned on.
+    // If the source has a size limit, the copy gets it at the drain, and that limit then deletes the records.
     const isLimited = stream.retentionBytes !== undefined
     if (await this.mayDelete(stream, range.partition, start))
       return await part.startAt(start, range.timestampMs).catch(async error => {
@@ -285,7 +290,8 @@ export class StreamsCopy {
     if (!isResumed) {
       const existing = await this.existing(name)
       if (existing !== undefined) {
-        // As in a restore, a stream that a client has only created is replaced. The flag does not cover what clients have added to a copy.
+        // As in a restore, a stream that a client has only created is replaced. `--overwrite` does not cover what clients have added to a
+        // copy.
         const isCopy = this.own.of(keyOf(existing.id, 0)).length > 0
         const use = this.overwrites && !isCopy ? null : await this.own.useOf(target, name)
         const remedy = isCopy && use !== null ? 'delete it' : 'delete it, or use --overwrite'

@@ -61,7 +61,7 @@ export interface KeyOptions {
 /** Each upload takes about 3 MiB, and a node accepts 64. */
 const uploadsMax = 32
 const jobsAtOnce = 8
-/** A load reads its sources side by side, at about 2 MiB each, and a split reads its source once per job. */
+/** A load reads its sources side by side, at about 2 MiB each, and a source that is divided among several jobs is read once per job. */
 const ratioMax = 256
 const sourcesAtOnce = 32
 const chunkBytes = 256 * 1024
@@ -78,7 +78,7 @@ const keepAliveMs = 15_000
 export async function restoreKeys(target: KeyTarget, options: KeyOptions): Promise<void> {
   const { shardCount, shardEpoch } = await target.images.describe()
   const ratio = shardCount / options.sourceCount
-  // A key's new name has any slot, so the sources of an image would be too many to sort.
+  // A renamed key can be in any slot, so each image would have too many sources to sort.
   const mayLoad = !options.filter.movesKeys && Math.max(ratio, 1 / ratio) <= ratioMax && !options.isDryRun
   const targets = options.filter.movesKeys ? shardCount : Math.max(1, ratio)
   // The jobs cover all shards only if this divides their number, which is a power of two.
@@ -121,7 +121,10 @@ class Job {
     if (this.left.size > 0) await this.merge()
   }
 
-  /** A shard without keys takes its image as a whole. One that gets a key meanwhile stays unchanged, and is left to `merge`. */
+  /**
+   * A shard without keys loads its image as a whole. If the shard gets a key meanwhile, the image is not loaded, and `merge` restores that
+   * shard.
+   */
   private async load(): Promise<void> {
     const { images: nodes } = this.target
     const uploads = new Map<KeyImage, ImageUpload>()
@@ -145,7 +148,7 @@ class Job {
       const images = [...uploads.keys()]
       await pass([...this.readersFor(images)], 'keys', images)
       await inParallel(images, uploadsMax, async image => {
-        // Loading needs the right to write all keys, whereas each batch of a merge needs only those to its own.
+        // Loading needs the right to write all keys, whereas each batch of a merge needs only the right to write its own keys.
         const outcome = await uploads
           .get(image)!
           .install(image.shard, image.revision, 'keys')
@@ -232,7 +235,7 @@ class Job {
       : { keys: keys - existing.keys, places: places - existing.places, replaced: 0, kept: both, expired: 0 }
   }
 
-  /** Each is created when it is needed, so that a merge holds the collections of only one source. */
+  /** Each reader is created when it is needed, so that a merge holds the collections of only one source. */
   private *readersFor(images: readonly KeyImage[], isForGeo = false): Generator<SourceRows> {
     const { layout, nowMs } = this
     const { shardCount } = layout
@@ -270,7 +273,7 @@ class Job {
         onRows?.(shard, batch, found, found && (await countExisting(batch, 'BYTES')))
         image.existing[isGeo ? 'places' : 'keys'] += found
         if (kind === 'headers') await onKeys?.(image, batch, countExisting)
-        // A key that appears after this, or that the user may write but not read, is counted without its name.
+        // A key that is created after this check, or that the user may write but not read, is counted without its name.
         if (kind === 'headers' && !overwrite)
           await keptKeys?.addExisting(batch, countExisting).catch(nullIf('DENIED'))
         // A shard stops early once its fences have emitted many events.

@@ -50,7 +50,7 @@ export interface Destinations extends Sharding {
   readonly nowMs: number
   /** By shard. Rows of other shards are passed over. */
   readonly images: readonly (KeyImage | undefined)[]
-  /** Which of how many sources of these images this is. */
+  /** The index of this source among the sources of these images, and the number of those sources. */
   readonly position: number
   readonly sources: number
   /** The shard of all keys in database 0, if it is known without hashing them. */
@@ -68,16 +68,16 @@ const [garbageCode, listCode, fieldDueCode] = [prefixes.garbage, prefixes.elemen
   codeOf,
 )
 const noRows = Buffer.alloc(0)
-/** A row must fit into one request. Only a field whose name and value both have nearly the largest size does not. */
+/** A row must fit into one request. Only a hash field whose name and value both have nearly the largest size exceeds this. */
 const rowBytesMax = 16 * 1024 * 1024 - 16 * 1024
 
 /**
  * Passes the selected rows of one shard of a backup to the images of their new shards, in key order.
  *
- * An element's row names only a generation, and some elements precede the headers. An extra pass therefore finds the
- * generations of the selected keys, once the first collection in rows is met. Rows of any other generation are dropped: those of
- * deleted, flushed and expired keys, of consumer groups and of partitions. The rest get the image's revision and their number
- * as a generation, which keeps them sorted. No value but a header contains a generation.
+ * An element's row names only a generation, not its key, and some elements precede the headers. So when the first collection that is stored
+ * in rows appears, an extra pass finds the generations of the selected keys. Rows of any other generation are dropped: those of deleted,
+ * flushed and expired keys, of consumer groups and of partitions. The remaining rows get a new generation, made of the image's revision and
+ * the collection's number, which keeps them sorted. Only the value of a header contains a generation, so no other value must change.
  */
 export class SourceRows {
   cursor = new RowCursor(noRows, '')
@@ -166,7 +166,7 @@ export class SourceRows {
     return false
   }
 
-  /** Such a key is restored as it is, because its other elements can still be read. */
+  /** Reports the collections that have damaged elements. Such a key is restored as it is, because its other elements can still be read. */
   private async listDamaged(): Promise<void> {
     const { collections } = this
     const damaged = collections?.damaged() ?? new Set()
@@ -287,7 +287,7 @@ export class SourceRows {
     return true
   }
 
-  /** This keeps the order of times, and with it that of the rows whose keys contain one. */
+  /** Returns the extended expiry time. Extending preserves the order of times, so rows whose keys contain a time stay sorted. */
   private extended(ms: number | null): number | null {
     const { extension } = this.source
     if (extension === undefined || ms === null || ms <= extension.afterMs) return ms

@@ -108,7 +108,8 @@ export async function restoreStreams(
       some.map(({ entry, name }) => ({ name, ...options.retentionOf(entry) })),
     )
   }
-  // An earlier run may have stopped right after publishing. Repeating this spares the members that read only the new streams.
+  // This also covers streams that an earlier run has published, because that run may have stopped right afterward. Repeating it does not
+  // affect members that read only the new streams.
   const readers = await readersOf(target, streams, offsets)
   await inParallel([...readers], callsAtOnce, each => evictReaders(target, skipped, ...each))
   for (const { name } of streams.values()) recordsByStream.set(name, 0)
@@ -189,7 +190,7 @@ function shardsFor(manifest: Manifest, streams: readonly ChosenStream[]) {
           why: `it is empty, because shard ${shard} of the backup was skipped`,
         })
     }
-  // A partition whose records are all gone counts none, but still has its offsets.
+  // A partition whose records were all deleted adds nothing to its shard's count of records, but still has its offsets.
   const shards = manifest.shards.filter(each => used.has(each.shard) || each.records + each.groups > 0)
   return { shards: streams.length === 0 ? [] : shards, skipped }
 }
@@ -217,7 +218,7 @@ function lowered(
   })
 }
 
-/** Returns the IDs of the replaced streams by the groups that may read them, which include those that are newer than the backup. */
+/** For each group that may read replaced streams, returns the IDs of those streams. This includes groups that are newer than the backup. */
 async function readersOf(target: StreamsTarget, streams: Streams, offsets: readonly SavedOffset[]) {
   const readers = new Map<string, Set<number>>()
   const add = (group: string, id: number) =>
@@ -232,7 +233,7 @@ async function readersOf(target: StreamsTarget, streams: Streams, offsets: reado
   return readers
 }
 
-/** Kafka consumers know a topic by its name. They would keep their positions in a replaced one unless they must rejoin. */
+/** Kafka consumers know a topic by its name. Unless they are made to rejoin, they would keep their old positions in a replaced topic. */
 async function evictReaders(
   target: StreamsTarget,
   skipped: Skipped[],

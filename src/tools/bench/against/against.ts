@@ -36,7 +36,7 @@ const fillInFlight = 16
 /** One call of the fill has at most this many keys and bytes. etcd accepts 128 operations and 1.5 MiB. */
 const fillMax = { keys: 100, bytes: 256 * 1024 } as const
 const callMsMax = 10_000
-/** A run encodes the request of each key only once if all of them fit into this size, so that the client leaves the cores to the servers. */
+/** If the requests for all keys fit into this size, a run encodes each of them only once, which leaves more CPU time to the servers. */
 const encodedBytesMax = 16 * 2 ** 20
 const h2loadKey = `${keyPrefix}h2load`
 

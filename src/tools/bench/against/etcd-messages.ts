@@ -28,7 +28,7 @@ export function txnRequest(entries: readonly (readonly [key: string, value: Uint
   return TxnRequest.encode({ success }).finish()
 }
 
-/** With a limit, it asks for the keys from `key` on, which the end `\0` stands for. */
+/** With a limit, the request is for the keys from `key` on. In etcd, the range end `\0` means that. */
 export function rangeRequest(key: Uint8Array, limit = 0): Uint8Array {
   const rangeEnd = Buffer.alloc(limit === 0 ? 0 : 1)
   return RangeRequest.encode({ key: bufferOf(key), rangeEnd, limit: BigInt(limit) }).finish()
