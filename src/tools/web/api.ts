@@ -47,8 +47,8 @@ export function isUnconfirmed(error: unknown): boolean {
 }
 
 /**
- * Throws a Failure with the node's error message. A view loads with a signal, to stop when it is closed. What the user does has
- * none, unless the user can cancel it.
+ * Throws a Failure with the node's error message. A view passes a signal when it loads, so that loading stops when the view is closed. A
+ * user's action has no signal, unless the user can cancel it.
  */
 export async function call(
   path: string,

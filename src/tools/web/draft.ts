@@ -1,6 +1,6 @@
 /**
- * Stored bytes as the text of an editor, and back. A textarea turns every CR into LF and cannot show other control characters,
- * so each value is edited in a form that survives it: `storedOf(draftOf(value))` is always `value`.
+ * Stored bytes as the text of an editor, and back. A textarea turns every CR into LF and cannot show other control characters, so each
+ * value is edited in a form that a textarea preserves: `storedOf(draftOf(value))` is always `value`.
  */
 import type { JsonBytes } from '../../base/api/json/bytes.ts'
 import { bytesOf, controls, escapedBytes, jsonBytesOf } from './text.ts'
@@ -32,8 +32,8 @@ function textIn(form: Draft['form'], value: string): string {
 }
 
 /**
- * Replaces the text from `start` to `end` with exactly `inserted`, and changes the form if that cannot hold it. Text that replaces
- * everything gets its own form.
+ * Replaces the text from `start` to `end` with exactly `inserted`, and changes the draft's form if the current form cannot represent the
+ * new text. Text that replaces everything gets its own form.
  */
 export function withInserted(
   { form, text }: Draft,

@@ -155,7 +155,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
   async readAhead(): Promise<void> {
     const { pipeline } = this
     const { pauses } = this.connection
-    // Unblock reading. Otherwise further requests would stay in the socket, and hide a close that follows them.
+    // A blocked pipeline keeps reading. Otherwise further requests would stay in the socket, and hide a close that follows them.
     const { isExclusive } = pipeline
     if (isExclusive) pipeline.setBlocked(true)
     // If a close has arrived with the request, the event loop's next poll for I/O reports it. That poll lies between these two waits.

@@ -365,7 +365,7 @@ export class RespClient implements PipelineProtocol<Request> {
     const startedMs = this.dispatcher.options.clock.now()
     const trace = new Trace()
     trace.shareWaitMs = this.connection.costs.takeShareWaitMs()
-    // A batch of the total order can wait for its later commands, so it has no turn.
+    // A batch of the total order can wait for its own later commands, so these commands get no `ReplyTurn` (routing/reply-budget.ts).
     trace.turn = this.isOrderTotal ? null : this.connection.costs.turn
     this.trace = trace
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'

@@ -31,9 +31,9 @@ export interface Copy extends Pick<FollowOptions, 'vanished' | 'overwrites' | 'i
   readonly filter?: Filter
   /** The driver closes its `keys`. */
   readonly destination: Destination
-  /** It follows the source until this aborts. Without it, the drain starts at once. */
+  /** The driver follows the source until this signal aborts. Without the signal, the drain starts at once. */
   readonly followsUntil?: AbortSignal | undefined
-  /** Present if the source names each key once, and reports no changes. The drain starts when it has ended. */
+  /** Present if the source names each key once, and reports no changes. The drain starts when the scan has ended. */
   readonly scan?: { readonly ended: AbortController; readonly keys: { done: number; left: number } }
   /** The source cannot change, or the drain of an earlier database has already watched it. */
   readonly isQuiet?: boolean
@@ -45,14 +45,14 @@ export interface Copy extends Pick<FollowOptions, 'vanished' | 'overwrites' | 'i
 export interface Omissions {
   readonly leftOut: ReadonlyMap<string, LeftOut>
   readonly failures: readonly string[]
-  /** What is not data, and so does not make the copy incomplete. */
+  /** Omissions that are not data, and so do not make the copy incomplete. */
   readonly notes: readonly string[]
 }
 
 export const statusEveryMs = { terminal: 250, pipe: 5_000 }
 /** A drain notices a writer that pauses for less than this. */
 const quietMs = 1_000
-/** The longest that it delays a switch to wait for a slower one. */
+/** The longest that a drain delays the switch to wait for a slower writer. */
 const quietMsMax = 30_000
 /** After this many rejected calls without an accepted key, the destination is taken to reject all keys. */
 const rejectionsMax = 2_000
@@ -63,7 +63,10 @@ const rejections: Readonly<Record<string, string>> = {
 }
 export const mayNotWrite = "that the destination's user may not write"
 
-/** The signal for all calls of a copy. If it follows, an interrupt starts the drain instead, unless the caller is gone. */
+/**
+ * The signal for all calls of a copy. If the copy follows its source, an interrupt starts the drain instead of aborting the calls, unless
+ * the caller is gone.
+ */
 export const abortOf = (shell: Shell, follows: boolean): AbortSignal =>
   follows ? (shell.abandoned ?? new AbortController().signal) : shell.signal
 
@@ -108,7 +111,8 @@ export class Driver {
   /** `position` is the one that an earlier process has reached. */
   async run(position: string | null): Promise<Omissions> {
     const { copy, follower, nodes, shell } = this
-    // A call would otherwise be retried for --timeout, and could be applied long after the copy seems to have ended.
+    // An abort closes the connections. A call would otherwise be retried for --timeout, and could be applied long after the copy seems to
+    // have ended.
     const close = () => nodes.close()
     nodes.signal.addEventListener('abort', close)
     const display =
@@ -207,14 +211,14 @@ export const retryOf = ({ timeoutMs: retryMs }: Nodes, signal: AbortSignal, shel
 /** Returns the message of a temporary error, and null for any other. */
 function temporaryOf(thrown: unknown, signal: AbortSignal, hasWorked = false): string | null {
   const error = shellError(thrown, signal)
-  // Passwords, rules and certificates that have worked are probably being changed.
+  // If passwords, rules or certificates have worked before, they are probably being changed, so the error is temporary.
   const isChanging = hasWorked && hasCode(error, 'DENIED', 'UNAUTHENTICATED', 'TLS')
   return hasCode(error) && (isChanging || exitCodeOf(error) === exitCodes.tryAgain) ? error.message : null
 }
 
 /** Returns the reason to leave out a key whose copy fails with this error, or null if the key is not the cause. */
 function rejectionOf(error: unknown): string | null {
-  // The errors of a source are not those of a call.
+  // A CallError comes from the destination. The source's errors have other types.
   if (error instanceof CallError) return isDenied(error) ? mayNotWrite : (rejections[error.code] ?? null)
   if (hasCode(error, 'REPLY_TOO_LARGE')) return 'that do not fit in one reply of the source'
   return hasCode(error, 'DAMAGED_KEY') ? 'that are damaged in the source' : null

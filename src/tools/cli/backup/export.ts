@@ -83,9 +83,9 @@ export const exportSubcommand: Subcommand = {
 }
 
 /**
- * Exports a backup, which splits no transaction. It is taken first, because lines that were printed cannot be taken back, and
- * because the nodes could not keep a barrier for as long as the output may block. Beside a file, the backup outlasts an
- * interruption, so that a resumed export continues with the same state.
+ * Takes a backup and exports it, so that the export splits no transaction. The backup comes first, because printed lines cannot be taken
+ * back, and because the nodes could not keep a barrier for as long as the output may block. With --file, the backup is stored beside the
+ * file and survives an interruption, so that a resumed export continues with the same state.
  */
 async function exportCluster(nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const { featureLevel, clusterId } = await fetchStatus(nodes)
@@ -125,7 +125,7 @@ const listOf = ({ options }: Input, name: string) => [options[name] ?? []].flat(
 const subjectOf = ({ cluster_id, started }: Manifest, input: Input) =>
   JSON.stringify([cluster_id, started, ...['prefix', 'stream', 'database'].map(name => listOf(input, name))])
 
-/** In Latin-1. It is cut to a length that any store can seek to. */
+/** Returns the common start of the prefixes, in Latin-1. It is truncated to a length that any store can seek to. */
 function commonStartOf(prefixes: readonly Buffer[]): string {
   const [first = '', ...others] = prefixes.map(prefix => prefix.toString('latin1', 0, 256))
   let start = first

@@ -154,7 +154,7 @@ export const importSubcommand: Subcommand = {
     const mode = ['follow', 'finish', 'compare'].find(flag => input.options[flag] === true)
     if (input.options.continue !== undefined && (mode === undefined || !isRedisUrl(source)))
       throw new UsageError(['--continue needs a Redis URL and --follow'])
-    // It loads the Kafka protocol, which no other source needs.
+    // This module is imported only here, because it loads the Kafka protocol, which no other source needs.
     if (source !== undefined && /^kafkas?:\/\//i.test(source))
       return await (await import('./import-kafka.ts')).importKafka(source, input, shell)
     if (input.options['from-sasl-mechanism'] !== undefined)
@@ -238,7 +238,8 @@ async function importLines(
         return
       }
       const id = existing.get(name)
-      // An earlier attempt may have created a stream after the line at which it resumes, or not yet replaced it.
+      // A resumed import keeps a stream that exists, because an earlier attempt may have created it, even from a line after --from-line.
+      // With --overwrite, such a later stream may not have been replaced yet, so it is replaced now.
       if (id !== undefined && (isDone || (fromLine > 1 && !overwrite))) {
         created.set(name, id)
         return

@@ -25,7 +25,7 @@ export function installTargetOf(nodes: Nodes, recorded: () => Sharding | null): 
   const { timeoutMs, signal } = nodes
   // Each image that is being installed has a call that listens to the signal.
   setMaxListeners(0, signal)
-  /** Unlike `Nodes.call`, this never turns to another node. */
+  /** Retries a call at one node. Unlike `Nodes.call`, this never switches to another node. */
   const repeated = async <Response>(call: () => Promise<Attempt<Response>>): Promise<Response> => {
     const untilMs = performance.now() + timeoutMs
     for (;;) {
@@ -71,7 +71,7 @@ export function installTargetOf(nodes: Nodes, recorded: () => Sharding | null): 
       }
     },
     nodeFor: async shard => {
-      // The leader needs the image anyway.
+      // The image is uploaded to the shard's leader, which needs it anyway.
       const slot = slotsOfShard(shard, (await describe()).shardCount).from
       const link = await nodes.link(Buffer.from(`{${tagOfSlot(slot)}}`))
       const connection = connections.to(link.address)

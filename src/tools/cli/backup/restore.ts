@@ -183,7 +183,7 @@ async function restoreFrom(
     const { overwrite, 'keep-existing': keepsExisting } = input.options
     const isDryRun = input.options['dry-run'] === true
     const source = { storage, manifest: whole }
-    // The bar appears with the first progress, so that it does not overwrite a question.
+    // The bar appears with the first progress, so that it does not overwrite a prompt.
     let advance: ((bytes: number) => void) | undefined
     const options: RestoreOptions = {
       ...choice,

@@ -60,13 +60,13 @@ const actionsText = (unfinished: Rewind) =>
 const unfinishedError = (unfinished: Rewind) =>
   new RemoteError('RESTORE_UNFINISHED', `a rewind is unfinished.\n${actionsText(unfinished)}`)
 
-/** No other restore may start. Throws RESTORE_UNFINISHED. */
+/** Throws RESTORE_UNFINISHED if a rewind is unfinished, because no other restore may start then. */
 export async function rejectDuringRewind(nodes: Nodes): Promise<void> {
   const unfinished = await findRewind(nodes)
   if (unfinished !== undefined) throw unfinishedError(unfinished)
 }
 
-/** Returns the exit status instead if it has only shown the preview or released the clients. */
+/** Returns an exit status instead of a result if it did not rewind, as when it only showed the preview or released the clients. */
 export async function rewindTo(
   source: StreamsSource,
   options: RestoreOptions,
@@ -128,7 +128,7 @@ export async function rewindTo(
     output.write('nothing was changed\n')
     return exitCodes.failed
   }
-  // A rewind that has changed nothing starts over, because only shards that are not held can tell how much space it needs.
+  // A rewind that has changed nothing starts over, because the space that it needs can be measured only while the shards are not held.
   if (unfinished?.phase === 'holding') {
     await target.endRewind(unfinished.restoreId, true)
     await measure()
@@ -157,7 +157,7 @@ export async function rewindTo(
       ...selection,
     ],
     check,
-    // The report repeats this, but the command may not get that far.
+    // The final report repeats this text, but the command may fail before it prints the report.
     onConfirmed: current => shell.stderr.write(`clients wait until the rewind ends\n${undoText(current)}\n`),
   }).catch(async (error: unknown) => {
     const left = await findRewind(nodes).catch(() => null)
@@ -198,7 +198,7 @@ export async function giveUp(nodes: Nodes, input: Input, shell: Shell): Promise<
       return exitCodes.failed
     }
   }
-  // Without a rewind, this releases the shards of one whose record a forced recovery has lost.
+  // If no rewind is recorded, this still releases shards that are held by a rewind whose record was lost in a forced recovery.
   const request = { restoreId: unfinished?.restoreId ?? '', ifUnchanged: !isMixed }
   await nodes.admin('endRewind', request, nodes.timeoutMs)
   if (unfinished === undefined) await nodes.admin('restore', RestoreRequest.create({ note: '' }))

@@ -49,7 +49,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     })
     try {
       const { record } = await nodes.call('read', LogClient, log => log.consume, request)
-      // A copy never has a later timestamp than the original, and a record of a producer has that of its append.
+      // A copied record never has a later timestamp than the original, whereas a producer's record has the time of its append.
       const isSame =
         record?.offset === BigInt(offset) &&
         record.timestampMs <= given.timestampMs &&
@@ -85,7 +85,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         partitioner: parsePartitioner(partitioner),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
-      // An earlier attempt may have created it, but so may a client.
+      // The stream may have existed: an earlier attempt or a client may have created it.
       const isSame =
         stream!.partitions === partitions &&
         stream!.compactAfterMs === request.compactAfterMs &&

@@ -60,7 +60,7 @@ export const leaveSubcommand = clusterSubcommand({
   },
 })
 
-/** Returns the status. A node cannot report that it has left, so this adds the addresses of those that stay. */
+/** Returns the status, and adds the addresses of the nodes that stay to `nodes`, because a node cannot report that it has left. */
 export async function prepareRemoval(nodes: Nodes, leavers: readonly string[]): Promise<StatusResponse> {
   const status = await fetchStatus(nodes)
   const staying = status.nodes.filter(({ nodeId }) => !leavers.includes(nodeId))

@@ -80,7 +80,7 @@ export function shardCountOf(text: unknown, name: string, alternative = ''): num
   ])
 }
 
-/** Each doubling counts 100, of which the last is its switch. */
+/** Each doubling counts as 100 steps: 99 for copying, and the last for the switch to the new shards. */
 function progressOf(
   { shards, rebalance, shardCountAuto }: StatusResponse,
   previous: number,

@@ -40,7 +40,7 @@ export async function runCli(
     json = found.parsed.output === 'json'
     const input = inputOf(subcommand, found.parsed)
     const code = await runWatchingOutput(subcommand, input, shell)
-    // Status 0 means that the whole job was done, and a subcommand may have stopped early to report what it has.
+    // Status 0 means that all the work was done. After a signal, a subcommand may have stopped early and only reported what it had so far.
     if (code !== exitCodes.done || !shell.signal.aborted || subcommand.maySucceedAfterSignal?.(input))
       return code
     shell.stderr.write('interrupted\n')

@@ -16,7 +16,7 @@ export interface Step {
 /** The bar on the terminal's last line. Standard output and standard error share that line. */
 let current: ProgressBar | null = null
 
-/** Writes a line of its own. A bar makes way for it, and returns below it with its next step. */
+/** Writes a line of its own. A progress bar is erased first, and reappears below the line at its next step. */
 export function writeNote(output: Output, line: string): void {
   current?.erase()
   output.write(`${line}\n`)
@@ -78,7 +78,7 @@ export class ProgressBar {
     if (current === this) current = null
   }
 
-  /** Work can end between two steps, and its bar must not stay short of the end. */
+  /** Fills the bar and stops it. Work can end between two steps, which would otherwise leave the bar short of its end. */
   finish(detail = ''): void {
     if (this.hasTotal) this.bar?.update(this.bar.getTotal(), { detail })
     this.stop()

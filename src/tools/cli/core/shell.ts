@@ -16,7 +16,7 @@ export interface Shell {
   readonly directory?: string
   /** Aborts with an Interrupted on Ctrl-C, on SIGTERM, or when the caller is gone. */
   readonly signal: AbortSignal
-  /** Also aborts if the cause is that the caller is gone, as after a hangup, so that nobody will see the exit status. */
+  /** Aborts, together with `signal`, only when the caller is gone, as after a hangup. No process will then see the exit status. */
   readonly abandoned?: AbortSignal
   /** Makes the process ignore SIGHUP and SIGUSR2, and treat SIGQUIT like SIGTERM. */
   readonly useNodeSignals?: () => void
@@ -35,7 +35,9 @@ export interface Source {
   readonly stream: NodeJS.ReadableStream | null
 }
 
-/** Standard input, or null. Reading it fails once the subcommand is interrupted, which would otherwise wait for its end. */
+/**
+ * Standard input, or null. Reading fails once the subcommand is interrupted, so that the subcommand does not wait for the end of the input.
+ */
 export function inputOf({ stdin: { stream }, signal }: Shell): AsyncIterable<Buffer> | null {
   // The error may precede the first read, which then throws it.
   return stream && addAbortSignal(signal, stream as Readable).on('error', () => {})
@@ -79,8 +81,8 @@ export interface Subcommand {
    */
   whenOutputCloses?(input: Input): 'continue' | 'stop' | 'fail'
   /**
-   * True if a signal is its normal end, or if it throws whenever a signal leaves work undone. Any other subcommand that has
-   * received a signal never exits with status 0.
+   * True if a signal is the subcommand's normal end, or if the subcommand throws whenever a signal leaves work undone. Any other subcommand
+   * never exits with status 0 after a signal.
    */
   maySucceedAfterSignal?(input: Input): boolean
   /** Returns the exit status. */

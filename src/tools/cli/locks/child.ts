@@ -1,4 +1,4 @@
-/** A program that must not outlive the lock under which it runs, and neither must the processes that it starts. */
+/** A program that runs under a lock. Neither the program nor the processes that it starts may outlive the lock. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { constants } from 'node:os'
 import { systemReason } from '../../../base/lib/system-reason.ts'
@@ -10,8 +10,8 @@ const statuses = { notExecutable: 126, notFound: 127, signalBase: 128 } as const
 /** A watchdog kills the processes when its pipe from this process closes, which also happens if this process is killed. */
 const groupWatchdog = 'read line; kill -s KILL -- -$1'
 /**
- * Without a group, the watchdog finds the processes by their parents, and sends them each signal that it reads. It remembers them,
- * because one that survives a signal may lose its parent to it.
+ * Without a process group, the watchdog finds the processes through their parents, and sends them each signal that it reads. It remembers
+ * the processes, because a signal may kill a parent and leave its child running.
  */
 const treeWatchdog = `
   tree() { for pid; do echo $pid; tree $(cat /proc/$pid/task/*/children || pgrep -P $pid); done; }

@@ -7,7 +7,10 @@ import { connectionOptions, databaseOption, withDatabase } from '../core/connect
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { Child, hasOwnGroup } from './child.ts'
 
-/** A holder learns of a loss a tenth of the lease before its end (client/locks/lock.ts). The command gets half of that time. */
+/**
+ * A holder learns that it has lost the lock a tenth of the lease before the lease ends (client/locks/lock.ts). The command gets half of
+ * that time to stop.
+ */
 const graceShare = 1 / 20
 const waitMsMax = 24 * 86_400_000
 const { SIGCONT, SIGINT, SIGKILL, SIGSTOP, SIGTERM } = constants.signals
@@ -100,7 +103,8 @@ async function runHolding(
 ): Promise<number> {
   if (shell.signal.aborted) throw interrupted(shell.signal)
   lock.signal.throwIfAborted()
-  // Ctrl-Z does not reach another group, and would stop only the renewals. The handler must exist before the command does.
+  // Ctrl-Z does not reach the command's own process group, so it would stop only this process, which renews the lock. The handler must
+  // exist before the command starts.
   const suspend = () => {
     child.signal(SIGSTOP)
     process.kill(process.pid, SIGSTOP)

@@ -48,8 +48,8 @@ export function useEdit(open: OpenKey, onReload: () => void = () => {}, hasDraft
     running.current = new AbortController()
     const reply = await send(open.name, edit, running.current.signal)
     if (reply === null) return
-    // After a write to the key, the next edit needs the new revision. Any other command was not checked, so a reload would
-    // base a draft on changes that were never reported as a conflict.
+    // After a write to the key, the next edit needs the new revision. Any other command was not checked for a conflict, so reloading after
+    // it would base a draft on changes that were never reported as a conflict.
     if (reply.isGuarded || !hasUnsaved()) await open.reload(reply.isGuarded)
     edit.onDone(reply)
   })

@@ -56,7 +56,7 @@ function ElementEditor(props: Props & { readonly old: Element | null; readonly o
   const [drafts, setDrafts] = useState(initial.drafts)
   const isChanged = !isSame(drafts, initial.drafts)
   useUnsaved(isChanged)
-  // A new element is based on nothing, so it survives a reload.
+  // The draft of a new element does not depend on the loaded value, so it survives a reload.
   const { apply, isBusy, notice, clearProblem } = useEdit(
     open,
     () => old !== null && onClose(),

@@ -100,7 +100,10 @@ export function KeyView({ name, onLoad, onDelete }: Props) {
   )
 }
 
-/** Counts the age of content that expires, and reloads it then. That waits while there is a draft, which the reload could close. */
+/**
+ * Tracks the age of content that expires, and reloads it at its expiry. The reload waits while there is a draft, because it could close the
+ * draft's editor.
+ */
 function useExpiry(content: Content | null, reload: () => Promise<void>) {
   const [age, setAge] = useState({ content, ms: 0 })
   const lifetimeMs = content === null ? Number.POSITIVE_INFINITY : lifetimeMsOf(content)

@@ -91,7 +91,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
     setSearching(true)
     setRound(before => before + 1)
   }
-  /** The open key's view is newer than the list. */
+  /** Updates the open key's entry in the list, because the key's view has newer data. */
   const onLoad = ({ type, ttlMs }: Content) => {
     if (type === 'none') return searchAgain()
     const loaded = { key: selected, type, expires_at_ms: ttlMs < 0 ? undefined : Date.now() + ttlMs }

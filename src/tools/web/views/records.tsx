@@ -89,7 +89,7 @@ export function Pages(props: {
   const hasMore = page?.lasts.some(
     last => !page.records.includes(last) || last.offset + 1 < (stream.parts[last.partition]?.end ?? 0),
   )
-  // A group's link to its unread records can be far below.
+  // The pages are scrolled into view, because the user may have opened them with a group's link far below.
   const section = useRef<HTMLElement>(null)
   useEffect(() => section.current?.scrollIntoView({ block: 'nearest' }), [])
   return (

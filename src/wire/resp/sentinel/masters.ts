@@ -9,7 +9,7 @@ import { shardingOf } from '../../../base/api/slot.ts'
 import type { ClusterStatus, NodeStatus } from '../../../cluster/node/control/ports.ts'
 import type { NodeView, SentinelSettings } from '../../shared/options.ts'
 
-/** A node's silence is measured in whole heartbeats, so these limits lie between two whole numbers. */
+/** A node's measured silence advances once per heartbeat, so these limits lie between two whole numbers. */
 const inTouchHeartbeatsMax = 1.5
 const silentHeartbeatsMax = 2.5
 
