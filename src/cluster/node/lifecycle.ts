@@ -9,7 +9,7 @@ import type { Part, StopStage } from './part.ts'
 /** Time limits of a graceful stop: for leadership transfer, and for that and the final checkpoints together. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
-/** A shard waits for all elections that run beside its own, so a stopping node hands over in waves of at least a few replicas. */
+/** Concurrent elections delay each other, so a stopping node hands over its leaderships in waves of at least a few replicas. */
 const handOverWaves = { count: 10, replicasMin: 4, everyMs: 50 }
 
 /** Starts and stops a node, and runs its parts. It knows the features only as parts. */
@@ -106,8 +106,8 @@ export class Lifecycle {
   }
 
   /**
-   * Also ends the periodic sweeps, and applies the entries that the node has proposed so far. If one followed the end of a watch,
-   * and no other replica had its changes, the watch could not continue after the restart.
+   * Transfers the leaderships. It also ends the periodic sweeps, and applies the entries that the node has proposed so far. If such an
+   * entry were applied after a watch has ended, and no other replica had its changes, the watch could not continue after the restart.
    */
   private async handOver(untilMs: number): Promise<void> {
     const { parts } = this
@@ -148,7 +148,7 @@ export class Lifecycle {
 
   onMetadata(metadata: ClusterMetadata): void {
     const { parts } = this
-    // Responses to heartbeats count only once the metadata lists their sender, so earlier calls look unanswered.
+    // Responses to heartbeats count only once the metadata lists their sender, so earlier heartbeats would seem to have had no response.
     for (const nodeId of parts.nodes.update(metadata)) parts.reachability.forget(nodeId)
     parts.membership.confirm(metadata)
     for (const { nodeId, storeId, state } of metadata.nodes) {

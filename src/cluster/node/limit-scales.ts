@@ -8,7 +8,7 @@ import { type ClusterMetadata, metaGroup } from '../../core/metadata/metadata.ts
 import type { Host } from '../shard/loop/host.ts'
 
 export const scaleCheckMs = 500
-/** An idle cluster gets no entry. No table can fill up from this share between two checks. */
+/** Shards below this usage are not scaled, so an idle cluster gets no entry. No table can fill up from here between two checks. */
 const usageMin = 1 / 64
 
 export function scaleLimits(host: Pick<Host, 'all' | 'touch'>, metadata: ClusterMetadata | null): void {

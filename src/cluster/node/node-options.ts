@@ -52,9 +52,9 @@ export interface NodeOptions {
   readonly isBootstrap: boolean
   /** If this node bootstraps the cluster, clients are rejected until a restore has finished. */
   readonly awaitsRestore?: boolean
-  /** How long the node listens for its former cluster before it bootstraps one. Absent: it does not wait. */
+  /** How long the node waits for a heartbeat of its former cluster before it bootstraps a new one. Absent: it does not wait. */
   readonly bootstrapWaitMs?: number
-  /** The operator wants an empty cluster, whatever heartbeats and backups say of an earlier one. */
+  /** The operator wants an empty cluster, even if heartbeats or backups show that there was an earlier one. */
   readonly startsEmpty?: boolean
   /** Resolves with the path of any backup in the node's backup directory, or null. Rejects if that cannot be read. */
   readonly findBackup?: () => Promise<string | null>
@@ -90,9 +90,9 @@ export interface NodeOptions {
   readonly rebalanceBytesPerSecond: number
   /** Replicas are also balanced by size once a node holds this much. Absent: by count alone. */
   readonly sizedBytesMin?: number
-  /** Leaders and replicas also move for load once a node has this much. Absent: never. */
+  /** Leaders and replicas also move to balance load once a node has this much load. Absent: never. */
   readonly busyLoadMin?: number
-  /** Measures how much of its processors the node has used since the previous call, from 0 to 1. Absent: none. */
+  /** Returns the share of its processors that the node has used since the previous call, from 0 to 1. Absent: 0. */
   readonly busyShare?: () => number
   /** The simulator surveys and measures this many times as often. */
   readonly surveySpeedup?: number

@@ -15,7 +15,7 @@ import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import type { StreamStaging } from './streams/staging.ts'
 import type { ClusterSample, TopQuery } from './top/ports.ts'
 
-/** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
+/** The whole node. A caller reaches the members that this adds to `Service` only through an operation (auth/operation.ts). */
 export interface NodeService extends Service {
   readonly administration: Pick<Administration, keyof Administration>
   readonly placement: Omit<PlacementChanges, 'current'>

@@ -41,7 +41,7 @@ export type Node = NodeParts &
     readonly ended: Promise<NodeEnd>
   }
 
-/** The methods of the service. Its other members are parts. */
+/** The methods of `NodeService`. Its other members are parts. */
 type ClientCalls = Omit<NodeService, keyof NodeParts | 'stats'>
 
 /** All I/O is injected through the options, so a simulation can run many nodes in one process. */
@@ -98,7 +98,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
     // Forwarded calls were admitted by another node.
     if (call.hops === 0) rejectWhileRestoring(controller.metadata, call.command)
     else call.trace = new Trace()
-    // The sender has another shard count. The call's shard could otherwise look invalid, which no sender would retry.
+    // The sender has another shard count. Without this check, its shard could be rejected as invalid, an error that no sender retries.
     if (
       call.hops > 0 &&
       (call.shard ?? call.shardEpoch) != null &&
@@ -187,7 +187,7 @@ function clientCallsOf(parts: NodeParts, node: () => NodeService): ClientCalls {
   }
 }
 
-/** This follows authorization, which must see the keys that the caller wrote. */
+/** This must run after authorization, which must see the keys as the caller wrote them. */
 function fitKeys(call: Call): Call {
   const args = withoutLongKeys(call.command, call.args, thisRelease.commands)
   return args === call.args ? call : { ...call, args }

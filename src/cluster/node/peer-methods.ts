@@ -39,7 +39,7 @@ export interface ClusterResponse {
 
 export interface ProcessRequest {
   readonly storeId: string
-  /** The caller's address, if it has lost to the callee and is about to exit. */
+  /** The caller's address, if it has lost to the callee as a duplicate process and is about to exit. */
   readonly yieldsAt?: string
 }
 
@@ -97,8 +97,10 @@ export interface WaitRequest {
   /** The stream's ID. */
   readonly id: number
   readonly partition: number
-  /** The poll ends when the end is past `offset`, or the stable offset is past `stable`. Without `stable`, it also ends
-   * if the records before `offset` are hidden. */
+  /**
+   * The poll ends when the partition's end is past `offset`, or its stable offset is past `stable`. Without `stable`, the poll also ends if
+   * the records before `offset` are hidden.
+   */
   readonly offset: number
   readonly stable?: number
   readonly timeoutMs: number
@@ -131,18 +133,18 @@ export interface ShardSync {
   readonly inSync: readonly string[]
 }
 
-/** A node's contribution to the check whether a node can stop (cluster/stop-check.ts). */
+/** A node's contribution to the check whether a node can stop (control/stop-check.ts). */
 export interface SyncReport {
   /** The shards that it leads. */
   readonly led: readonly ShardSync[]
   readonly lags: readonly ReplicaLag[]
-  /** The shards in which it knows a leader, and the nodes that it does not hear from. */
+  /** The shards in which it knows a leader, and the nodes from which it receives nothing. */
   readonly following: readonly number[]
   readonly silent: readonly string[]
   readonly isStopping: boolean
 }
 
-/** A node's contribution to balancing by size (cluster/size-survey.ts). */
+/** A node's contribution to balancing by size (control/size-survey.ts). */
 export interface SizeReport {
   readonly shards: readonly (readonly [shard: number, bytes: number, withUnflushedBytes?: number])[]
   /** The size of its replicas plus the space into which they can grow. Null if unknown. */
@@ -152,7 +154,7 @@ export interface SizeReport {
   readonly rowBytes?: number
   /** See `NodeOptions`. Absent up to release 0.15.0. */
   readonly memoryBytes?: number | undefined
-  /** The numbers of its shards hold only under this many doublings. Absent: 0. */
+  /** The shard epoch to which its shard numbers refer. Absent: 0. */
   readonly doublings?: number
 }
 
@@ -370,7 +372,7 @@ export async function callPeer<Name extends PeerMethod>(
   return JSON.parse(await peers.request(address, name, body, timeoutMs))
 }
 
-/** Such a request means something else under another shard count. */
+/** Whether the request names a data shard, and so would mean something else under another shard count. */
 export function namesShard(request: object): boolean {
   const { shard, shards, group } = request as Record<string, unknown>
   return (shard ?? shards ?? group ?? metaGroup) !== metaGroup

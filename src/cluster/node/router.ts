@@ -54,7 +54,7 @@ export interface RouterOptions extends Omit<TransactionOptions, keyof Routing> {
 
 /** The most calls in flight at this node. Further calls are rejected. */
 export const callsMax = 20_000
-/** From this number on, each connection waits for its calls in flight. That leaves space for one call of every connection. */
+/** From this many calls on, each connection waits for its own calls in flight. That leaves space for one call of every connection. */
 const fullCalls = 8_000
 /** The most argument bytes of all calls in flight. */
 export const callBytesMax = 256 * 1024 * 1024
@@ -72,7 +72,7 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
   return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
 }
 
-/** Its calls are counted instead (`countBatched`). A batch that a client has formed counts as one call. */
+/** For such a batch, `countBatched` counts the calls in it instead. A batch that a client has formed counts as one call. */
 const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
 
 export class Router implements CallTarget, NodePart {
@@ -244,7 +244,7 @@ export class Router implements CallTarget, NodePart {
   private admit(part: Part, call: Call, receiver: CallReceiver): LocatedCall {
     const { command } = part
     checkSession(call)
-    // A node does not cancel the calls that it has given up. If it is still waiting, it sends this one again.
+    // The sender does not cancel a call that it has abandoned, so this one may be outdated. A sender that still waits sends it again.
     if (call.hops > 0 && call.session === null && command.access === 'write' && this.options.pauses?.isWaking)
       throw notReady('it has just resumed after a pause')
     let bytes = 0
@@ -273,7 +273,7 @@ export class Router implements CallTarget, NodePart {
     else if (!isBatchOfConnection(call)) this.durations.observe(command.name, nowMs - startedMs)
   }
 
-  /** The statistics have the calls in a batch instead of its transaction. */
+  /** Counts a call that ran in a batch. The statistics include those calls instead of the batch's transaction. */
   countBatched(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void {
     this.counters.calls++
     this.durations.observe(command.name, tookMs)
@@ -384,7 +384,7 @@ export class Router implements CallTarget, NodePart {
     }
   }
 
-  /** Runs a plan of several steps across shards. Each step has the whole timeout, because the one before it was progress. */
+  /** Runs a plan of several steps across shards. Each step gets the whole timeout, because finishing the previous step was progress. */
   private async follow(command: Command, plan: Plan, call: Call): Promise<CallResult> {
     const { clock, timeoutMsMax } = this.options
     // A caller that chose a short timeout would rather fail.

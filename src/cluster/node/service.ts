@@ -20,7 +20,7 @@ export interface Service extends CallTarget {
   /** Reads a chunk of a snapshot held by this node. Throws NO_SUCH_TRANSFER. */
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
-  /** As in the status, but cheap. What a protocol remembers about a shard is valid only while this stays the same. */
+  /** The shard count and epoch, cheaper than from `status`. What a protocol remembers about a shard is valid only while these stay. */
   sharding(): Sharding
   stats(): Readonly<Record<string, number>>
   /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */

@@ -20,7 +20,7 @@ export const barrierLimits = {
   earlyMs: 300_000,
   /** The backup counts as abandoned if it reads nothing from this node for this long. */
   idleMsMax: 600_000,
-  /** The next barrier may replace it sooner, because it is often the same backup's next attempt. */
+  /** The next barrier may replace a backup that has been idle this long, because it is often the same backup's next attempt. */
   exclusiveMs: 5_000,
   /** The time that a backup has to request its first shard. */
   startMs: 2_000,
@@ -31,10 +31,10 @@ const pollMs = 100
 const changedBytesOf = ({ appliedBytes, state }: Replica) => Math.max(appliedBytes, state.memtableBytes)
 
 /**
- * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long
- * as the whole backup. A quiet shard just keeps its checkpoint. An active one could not keep its later changes in memory for
- * that long, so it is copied to the local disk early. So is one whose next checkpoint is awaited, as by a new replica or a full
- * journal, and one that may be about to leave this node.
+ * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long as the whole backup.
+ * A quiet shard just keeps its checkpoint. An active shard could not keep its later changes in memory for that long, so it is copied to the
+ * local disk early. A shard is also copied early if it may be about to leave this node, or if something waits for its next checkpoint, such
+ * as a new replica or a full journal.
  */
 export class BarrierCopies {
   private readonly clock: Clock
@@ -53,15 +53,15 @@ export class BarrierCopies {
     this.isAwaited = isAwaited
   }
 
-  /** Whether a backup is reading shards that a new barrier would take away from it, or is about to. */
+  /** Whether a backup is reading, or is about to read, shards whose marks a new barrier would discard. */
   get isInUse(): boolean {
     const { exclusiveMs, startMs } = barrierLimits
     return this.byShard.size > 0 && this.clock.now() - this.usedAtMs < (this.hasTaken ? exclusiveMs : startMs)
   }
 
   /**
-   * Replaces all marks of earlier barriers, also those of shards that have another leader now. Frequent backups would
-   * otherwise keep them from ever counting as abandoned.
+   * Replaces all marks of earlier barriers, including those of shards that now have another leader. With frequent backups, those marks
+   * would otherwise never count as abandoned.
    */
   mark(marks: readonly Mark[]): void {
     this.discardAll()

@@ -5,8 +5,8 @@ import type { ClockMemory } from './ports.ts'
 /**
  * The cluster time. Leaders timestamp entries with it, so it governs expiry, retention and sessions.
  *
- * It runs on the node's monotonic clock and is steered toward the median of all nodes' wall clocks. Its speed is always right within
- * `slewRate`, or every duration would be wrong for as long as it catches up. So it follows a step of the wall clocks like this:
+ * It runs on the node's monotonic clock and is steered toward the median of all nodes' wall clocks. Its speed is always within `slewRate`
+ * of real time, or every duration would be wrong while it catches up. It therefore follows a step of the wall clocks like this:
  *
  *   forward    with one jump, which shortens only the durations that are running then
  *   backward   only by slewing, because timestamps cannot be taken back
@@ -120,7 +120,7 @@ export class ClusterClock implements Part {
     return nowMs + (this.origin ?? Number.NaN)
   }
 
-  /** Steers the time early if the wall clock is ahead. What started between a step and the next tick would be cut short by the jump. */
+  /** Steers the time early if the wall clock is ahead. The jump would shorten a duration that started between a step and the next tick. */
   checkForStep(nowMs = this.options.clock.now()): void {
     const passedMs = nowMs - this.tickedAtMs
     // A process that has just resumed does not steer yet.
@@ -286,8 +286,8 @@ function isFresh(reading: Reading | undefined, nowMs: number): boolean {
 }
 
 /**
- * Whether a heartbeat was held back, as by a partition. Both of its clocks then seem to have lost the same time, and `steer` would
- * take that for a step that the sender has followed. A real step is followed only after `previous` has expired.
+ * Whether a heartbeat was delayed, for example by a partition. Both of its clocks then seem to have lost the same time, which `steer` would
+ * mistake for a step that the sender has followed. A sender follows a real step only after `previous` has expired.
  */
 function isDelayed({ wall, cluster, atMs }: Reading, previous: Reading | undefined): boolean {
   if (cluster === null || previous?.cluster == null || !isFresh(previous, atMs)) return false

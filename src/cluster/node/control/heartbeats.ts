@@ -74,9 +74,9 @@ export class Heartbeats implements Part {
   private readonly stuck = new StuckReplicas()
   private isSearching = false
   private isAnnouncementDue = false
-  /** The tick in which `probe` last turned to all members. */
+  /** The tick in which `probe` last sent heartbeats to all quiet members. */
   private probedAllTick = -1
-  /** As of the last round. */
+  /** The count of `Usage.operations` in the last round. */
   private operations = 0
   /** Whether this node reached no quorum of any shard in the last round. */
   isPartitioned = false
@@ -124,7 +124,7 @@ export class Heartbeats implements Part {
     view.checkLeaders()
     const { probe, changes } = detector.tick(node.clock.now())
     nodes.logChanges(changes)
-    // In a large cluster, a peer would otherwise stay unreachable until it is drawn again.
+    // In a large cluster, a peer would otherwise stay unreachable until gossip happens to choose it again.
     const doubted = nodes.others.filter(
       each => (reachability.isInDoubt(each) || reachability.hasMissed(each)) && detector.isResponsive(each),
     )
@@ -170,7 +170,7 @@ export class Heartbeats implements Part {
   /** Without `nodeId`, any member may respond. Resolves with the member that has responded, or with null if none has. */
   private exchange(address: string, nodeId?: string): Promise<string | null> {
     const { node, detector, nodes, reachability } = this.options
-    // Missed heartbeats count against a quorum (status.ts), so one may take as long as Raft tolerates, however short the interval is.
+    // Missed heartbeats count against a quorum (status.ts), so the timeout is as long as Raft's, however short the interval is.
     const timeoutMs = 2 * Math.max(node.heartbeatIntervalMs, node.raft.electionTicks * node.tickMs)
     const sentMs = node.clock.now()
     return node.peers.heartbeat(address, this.heartbeat(), timeoutMs, nodeId).then(
@@ -195,7 +195,7 @@ export class Heartbeats implements Part {
     void this.exchange(address, nodeId).then(responder => {
       detector.noteCall(nodeId, responder === nodeId)
       if (responder === nodeId || !missed()) return
-      // The fault may be this node's own, and gossip can take many rounds to draw each of the other peers.
+      // The fault may be this node's own, and gossip can take many rounds to choose each of the other peers.
       this.sendTo(nodes.others.filter(each => !reachability.hasMissed(each)))
     })
   }
@@ -212,8 +212,8 @@ export class Heartbeats implements Part {
   }
 
   /**
-   * Does what cannot wait for the next round. A replica that has lost its leader finds out whether the other members can be
-   * reached. A new leader announces itself, because Raft does not tell the nodes that have no replica, or are about to lose theirs.
+   * Handles a change of leader that cannot wait for the next round. If a replica has lost its leader, the node checks whether it can reach
+   * the other members. A new leader announces itself, because Raft does not notify the nodes that have no replica or are losing theirs.
    */
   leaderChanged({ group, isLeader, leaderNode, configuration }: Replica): void {
     const { node, nodes, reachability } = this.options
@@ -225,7 +225,7 @@ export class Heartbeats implements Part {
     node.clock.after(announceMs, () => this.announceLeads())
   }
 
-  /** Finds out whether a node that is slow to respond can be reached, and if it stays silent, whether any other can. */
+  /** Checks whether a node that is slow to respond can be reached. If it stays silent, checks the other nodes too. */
   probe(nodeId: string): void {
     const { host, nodes, reachability } = this.options
     if (reachability.isQuiet(nodeId)) this.sendTo([nodeId])

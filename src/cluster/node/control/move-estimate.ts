@@ -8,7 +8,7 @@ export interface MoveSample {
 }
 
 export class MoveEstimate {
-  /** The oldest is the last one before any progress, or the latest that is `steadySeconds` old. */
+  /** The oldest sample is the last one before any progress, or the latest one that is `steadySeconds` old. */
   private samples: MoveSample[] = []
 
   add(sample: MoveSample): void {

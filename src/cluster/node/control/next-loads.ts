@@ -3,11 +3,11 @@
  * resulting plan would have relieved an overloaded node in each quarter of a recent *window*, which rules out noise and bursts.
  * Windows last 1, 2, 4, … minutes, and a longer one justifies larger copies.
  *
- * Each plan doubles the shortest window that counts. That bounds the moves whatever the measurements are: for a hot spot that
- * keeps moving, and for a saturated node, whose shards show their demand only after they have moved.
+ * Each plan doubles the length of the shortest window that counts. That bounds the moves whatever the measurements are, for example for a
+ * hot spot that keeps moving, or for a saturated node, whose shards show their demand only after they have moved.
  *
- * Where the leaders gather (gathering.ts), any record spreads them. The first one is made as soon as their node is saturated and
- * spreading would relieve it. It is removed after minutes of calm, and each plan doubles that time too.
+ * While the leaders gather (gathering.ts), any record of loads spreads them. The first record is written as soon as their node is saturated
+ * and spreading would relieve it. The record is removed after minutes of calm, and each plan doubles that time too.
  */
 
 import type { PlacementLoads } from '../../../base/api/loads.ts'
@@ -31,7 +31,7 @@ export const busyLoadMin = 7_000
 /** Above this multiple of the mean, a node is overloaded. */
 const tolerated = 1.15
 const gainMin = 1.07
-/** An imbalance must have lasted this many times as long as the copies for it take. */
+/** An imbalance must have lasted this many times as long as the copies that would fix it take. */
 const copyPayback = 20
 const quarters = 4
 /** The longest window has 2^12 minutes, or nearly three days. */
@@ -39,9 +39,9 @@ const windowCount = 13
 /** The shortest window grows to 2^5 minutes, and halves after each hour without a plan. */
 const backoff = { doublings: 5, calmSurveys: 3_600_000 / surveyIntervalMs }
 
-/** The share of its processors from which a node is saturated, and that below which it can take more work. */
+/** The CPU share from which a node is saturated, and the share below which it can take more work. */
 const busyShares = { saturated: 0.9, calm: 0.7 }
-/** Spread leaders gather after twice the shortest window of calm, which is at least four minutes after a plan. */
+/** Spread leaders gather again after a calm of twice the shortest window, which is at least four minutes after a plan. */
 const calmWindows = 2
 /** Spreads the leaders by count. */
 const evenLoads: PlacementLoads = { shards: [], fixed: [], mayCopy: false }
@@ -62,7 +62,7 @@ export function loadsForChange(
   const sample = sampleOf(metadata.settings.shardCount, reports)
   const today = currentPlacement(metadata, leaders)
   const isLight = Math.max(...nodeLoads(sample, today, [...reports.keys()])) < loadMin
-  // The load of the day is the best guess for a node that joins at night.
+  // If the cluster is nearly idle now, as at night, the loads recorded earlier are the best guess.
   if (isLight && metadata.loads !== undefined) {
     const shards = metadata.loads.shards.map(each => ({ ...each, leader: leaders[each.shard] ?? '' }))
     return { ...metadata.loads, shards, mayCopy: true }
@@ -72,7 +72,7 @@ export function loadsForChange(
 
 /** The meta leader's memory of the surveys. Losing it only delays the next plan. */
 export class LoadHistory {
-  /** Window `i` has the last quarters, which are means of 2^i surveys. */
+  /** Window `i` holds its last four quarters, each of which is the mean of 2^i surveys. */
   private windows: LoadSample[][] = []
   private sampleCount = 0
   /** How often each window has shown an overload since it last had none. */
@@ -87,8 +87,8 @@ export class LoadHistory {
     if (survey.loadMin === Number.POSITIVE_INFINITY) return undefined
     const nodes = memberIdsOf(metadata.nodes).filter(node => !input.isLost(node))
     const isGathered = survey.gathering !== undefined && metadata.loads === undefined
-    // A node that is down or has just restarted would look idle, and its shards are led elsewhere only for the moment.
-    // Gathered leaders do not wait for a whole measurement, because their node has measured what matters.
+    // A node that is down or has just restarted would look idle, and its shards are led elsewhere only for the moment. While the leaders
+    // are gathered, a partial measurement suffices, because their node has measured all shards.
     const reports = nodes.map(node => survey.reports.get(node)?.load)
     const isComplete = reports.every(load => load !== undefined && (load.isComplete || isGathered))
     if (!isComplete || metadata.isPaused || isUnsettled(input)) return metadata.loads
@@ -110,7 +110,7 @@ export class LoadHistory {
       )
       const count = isOverloaded ? (this.overloads[i] ?? 0) + 1 : 0
       this.overloads[i] = count
-      // A search blocks the event loop, so one that keeps failing, as for a hot key, waits for a whole new window.
+      // A search blocks the event loop, so after repeated failures, as for a hot key, the next search waits for a whole new window.
       if (!isOverloaded || (count > quarters && count % quarters !== 0)) continue
       const loads = relievingLoads(input, nodes, past, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
       if (loads !== metadata.loads) return this.plan(loads)
@@ -144,7 +144,7 @@ export class LoadHistory {
   }
 }
 
-/** The load of the busiest node, including what it costs that several nodes lead. */
+/** The load of the busiest node, including the cost of leading on several nodes. */
 function peakLoad(sample: LoadSample, shards: readonly ShardPlacement[], nodes: readonly string[]): number {
   const leading = new Set(shards.flatMap(({ leader }, shard) => (sample.leader[shard]! > 0 ? [leader] : [])))
   return Math.max(...nodeLoads(sample, shards, nodes)) + leadingCost(sum(sample.leader), leading.size)
@@ -214,7 +214,7 @@ function relievingLoads(
   const today = currentPlacement(metadata, survey.leaders)
   const window = past.map(({ sample }) => sample)
   const mean = meanOf(window)
-  // A node can be overloaded throughout by its fixed load alone, and a burst must not decide the plan then.
+  // A node's fixed load alone can overload it throughout the window. A burst of the shards in some quarters must then not decide the plan.
   if (!isEven(mean) && window.some(isEven)) return metadata.loads
   for (const mayCopy of [true, false]) {
     const loads = recordOf(mean, today, mayCopy) ?? (survey.gathering && evenLoads)

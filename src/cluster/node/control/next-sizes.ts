@@ -1,6 +1,6 @@
 /**
  * Decides which measurements enter the cluster metadata. Replicas move only when the record changes, so keeping the old one is
- * the first stage of the hysteresis (ring/sizes.ts has the second). Steady growth causes three records per doubling.
+ * the first stage of the hysteresis (ring/sizes.ts has the second). Steady growth causes three records each time the data doubles.
  */
 
 import { sum } from '../../../base/lib/lists.ts'
@@ -14,7 +14,7 @@ import { placementSizes, waitsForSpace } from './sized-target.ts'
 export interface Survey {
   /** By node. Nodes that did not respond are missing. */
   readonly reports: ReadonlyMap<string, SizeReport>
-  /** Sizes count from when a node holds this much, until none holds half of it. Infinity turns them off. */
+  /** Sizes start to count when a node holds this much, and stop when no node holds half of it. Infinity turns them off. */
   readonly bytesMin: number
   /** The load from which a node can be overloaded. Infinity turns loads off. */
   readonly loadMin: number
@@ -23,7 +23,7 @@ export interface Survey {
   /** Present if the leaders gather whenever no loads are recorded (gathering.ts). */
   readonly gathering?: {
     readonly hosts: readonly string[]
-    /** By node: how much of its processors it really uses, from 0 to 1. */
+    /** By node: its measured CPU use, from 0 to 1. */
     readonly busyShares: ReadonlyMap<string, number>
   }
 }

@@ -19,7 +19,7 @@ export interface PlannedChange extends Pick<RebalanceInput, 'isDown' | 'isFull'>
   readonly nodes: readonly RebalancePlan['nodes'][number][]
 }
 
-/** The others concern only the shard count (doubling/needs.ts). */
+/** The rules that apply to moves. The other two concern only the shard count (doubling/needs.ts). */
 type MoveRule = Exclude<PlacementRule, 'memory' | 'fence_order'>
 
 const rules: Readonly<Record<MoveRule, (change: PlannedChange) => string[]>> = {
@@ -74,7 +74,7 @@ function replicationFactor({ before, after }: PlannedChange): string[] {
   const factor = after.settings.replicationFactor
   const { replicationFactor: factorBefore } = before.settings
   const wasMet = membersIn(before).length >= factorBefore
-  // Below the factor, a further loss matters once it costs voters.
+  // If the cluster already has fewer members than the factor, a further loss matters only if it reduces the voters.
   const losesVoters = votersFor(factor, members) < votersFor(factor, membersIn(before).length)
   if (members >= factor || !(wasMet || losesVoters || factor > factorBefore)) return []
   return factor > factorBefore
@@ -104,7 +104,7 @@ function zones({ before, after, isDown }: PlannedChange): string[] {
   const protecting = membersIn(before).filter(
     ({ nodeId }) => !isDown(nodeId) || remaining.some(node => node.nodeId === nodeId),
   )
-  // Fewer than three voters are a matter of the replication factor.
+  // The rule on the replication factor covers a cluster with fewer than three voters.
   if (voterCount(after, remaining.length) < 3) return []
   const broken = (what: string) => [
     `one ${what} would hold a majority of the voters, so shards would not survive its loss`,

@@ -60,7 +60,7 @@ export interface ClusterStatus {
   /** The cluster time in ms since 1970, or 0 until this node knows it. */
   readonly timeMs: number
   readonly shardCount: number
-  /** How often the shards have doubled. Absent: 0. */
+  /** The shard epoch. Absent: 0. */
   readonly doublings?: number | undefined
   readonly isShardCountAuto?: true | undefined
   /** Present if the count changes only on request, and should be raised. */
@@ -147,7 +147,7 @@ export interface ClockMemory {
   /** Returns the saved time plus the time elapsed since, in ms since 1970, or null if unknown. */
   load(): number | null
   keep(clusterMs: number): void
-  /** A time that an earlier process has kept, within an hour of its end. It also survives a reboot. */
+  /** The last time that an earlier process saved, which is at most an hour before that process ended. It also survives a reboot. */
   readonly lastMs?: number | undefined
 }
 
@@ -173,7 +173,7 @@ export interface NodeDisk {
 export interface CacheSpace {
   /** What can be written before the disk is nearly full. It is negative beyond that point. */
   readonly spareBytes: number
-  /** What the databases that evict must leave spare. */
+  /** The space that databases with eviction must leave spare. */
   readonly marginBytes: number
 }
 
@@ -194,7 +194,7 @@ export interface ShardStatus {
   readonly applied: number
 }
 
-/** A shard that needs a node to keep running. Only `only_voter` does not end by itself. */
+/** A shard that needs a node to keep running. Every reason except `only_voter` ends by itself. */
 export interface StopBlocker {
   readonly shard: number
   readonly reason: 'not_in_sync' | 'no_leader' | 'changing_voters' | 'out_of_reach' | 'only_voter'
@@ -301,7 +301,7 @@ export interface ArchiveStatus {
   readonly location: string
   /** The time through which the archive is complete. Null if its writer has not reported one to this process. */
   readonly throughMs: number | null
-  /** The age of that time. Without one, how long this process has waited for it. */
+  /** The age of `throughMs`. If that is null, the time for which this process has waited for a report. */
   readonly lagMs: number
   /** `starting`: there is no backup to roll forward from yet. `gap`: entries were lost, and there is no later backup yet. */
   readonly state: 'starting' | 'covered' | 'gap'
@@ -321,7 +321,7 @@ export type MetaPlan<Response> =
 
 export interface Decision<Response> {
   readonly response: Response
-  /** The response comes from the session. */
+  /** Whether the call was a retry, whose response comes from the session. */
   readonly isRepeated: boolean
 }
 

@@ -97,7 +97,7 @@ export function machinesByNode({ nodes }: ClusterMetadata): ReadonlyMap<string, 
   return new Map(machinesOf(present).map((machine, i) => [present[i]!.nodeId, machine]))
 }
 
-/** Returns what the zone rule counts a node under, in groups that would have this many voters. */
+/** Returns a function that gives each node's failure domain under the zone rule, for groups with this many voters. */
 function domainsFor(members: readonly PlacementMember[], voterCount: number): (node: string) => string {
   const eligible = members.filter(({ isEligible }) => isEligible)
   const { domains } = layoutOf(eligible, voterCount)
@@ -195,7 +195,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
             domainOf,
           )
     if (request === null) continue
-    // Returning to the present members copies nothing, so it waits for no receiver and no pause. A later plan moves on from there.
+    // An operation that gives a leaving node a replica or a vote is canceled by a return to the present members. That copies nothing, so it
+    // waits for no receiver and no pause. A later plan continues from there.
     if (current !== null && gainers(record, current).some(({ node }) => isLeaving(metadata, node))) {
       operations.push({
         group: shard,
@@ -285,7 +286,7 @@ function difference(
   voterCount: number,
   domainOf: (node: string) => string,
 ): OpenRequest | null {
-  // A node keeps its replica as long as the record names it. A second one would hide it, even while it leads.
+  // A node keeps its replica as long as the record names it. A second replica on that node would hide the first, even if that leads.
   const byNode = new Map<string, Member>()
   for (const member of namedBy(record)) {
     if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)

@@ -20,8 +20,8 @@ const shardsPerMemberMax = 32
 /** A move of this size takes about one minute without clients, and four under load (control/copy-time.ts). */
 const shardBytesMax = 2 * 1024 ** 3
 /**
- * A node that uses over 28% of its capacity for rows has no space for the children (needs.ts). This leaves a margin
- * for the recorded sizes, which lag by up to a quarter.
+ * From this fill on, the rule uses the size that the shards would have on full disks, because a node that uses over 28% of its capacity for
+ * rows has no space for the children (needs.ts). The difference is a margin for the recorded sizes, which lag by up to a quarter.
  */
 const lastChanceFill = 0.2
 
@@ -62,7 +62,7 @@ function highestFill({ sizes, shards }: ClusterMetadata): number {
   return Math.max(0, ...capacities.map(({ nodeId, bytes }) => (held.get(nodeId) ?? 0) / Math.max(1, bytes)))
 }
 
-/** The part of the due doubling that keeps the events of every fence in their partitions. */
+/** The due doubling, limited to a count at which the events of every fence stay in their partitions. */
 export function allowedDoubling(metadata: ClusterMetadata): DueDoubling | null {
   const { fences, settings } = metadata
   const due = dueDoubling(metadata)

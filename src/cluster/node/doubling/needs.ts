@@ -7,7 +7,7 @@ import type { Survey } from '../control/next-sizes.ts'
 
 /** The pages of the children can be half empty, and a checkpoint needs new pages before it frees the old ones. */
 const copyFactor = 2.25
-/** This stays free to the end, so that the children give way before a write is rejected. */
+/** This share of the rows' size must stay free to the end, so that the children are dropped before a write is rejected. */
 const marginFactor = 0.25
 
 /** The free space that a replica needs for its children, once they have the share `progress` of its rows. */
@@ -15,12 +15,12 @@ export const doublingBytes = (rowBytes: number, progress = 0): number =>
   Math.ceil(rowBytes * (copyFactor * (1 - progress) + marginFactor))
 
 /**
- * An idle replica takes about 64 KiB, and the parents run until their children do. The replicas thus get a fifth of the limit, and
- * leave the rest to the runtime and to the shares in server/memory-plan.ts.
+ * An idle replica takes about 64 KiB, and the parents run until their children do. With this allowance, the replicas take a fifth of the
+ * memory limit, and leave the rest to the runtime and to the shares in server/memory-plan.ts.
  */
 export const memoryBytesPerReplica = 512 * 1024
 
-/** The rules that a doubling to `count` shards would break for good. Disk space is not among them, because the doubling waits for it. */
+/** The rules that a doubling to `count` shards would break permanently. Disk space is not among them, because the doubling waits for it. */
 export function rulesBrokenByCount(
   metadata: ClusterMetadata,
   { reports }: Survey,

@@ -1,4 +1,4 @@
-/** What a node tells the meta leader during a doubling. Its lists have the IDs of the replicas under the node's shard count. */
+/** What a node reports to the meta leader during a doubling. The lists cover the replicas under the node's shard count. */
 export interface DoublingReport {
   readonly doublings: number
   /** The share of each replica's rows that its children have, from 0 to 1. */

@@ -5,10 +5,10 @@ import { type ClusterMetadata, memberIdsOf } from '../../../core/metadata/metada
 import type { RebalanceStatus } from '../control/ports.ts'
 import { automaticDoubling, type DueDoubling, dueDoubling } from './due.ts'
 
-/** A healthy doubling also waits, for its children to start, for a move to end or for another attempt, but not this long. */
+/** A healthy doubling also waits at times, such as for its children to start or for a move to end, but never this long. */
 const usualWaitMs = 5_000
 
-/** Tells a wait that holds a doubling up from one that is a normal step. */
+/** Distinguishes a wait that blocks a doubling from one that is a normal step. */
 export class DoublingWait {
   private current: { readonly step: string; readonly sinceMs: number } | null = null
   private checkedMs = 0
@@ -31,7 +31,7 @@ export class DoublingWait {
   }
 }
 
-/** The recorded reason outlasts the moves that it names, so a wait counts only since they have started or ended. */
+/** The recorded reason can outlast the moves that it names, so the wait is timed again whenever moves start or end. */
 const stepOf = ({ doublings, doubling }: ClusterMetadata, isMoving: boolean) =>
   `${doublings} ${doubling?.phase} ${isMoving}`
 

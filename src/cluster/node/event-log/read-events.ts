@@ -25,7 +25,7 @@ function parsed<Row>(bytes: Bytes | undefined | null): Row | undefined | null {
   return bytes == null ? bytes : (JSON.parse(toUtf8(bytes)) as Row)
 }
 
-/** The result includes the node's `backlog`, which during an outage is the only record of it. */
+/** The result includes the node's `backlog`, which is the only record of an outage while that lasts. */
 export async function readEvents(
   rows: MetaRows,
   backlog: readonly EventReport[],

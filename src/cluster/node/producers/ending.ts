@@ -1,4 +1,4 @@
-/** Ends a Kafka transaction with one of our own across shards, so that it needs no recovery, barrier or archiving of its own. */
+/** Ends a Kafka transaction by one transaction across shards, so that it needs no recovery, barrier or archiving of its own. */
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, notReady, type RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
@@ -35,8 +35,8 @@ export async function tryEnd(
   const { producerId, version } = row
   const { partitions, groups } = row.transaction!
   const transaction = refOf(row.transaction!)
-  // A repeated request needs only the shards, to wait for them. One partition in each stays enough, because a doubling
-  // waits until every shard has applied the end.
+  // The row keeps one partition per shard, because a repeated request only needs to wait for those shards. That remains enough after a
+  // doubling, which waits until every shard has applied the end.
   const keptOf = (shardCount: number) => [
     ...new Map(partitions.map(each => [shardOfSlot(each[2], shardCount), each])).values(),
   ]
@@ -57,8 +57,8 @@ export async function tryEnd(
 }
 
 /**
- * Waits until every shard has applied the end of a transaction, which must be past its commit point. By then each shard has applied
- * it, or has locked the producer until it does. Readers therefore never have to wait for these locks.
+ * Waits until every shard has applied the end of a transaction. The transaction must be past its commit point, from which each shard has
+ * either applied the end or locked the producer until it does. Readers therefore never have to wait for these locks.
  */
 export async function awaitEnded(calls: ProducerCalls, id: Bytes, ended: Transaction): Promise<void> {
   const { shardCount } = calls.sharding()

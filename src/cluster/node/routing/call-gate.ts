@@ -1,10 +1,10 @@
 /**
  * Keeps each call that enters a node under one shard count (docs/internals/doubling.md).
  *
- * A call of several steps computes the numbers of its shards once, and may use them much later. Normally a doubling closes this gate
- * while no call is in flight, and the new ones wait here, unrouted. On a node that has missed that, `routedUnder` stays behind until
- * the calls in flight have ended. None of them can reach a shard meanwhile (shard-calls.ts), so they end quickly. They then
- * start again (rerouted-call.ts), ahead of those that have arrived meanwhile.
+ * A call of several steps computes the numbers of its shards once, and may use them much later. Normally a doubling closes this gate while
+ * no call is in flight, and new calls wait here before they are routed. If a node has missed the hold, `routedUnder` keeps the old epoch
+ * until the calls in flight have ended. None of them can reach a shard meanwhile (shard-calls.ts), so they end quickly. They then start
+ * again (rerouted-call.ts), ahead of the calls that have arrived meanwhile.
  */
 
 import type { Sharding } from '../../../base/api/slot.ts'
@@ -15,14 +15,14 @@ import { type Cause, Pause } from './pause.ts'
 import { type ReroutedCall, restartAll } from './rerouted-call.ts'
 
 export class CallGate {
-  /** The scopes of pause.ts. Clients wait at `requests`, so the next two have one call per background task or waiting client. */
+  /** The scopes of pause.ts. Clients wait at `requests`, so `calls` and `routes` hold one call per background task or waiting client. */
   readonly requests: Pause
   readonly calls: Pause
   readonly routes: Pause
   readonly replies: Pause
   /** The calls in flight that have entered the cluster at this node. */
   inFlight = 0
-  /** Those that have entered before the last `mark`. */
+  /** The calls in flight that entered before the last `mark`. */
   markedCalls = 0
   /** The calls of a node are numbered in the order in which they first started. */
   lastNumber = 0
@@ -81,12 +81,12 @@ export class CallGate {
     this.calls.start(cause)
   }
 
-  /** Follows `hold`. No call may be in flight, because it might need another one to finish. */
+  /** Called after `hold`. No call may be in flight, because such a call might need a further call to finish. */
   close(): void {
     this.routes.start('doubling')
   }
 
-  /** Starts the work that has waited, in order. The further in a call waits, the earlier it has entered the node. */
+  /** Starts the work that has waited, in order. The innermost scope goes first, because its calls entered the node earliest. */
   open(cause: Cause): void {
     for (const pause of [this.routes, this.calls, this.requests]) pause.end(cause)
   }
@@ -105,7 +105,7 @@ export class CallGate {
     this.open('catch-up')
   }
 
-  /** `hasPlan`: the caller runs the call itself, and may have chosen its shards. */
+  /** Makes the call wait at a pause. `hasPlan` means that the caller runs the call itself, and may have chosen its shards. */
   park(at: Pause, call: Call, receiver: CallReceiver, start: () => void, hasPlan = false): void {
     const isRouted = hasPlan || call.shard !== null || call.shards !== undefined || call.batch !== undefined
     at.wait(() => {
@@ -119,9 +119,9 @@ export class CallGate {
     })
   }
 
-  /** Runs a caller of several calls that keeps the numbers of shards between them. It counts as one call, and starts at once if it can. */
+  /** Runs work that keeps the numbers of shards across several calls. The work counts as one call, and starts at once if it can. */
   async keepCount<Result>(run: () => Promise<Result>): Promise<Result> {
-    // It must start within `open`, because the later calls at the other scopes do.
+    // The work must start synchronously within `open`, as the later calls at the other scopes do, or they would overtake it.
     if (this.isClosed)
       return await new Promise((resolve, reject) => {
         this.routes.wait(() => void this.keepCount(run).then(resolve, reject))

@@ -55,7 +55,7 @@ export function afterUnknown(earlier: Failure, later: Failure, hasSession: boole
   return isStored || later.status === 'unknown' ? later : earlier
 }
 
-/** The failure of a write, for its client. An error such as STORAGE_FAILED would invite it to repeat what may have been applied. */
+/** Turns an uncertain write's error into OUTCOME_UNKNOWN. STORAGE_FAILED, say, would invite a client to repeat what may be applied. */
 export function withDoubtShown(failure: Failure): Failure {
   const { status, error } = failure
   const hidesDoubt = status === 'unknown' && hasCode(error) && error.kind !== 'outcome_unknown'

@@ -1,6 +1,6 @@
 /**
- * A write that runs in each of its shards separately may be retried after a doubling. Every descendant of a shard that has applied its
- * part then returns the reply for the whole part, which must count once. The number of keys that a reply covers shows whose it is.
+ * A write that runs in each of its shards separately may be retried after a doubling. If a parent has applied its part, each of its
+ * descendants returns the parent's reply, which must count only once. Such a reply is recognized by the number of keys that it covers.
  */
 
 import { toLatin1 } from '../../../base/lib/bytes.ts'
@@ -37,7 +37,7 @@ export function joinInherited(
 }
 
 function coverageOf(command: Command, reply: Reply): { readonly reply: Reply; readonly keys: number } {
-  // GEO.DELETE itself has run before the first doubling, or in a shard that had all IDs.
+  // The reply is from plain GEO.DELETE, which ran either before the first doubling or in a shard that had all IDs.
   if (reply.kind !== 'value') return { reply, keys: Number.POSITIVE_INFINITY }
   if (command.name === load.name) return { reply, keys: reply.value.length }
   const [deleted, keys] = toLatin1(reply.value).split(' ').map(Number)

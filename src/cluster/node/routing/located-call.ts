@@ -25,7 +25,7 @@ export interface Part {
 /** The `shard` of a call that the router runs as several parts or steps, each of which has a record of its own. */
 export const severalShards = -1
 
-/** The node's record of a call, from its admission to its outcome. A call on one key needs no other. */
+/** The node's record of a call, from its admission to its outcome. A call on one key needs no further record. */
 export interface LocatedCall extends Part {
   args: readonly Bytes[]
   readonly call: Call
@@ -42,7 +42,7 @@ export interface LocatedCall extends Part {
   outcome: CallOutcome | null
   /** The first attempt that may have been applied. */
   unknown: Failure | null
-  /** For a read that has been part of a bundle: its number in a session of this node (read-sessions.ts). */
+  /** For a read that has been part of a bundle: its sequence number in a session of this node (read-sessions.ts). */
   sequence: SequenceNumber | null
   /** Set if the current attempt of a read is part of a bundle. */
   readSession: SessionUse | null
@@ -140,6 +140,6 @@ export function countdown(clock: ShardContext['clock'], ms: number): () => numbe
 /** Records an attempt that may have been applied, or may still be. */
 export function noteUnknown(located: LocatedCall, outcome: Failure): void {
   located.unknown ??= outcome
-  // Even if the next copy of a script changes nothing, its session must store that, because this one may still arrive.
+  // Even if the next copy of a script changes nothing, its session must store that result, because this copy may still arrive.
   if (located.command.name === internalNames.run) located.args = asFurtherCopy(located.args)
 }

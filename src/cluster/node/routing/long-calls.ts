@@ -12,7 +12,7 @@ import type { Call } from '../ports.ts'
 import type { Pause } from './pause.ts'
 
 export const longCallLimits = {
-  /** A shorter call ends early enough in a pause (doubling/call-pause.ts). */
+  /** A shorter call ends in time for a pause (doubling/call-pause.ts), so its reply is not delayed. */
   msMin: 300,
   replyDelayMsMax: 900,
   waitMsMax: 10_000,
@@ -55,7 +55,7 @@ export class LongCalls {
     if (!this.gate.replies.isOn) return 0
     const nowMs = this.clock.now()
     if (nowMs - startedMs < longCallLimits.msMin) return 0
-    // A pause does not wait for these.
+    // A pause does not wait for blocking calls.
     const name = command.toUpperCase()
     if (isBlockingPop(name) || isBlockingRead(name, args)) return 0
     this.lastEndMs = nowMs

@@ -13,10 +13,10 @@
  */
 import { type Clock, pollUntil } from '../../../base/lib/clock.ts'
 
-/** `catch-up`: the node has learned of a doubling whose hold it had missed. */
+/** The cause `catch-up` means that the node has learned of a doubling whose hold it had missed. */
 export type Cause = 'backup' | 'rewind' | 'doubling' | 'catch-up'
 
-/** The view of the work that waits. */
+/** A pause as the waiting work sees it. */
 export type Paused = Pick<Pause, 'isOn' | 'wait' | 'released'>
 
 const timerMsMax = 2 ** 31 - 1

@@ -50,8 +50,8 @@ export class ReplicaCalls {
   }
 
   /**
-   * Proposes the calls in order, and withdraws all behind the one that stops the bundle. That one may be sent again, and it
-   * must not be applied after its successor.
+   * Proposes the calls in order. If one of them stops the bundle, all calls behind it are withdrawn, because it may be sent again and must
+   * not be applied after its successor.
    */
   startAll(replica: Replica, bundle: readonly LocatedCall[]): Promise<CallOutcome[]> {
     return new Promise(resolve => {
@@ -177,7 +177,7 @@ export class ReplicaCalls {
 
   /** Counts a failed proposal. A rejection by the command itself is not a failure to commit. */
   private countProposal(command: Command, args: readonly Bytes[], error: Error): void {
-    // The commands of a batch that a shard turns down run again.
+    // This is no failure: if a shard rejects a batch, the batch's commands run again.
     if (hasCode(error, 'OVERLOADED', 'STALLED') && isBatchStep({ command: command.name, args })) return
     const { failures } = this.proposals
     if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return

@@ -1,6 +1,6 @@
 /**
- * A call that entered a node under a former shard count can no longer reach a shard (call-gate.ts). It starts again under the new count
- * wherever its client could safely send it again, so that the client sees no error.
+ * A call that entered a node under a former shard count can no longer reach a shard (call-gate.ts). If its client could safely send it
+ * again, the node restarts it under the new count, so that the client sees no error.
  */
 
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
@@ -85,10 +85,10 @@ export class ReroutedCall implements CallReceiver {
     // These callers have chosen the shards, or repeat their calls themselves.
     if (call.shard !== null || call.shards !== undefined || !call.forward || call.chain !== undefined)
       return false
-    // A total order plans the calls of a batch again if that has applied nothing.
+    // If a batch has applied nothing, its total order plans its calls again, so only an uncertain batch is restarted here.
     if (batch !== undefined)
       return session !== null && failure.status === 'unknown' && batch.mayBeApplied !== false
-    // A later message of the client has been waiting for this call, and is on its way by now. A total order still holds it back.
+    // A later message of the client has waited for this call and is in flight by now, unless a total order still holds it back.
     if (call.totalOrder === undefined && order?.messages !== this.entry.messages) return false
     // A read whose response was lost could see the writes behind it, which may have been applied.
     const isRepeatable = this.rerouter.isRead(call)
@@ -103,7 +103,7 @@ export class ReroutedCall implements CallReceiver {
   }
 }
 
-/** Starts the calls in their first order. Those of a total order were in one shard and may now be in several, so they run in turn. */
+/** Restarts the calls in their original order. Those of one total order may have gone from one shard to several, so they run in turn. */
 export function restartAll(calls: readonly ReroutedCall[]): void {
   const latest = new Map<unknown, Promise<void>>()
   for (const each of calls.toSorted((a, b) => a.entry.number - b.entry.number)) {

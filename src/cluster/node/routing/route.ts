@@ -38,7 +38,7 @@ export type Route =
   /** The call has so many keys that the decision takes several increments. */
   | { readonly kind: 'pending'; readonly deciding: Pausable<Route> }
 
-/** A call that pauses before it has its position among the calls of its client could be overtaken. */
+/** Whether a large call may pause. An ordered call may not, because it could be overtaken before it has taken its position. */
 export const mayPause = ({ args, order, isAlone }: Call) =>
   needsPauses(args) && (order === undefined || isAlone === true)
 
@@ -86,7 +86,7 @@ export class Routes {
     const shard = shardOfDatabase(database, sharding)
     this.slotCalls[slotsOfShard(shard, sharding.shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
-    // A list or a filtered scan returns to the shard, where it must not see the calls behind it.
+    // A list or a filtered scan reads the shard several times, and must not see the writes of the calls behind it.
     const kind = call.keyFilter === undefined && command.name !== keyList.name ? 'plan' : 'orderedPlan'
     return { kind, plan: inShard(this.planOf(parsed, call, oneShard), shard) }
   }

@@ -60,7 +60,7 @@ export interface ShardCallsOptions
 
 /** Backoff between attempts. A change of leader ends it early. */
 const retryPauseMs = { min: 5, max: 100 }
-/** A call waits this long for news of a leader before it guesses. A guess may hit a frozen node, and wait there. */
+/** A call waits this long to learn of a leader before it guesses one. A guess may hit a frozen node, and wait there. */
 const newsMs = 500
 const dropped = notSent(notReady('the reply was waiting for memory'))
 /** The call has not run in its bundle, and is sent again at once. */
@@ -170,7 +170,7 @@ export class ShardCalls {
     )
   }
 
-  /** Whether the call's shard has another meaning here than where it was computed. No replica may see such a call. */
+  /** Whether the call's shard number was computed under another shard epoch. No replica may see such a call. */
   private isOutdated({ shardEpoch }: LocatedCall): boolean {
     return shardEpoch !== this.options.sharding().shardEpoch
   }
@@ -197,9 +197,9 @@ export class ShardCalls {
       ) {
         ticket.waiting = located
         await ticket.previous
-        // Reads in a row wake together, and the first may have taken this one along.
+        // Consecutive reads wake together, and the first may have taken this one into its bundle.
         while (located.carried !== null) await located.carried
-        // After a lost response it runs only at its place in a bundle, because the writes behind it may have been applied.
+        // After a lost response, a read runs only at its position in a bundle, because the writes behind it may have been applied.
         if (isRead(located) && located.outcome === null && located.unknown !== null) await ticket.retry()
         ticket.waiting = null
         if (located.outcome === null && this.isOver(located))
@@ -298,7 +298,7 @@ export class ShardCalls {
         last = await this.attemptReserved(located, ticket, mustReserve ? search : new LeaderSearch())
       if (last === postponed) continue
       if (last.status === 'applied') {
-        // Without a session, nothing tells whether the earlier attempt was applied too.
+        // Without a session, it is unknown whether the earlier attempt was applied too.
         const isUncertain =
           last.result.stampMs !== undefined && located.unknown !== null && call.session === null
         return isUncertain ? applied({ ...last.result, stampMs: 0 }) : last
@@ -323,8 +323,8 @@ export class ShardCalls {
           isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure,
         )
       const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
-      // A write that timed out in the leader's queue gets no new deadline, because its successors may still be there. A
-      // change of leader rejects them too.
+      // A write that timed out in the leader's queue gets no new deadline, because its successors may still be in that queue. After a
+      // change of leader it may get one, because that rejects the successors too.
       const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
       const reserveMs =
         command.access === 'write' && failure.status !== 'unknown' ? retryReserveMs(located.timeoutMs) : 0
@@ -339,7 +339,7 @@ export class ShardCalls {
       if (span !== null) this.noteNoLeader(located, { ...span, toMs: clock.now() })
       if (before !== null) await before
       if (ticket !== null) ticket.waiting = null
-      // Such a bundle may have been applied, whatever happened to the call's own last attempt.
+      // An earlier write's bundle may have carried this call and been applied, whatever happened to the call's own last attempt.
       if (located.outcome === null && this.isOver(located, reserveMs))
         return endWith(located, located.unknown ?? outOfTime(located, failure))
     }
@@ -378,7 +378,7 @@ export class ShardCalls {
     const isOfClient =
       call.trace !== undefined && (command.isInternal !== true || command.name === internalNames.read)
     if (!isOfClient || isOnStream(command)) return outcome
-    // A reply that passed a waiting one of its own client could not be sent, and would take the memory that the other needs.
+    // A reply must not overtake a waiting reply of the same client: it could not be sent, and would take the memory that the other needs.
     located.replyBytes = this.replies.excessOf(outcome.result.reply, !call.order?.reserving)
     return located.replyBytes === 0 ? outcome : dropped
   }
@@ -473,7 +473,7 @@ export class ShardCalls {
         return this.fitted(located, applied({ reply, revision: index, lagMs }))
       }
       if (!(read instanceof Promise)) return outcomeOf(read)
-      // The thread sees later rows than the reads behind this one would see now.
+      // The thread sees later rows than the reads behind this one would see now, so those reads must wait for it.
       this.staleReadsHeld++
       return read.then(outcomeOf, error => failureOf(error)).finally(() => this.staleReadsHeld--)
     }
@@ -541,7 +541,7 @@ export class ShardCalls {
     return { node, likeliest, address: requireAddress(node, this.options.addressOf(node)) }
   }
 
-  /** Whether this node will soon be told of the next leader. A replica that has just been opened may not be. */
+  /** Whether this node can expect to learn of the next leader soon. With a replica that has just been opened, it cannot. */
   private expectsNews(
     { shard, timeoutMs }: LocatedCall,
     search: LeaderSearch,
@@ -605,7 +605,7 @@ export class ShardCalls {
         this.options,
       )
     })
-    // The writes get one response, so they wait for the same.
+    // The writes get one response, so their waits are the same and they share a trace.
     for (const each of bundle) each.trace = call.trace
     call.trace?.visit(shard)
     this.checkBundle(bundle)
@@ -622,7 +622,7 @@ export class ShardCalls {
     const sessionless = bundle.filter(({ call }) => call.session === null)
     if (sessionless.some(isRead) || !bundle.every(each => mayBeBundled(each, commands)))
       throw invalid('bundle', 'key writes, and key reads with sessions')
-    // As for a single call (router.ts), the sender may have given these up.
+    // As for a single call (router.ts), the sender may have abandoned these calls.
     if (sessionless.length > 0 && pauses?.isWaking === true)
       throw notReady('it has just resumed after a pause')
   }
@@ -643,7 +643,7 @@ function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
   return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
 }
 
-/** Whether a write may be proposed behind earlier ones. Only a bundle stops at a further attempt, or at too much data. */
+/** Whether a write may be proposed behind earlier ones. Only a bundle can stop for a further attempt, or at too much returned data. */
 function mayBePipelined(located: LocatedCall): boolean {
   const { kept, order } = located.call
   if (kept !== undefined) return false
@@ -671,7 +671,7 @@ function shareOut(bundle: readonly LocatedCall[], outcomes: readonly CallOutcome
   return bundle[0]!.isDeclined ? postponed : outcomes[0]!
 }
 
-/** Whether no copy of the read's bundle can get past it: its session has stored that, or there is no other copy. */
+/** Whether no copy of the read's bundle can get past the read: either its session has stored the rejection, or there is no other copy. */
 function isDeclined({ unknown }: LocatedCall, outcome: CallOutcome): boolean {
   if (outcome.status === 'applied') return false
   return hasCode(outcome.error, 'REPLY_TOO_LARGE') || (unknown === null && !mayResend(outcome, true))

@@ -32,7 +32,7 @@ export const trialScriptLimits = {
 /** The keys of one DEL of a flush. */
 const deletedKeysMax = 256
 const totalStepsMax = 20 * scriptStepsMax
-/** Replicas pause in a piece by its number of arguments, so this much work for each does not block them. */
+/** Replicas apply a piece with pauses that depend on its number of arguments, so this much work per argument does not block them. */
 const pacedStepsPerItem = 2_000
 
 /** `steps` limits the work between two pauses. */
@@ -48,7 +48,7 @@ export class TrialBudget extends Budget {
     super(null, 'supervised')
   }
 
-  /** A longer script fails with SCRIPT_LIMIT instead of pausing. */
+  /** Makes a script that needs more than one increment fail with SCRIPT_LIMIT instead of pausing. */
   limitToOneIncrement(): void {
     this.steps = trialScriptLimits.incrementSteps
     this.mayPause = false
@@ -106,7 +106,7 @@ export async function runInTrial(
   }
 }
 
-/** An increment that throws has taken its steps too. */
+/** Runs one increment and reports its steps, even if it throws. */
 function counted<Result>(
   run: Iterator<number, Result>,
   onSteps: TrialContext['onSteps'],

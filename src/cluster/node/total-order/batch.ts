@@ -112,7 +112,7 @@ function resultsOf(calls: readonly BatchedCall[], all: CallResult['reply']): (Ca
   })
 }
 
-/** Each call has waited for whatever the batch has, and bears an equal part of its cost. */
+/** Each call has had the same waits as the batch, and bears an equal part of its cost. */
 function shareTrace(trace: Trace, calls: readonly BatchedCall[]): void {
   const stages = { spans: trace.spans }
   const delayingUs = trace.delayingUs / calls.length

@@ -15,7 +15,7 @@ export interface Member extends PlannedCall {
   readonly kind: 'call'
   readonly call: Call
   readonly receiver: CallReceiver
-  /** Null until it is needed, which it never is for a client that waits for each reply. */
+  /** Computed on demand. A client that waits for each reply never needs it. */
   shape: Shape | null
   /** Null until the call first joins a batch. */
   parsed: ResolvedCall | null
@@ -25,7 +25,7 @@ export interface Member extends PlannedCall {
   sharding: Sharding | null
 }
 
-/** What decides with which other calls a call can run. Its `units` are those of commands/shared/work.ts. */
+/** The properties that decide with which other calls a call can run. Its `units` are those of commands/shared/work.ts. */
 export interface Shape extends CallSize {
   /** The shard of each key. It is empty if the call is malformed, which it reports when it runs. */
   readonly shards: readonly number[]
@@ -86,7 +86,7 @@ function findShape(call: Call, host: OrderHost): Shape {
     hasScript = true
     mayPublish ||= host.mayPublish(command, args)
     units += unitsPerScript
-    // A script that writes keeps its ticket if it turns to other shards. One that only reads would be passed by the reads behind it.
+    // A script that writes keeps its ticket if it turns out to use other shards. A read-only one would be overtaken by later reads.
     mayLeaveShard ||= name.endsWith('_RO') && !host.staysInShard(command, args)
   }
   let bytes = 0

@@ -1,8 +1,9 @@
 /**
  * Runs reads of one connection in several shards at the same time, each like a single call, and finds out which results keep their order.
  *
- * A read whose keys have not changed since before the start had the same result at the start, so all such reads take effect then.
- * The first other one takes effect later, which is also in order. Those behind it may have been served before it, and must run again.
+ * If the keys of a read have not changed since before the start, the read would have had the same result then, so all such reads take
+ * effect at the start. The first read with a changed key takes effect later, which is still in order. The reads behind it may have been
+ * served before it, and must run again.
  */
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { bytesOfReply } from '../../../core/commands/machine/operations.ts'
@@ -19,8 +20,8 @@ interface Start {
 }
 
 /**
- * `done` gets the outcomes of the first members, at least one, and whether only its size has excluded the next. Returns false, and
- * starts nothing, unless this node has a replica of each shard to compare with. Each member must have `readKeys`.
+ * `done` gets the outcomes of the first members, at least one, and whether the next was dropped only for the size of its reply. Returns
+ * false, and starts nothing, unless this node has a replica of each shard to compare with. Each member must have `readKeys`.
  */
 export function startReads(
   host: OrderHost,

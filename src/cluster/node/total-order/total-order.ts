@@ -8,8 +8,8 @@
  *     arrived    a1 · a2 a3 · b1 c1 a4 PUBLISH b2 · c2
  *     runs as    a1 a2 a3, overlapping · one batch of b1 c1 a4 b2 · PUBLISH · c2
  *
- * A batch takes what has arrived, and waits for more only after several in a row (`gather`). One that is rejected has applied nothing, so
- * its calls run again in smaller batches, and finally alone. They then get the results that they would have had without batches.
+ * A batch takes the calls that have arrived, and waits for more only after several batches in a row (`gather`). A rejected batch has
+ * applied nothing, so its calls run again in smaller batches, and finally alone. They then get the same results as without batches.
  */
 
 import { BatchPlanner } from '../../../base/api/batch-planner.ts'
@@ -45,10 +45,10 @@ export const pairLimits = { commitMsMax: 1.5 }
 /** The most reads that are taken out of a batch whose replies were too large. */
 const suspectsMax = 3
 
-/** A pipeline that arrives in parts needs fewer batches in a row, and sends nothing when one of them ends. */
+/** Gathering starts after this many batches in a row. A pipeline that merely arrives in parts has fewer, and would wait in vain. */
 const backToBackMin = 4
 
-/** A batch in more parts than this would need more commits than it needs attempts under contention. */
+/** Dividing a batch into more parts than this would take more commits than the undivided batch takes attempts under contention. */
 const partsMax = 4
 
 /** The position of a PUBLISH. */
@@ -66,7 +66,7 @@ export class TotalOrder implements CallQueue {
   /** The calls that run outside of a batch, and the first of them. */
   private running = 0
   private firstRunning: Member | null = null
-  /** The count under which they have started. */
+  /** The sharding under which the running calls have started. */
   private runningUnder: Sharding | null = null
   /** The members of the running batch. */
   private batch: readonly Member[] | null = null
@@ -99,7 +99,10 @@ export class TotalOrder implements CallQueue {
     this.resume()
   }
 
-  /** The position is reached once all earlier calls have ended. Later ones that are not in the same batch wait until it is left. */
+  /**
+   * Reserves the position of a PUBLISH, which is reached once all earlier calls have ended. Later calls wait until the position is left,
+   * unless they are in a batch with the earlier ones.
+   */
   enterPublish(): PublishPosition {
     const isIdle = this.waiting.length + this.running === 0
     const reached = isIdle ? null : deferred<void>()
@@ -206,12 +209,12 @@ export class TotalOrder implements CallQueue {
         continue
       }
       const shape = shapeOf(each, this.host!)
-      // The messages of a script would be published before the earlier one.
+      // A script that may publish must not join behind a PUBLISH, because its messages would be published first.
       if (!this.planner.admits(each, shape) || (hasMessage && shape.mayPublish)) break
       members.push(each)
     }
     members.length = this.firstPartLength(members)
-    // Without keys in two shards, the calls would run as one entry, and any other would then wait for a long script.
+    // Without keys in two shards, the calls would run as one entry, and all of them would then wait for a long script.
     const shard = shapeOf(first, this.host!).shards[0]
     const spansShards = members.some(each => each.shape!.shards.some(other => other !== shard))
     return members.length > 1 && (spansShards || this.areInOneShard(members)) ? members : [first]
@@ -235,7 +238,7 @@ export class TotalOrder implements CallQueue {
     return shard !== null && members.every(({ shape }) => shape!.onlyShard === shard)
   }
 
-  /** A transaction saves two calls one wait for the disk, but doubles their entries and adds a round trip. */
+  /** For two calls, a transaction saves one wait for the disk, but doubles their entries and adds a round trip. */
   private isFasterInTurn(members: readonly Member[]): boolean {
     const isPair = members.length === 2 && members.every(({ shape }) => shape!.onlyShard !== null)
     return isPair && this.host!.commitMs() < pairLimits.commitMsMax
@@ -344,7 +347,7 @@ export class TotalOrder implements CallQueue {
     }
   }
 
-  /** Callers that share the connection would form two groups that take turns. One commit for both costs much less. */
+  /** Waits for more calls. Callers that share the connection would otherwise form two groups that take turns, each with its own commit. */
   private gather(count: number, tookMs: number): void {
     const { length } = this.waiting
     this.backToBack = length > 0 ? this.backToBack + 1 : 0

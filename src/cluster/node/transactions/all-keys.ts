@@ -26,7 +26,7 @@ export function awaitedBy(located: LocatedCall, { holders }: Locks): string[] {
   const { command, call } = located
   // Only database 0 has locks.
   if (holders.size === 0 || ((call.database ?? 0) !== 0 && command.name !== 'FLUSHALL')) return []
-  // A flush cannot delete a key under a shared lock either, and would be repeated at once until it can.
+  // A flush waits for all holders. It cannot delete a key even under a shared lock, and would otherwise be repeated in a tight loop.
   if (command.access === 'write') return holders.keys()
   const { from, to } = rangeOf(located)
   const isAll = from === '' && to === noEnd

@@ -56,7 +56,7 @@ export interface TransactionState extends StepScope {
   preparedCount: number
   /** For each shard that a trial has read at its leader, the revision and log clock there. */
   leaderStates?: Map<number, Pick<Read, 'sinceRevision' | 'sinceMs'>>
-  /** A time that the log clock of a shard has reached, in which an earlier attempt was aborted, in ms since 1970. */
+  /** The highest log clock of any shard that has aborted an earlier attempt, in ms since 1970. */
   decidingClockMs: number
   /** The current attempt has committed its writes, or may have. */
   mayBeApplied: boolean
@@ -85,7 +85,7 @@ export interface PrepareOptions {
 /** With less time than this, another attempt is pointless. */
 const retryMsMin = 200
 
-/** The next shards get FINISH after this multiple of the time that as many took to prepare, but not before `msMin`. */
+/** The longest wait before the next shards get FINISH: this multiple of the time that a round took to prepare, and at least `msMin`. */
 const finishWait = { factor: 4, msMin: 2_000 } as const
 
 /** Sends the requests of a state. */
@@ -137,7 +137,8 @@ export class Attempt {
     this.transactionState = state
     this.primary = primary
     const { clock, timeoutMsMax, nodeId, random } = steps.options
-    // A large transaction has more time than a call, and its attempts must last as long. Whole seconds keep the rank of the others.
+    // A large transaction has more time than a call, and its attempts must last as long. Rounding to whole seconds leaves the deadlines,
+    // and so the ranks, of all other transactions unchanged.
     const addedMs = 1_000 * Math.max(0, Math.floor((state.deadline - clock.now() - timeoutMsMax) / 1_000))
     const startMs = Math.max(steps.timeMs, state.decidingClockMs)
     this.id = newTransactionId(startMs + transactionLimits.attemptMs + addedMs, nodeId, random)
@@ -184,7 +185,7 @@ export class Attempt {
     const replies = new Map<number, Bytes>()
     this.begin(pieces)
     this.parallelShards = others.map(({ shard }) => shard)
-    // Without the primary piece, the earlier ones commit nothing.
+    // Pieces beyond the width are prepared first. They commit nothing, because the primary piece is not among them.
     const earlier = others.splice(0, Math.max(0, pieces.length - this.width))
     if (earlier.length > 0) await this.prepareAll(earlier, options, replies)
     transactionState.mayBeApplied = true
@@ -196,7 +197,7 @@ export class Attempt {
     })
     if (state.name !== 'done') return this.withoutResult(state)
     if (replies.size === pieces.length) return replies
-    // A resolver was faster than the abort. A trial knows its replies, and others may still be on their way.
+    // A resolver committed the attempt before it could be aborted. A trial knows its replies, and otherwise they may still be in flight.
     if (own.expected === undefined) await Promise.all(sent)
     for (const { shard, expected } of pieces) {
       const revision = this.participants.get(shard)!
@@ -269,7 +270,7 @@ export class Attempt {
     return null
   }
 
-  /** Must be called at the end of every attempt. Releases the locks, unless it has ended or has sent COMMIT. */
+  /** Must be called at the end of every attempt. Releases the locks, unless the attempt has ended or has sent COMMIT. */
   abandon(): void {
     this.steps.leases.held.delete(this.lease)
     if (!mayAbort(this.state)) return
@@ -370,8 +371,8 @@ export class Attempt {
   }
 
   /**
-   * Repeating what an earlier attempt has prepared is no progress, so conflicts still end in a timeout. The deadline in the ID is
-   * never extended: the primary shard rejects a later COMMIT, because it may have removed the abort of the attempt by then.
+   * Extends the transaction's deadline. Repeating what an earlier attempt has prepared is no progress, so conflicts still end in a timeout.
+   * The deadline in the ID is never extended: the primary shard rejects a later COMMIT, because it may have removed the attempt's abort.
    */
   private noteProgress(): void {
     const { transactionState: state, prepared } = this
@@ -417,8 +418,8 @@ export class Attempt {
   private async abortUnlessCommitted(trace?: Trace): Promise<CallOutcome<Resolution>> {
     const { id, primary, steps } = this
     if (this.parallelShards === null) return await steps.resolve(primary, id, trace)
-    // The primary shard may be the one that has failed. A leader on this node is the least likely to. But a shard that has rejected
-    // its piece comes first: the ID may have expired by its clock, which the next attempt must know.
+    // The primary shard may be the one that has failed, so a shard whose leader is on this node is preferred. But a shard that has rejected
+    // its piece comes first: the ID may have expired by that shard's clock, which the next attempt must know.
     const rejecting = this.conflicting.map(({ shard }) => shard)
     const shards = rejecting.length > 0 ? [Math.max(...rejecting)] : [...this.responsive]
     const shard =
@@ -442,7 +443,8 @@ export class Attempt {
     const outcome = await steps.decide(shard, id, aborted, trace)
     if (shard === primary || (outcome.status === 'applied' && outcome.result.prepared === null))
       return outcome
-    // Recovery has counted that piece, or the response was lost. An abort there leaves no way to commit, so both shards agree.
+    // Recovery has counted that shard's piece, or the response was lost, so the primary shard must decide. If the first shard did record
+    // the abort, nothing can commit anymore, so both shards agree.
     return await steps.decide(primary, id, aborted, trace)
   }
 
@@ -462,7 +464,7 @@ export class Attempt {
       const revision = (isCommitted && participants.get(shard)) || 0
       return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
     }
-    // Only this way of finishing can record the outcome.
+    // Only the finisher can record the outcome, so an unrecorded commit always uses it.
     const isHeld = isCommitted && (!isRecorded || isSmall(this.transactionState, this.isLarge))
     const committed = { id, primary, participants, isRecorded }
     const holding = isHeld

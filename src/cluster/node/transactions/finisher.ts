@@ -3,8 +3,8 @@
  * *notice*, and the leader holds each FINISH until its shard's next entry, or for `delayMs`. A call that needs the locks releases it at
  * once (lock-gate.ts).
  *
- * A participant of a parallel commit must keep its piece, or record the outcome, until the primary shard has recorded it. That record
- * would cost a row in every shard, so the FINISH first waits for a message from the primary shard's leader.
+ * A participant of a parallel commit must keep its piece until the primary shard has recorded the outcome, or else record the outcome
+ * itself. That would cost a row in every shard, so the FINISH first waits for a message from the primary shard's leader.
  *
  * The calls of a batch must precede, in each shard's log, all writes that are sent after their replies. A leader therefore proposes
  * what it holds in order and ahead of any later write, and a batch is acknowledged only when every leader has its notice.
@@ -33,10 +33,10 @@ import { type BatchReport, type Call, type CallResult, executeAt, plainCall } fr
 import type { HeldFinishes, LockGate } from './lock-gate.ts'
 import type { Steps } from './steps.ts'
 
-/** Their arguments are a notice, and the IDs of transactions whose primary shard has recorded the commit. */
+/** The argument of the first is a notice. That of the second lists the transactions whose primary shard has recorded the commit. */
 export const noticeCommand = 'TXN.COMMITTED'
 export const recordedCommand = 'TXN.RECORDED'
-/** Follows a notice, and succeeds if no later write can pass the transaction with this ID in the receiver's shards. */
+/** Sent after a notice. It succeeds if no later write can overtake the transaction with this ID in the receiver's shards. */
 export const placedCommand = 'TXN.PLACED'
 
 export const finishLimits = {
@@ -63,7 +63,7 @@ interface Notice extends Committed {
   /** Its shards whose FINISH has not ended. */
   left: number
   isApplied: boolean
-  /** This node led all its shards when it arrived. */
+  /** Whether this node led all shards of the notice when it arrived. */
   readonly isPlaced: boolean
   readonly end: (isApplied: boolean) => void
 }
@@ -145,7 +145,7 @@ export class Finisher implements HeldFinishes {
 
   // --- At the leaders -----------------------------------------------------------------------------------------------
 
-  /** Responds once the pieces are applied, so that the coordinator can replace a node that fails before. */
+  /** Responds only once the pieces are applied, so that the coordinator can send FINISH itself if this node fails before that. */
   async serveNotice({ args }: Call): Promise<CallResult> {
     const { committed, shards } = decodeNotice(args, this.steps.options.sharding().shardCount)
     return (await this.steps.during(this.hold(committed, shards))) ? accepted : failed
@@ -231,7 +231,7 @@ export class Finisher implements HeldFinishes {
     })
   }
 
-  /** It follows the shard's leader to another node. */
+  /** Sends FINISH as an ordinary call, which follows the shard's leader to another node. */
   private async finish(
     { id, primary, participants, isRecorded }: Committed,
     shard: number,
@@ -266,7 +266,7 @@ export class Finisher implements HeldFinishes {
   }
 }
 
-/** Whether its FINISH would cost no more than at any later time. */
+/** Whether sending the FINISH now costs no more than sending it later. */
 const isReady = ({ isRecorded, primary }: Committed, shard: number) => isRecorded || shard === primary
 
 /** `id(16) · recorded(1) · varint primary shard · participants · the shards of the receiver` */

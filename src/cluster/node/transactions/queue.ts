@@ -9,8 +9,8 @@ export interface Queued {
   /** The declared keys. */
   readonly locks: KeyLocks
   /**
-   * It has so many keys that `locks` does not list them, and only one such transaction runs at a time. Others run beside it
-   * for the seconds that it takes, and meet its locks in the shards.
+   * The transaction has so many keys that `locks` does not list them. Only one such transaction runs at a time. Ordinary transactions run
+   * beside it for the seconds that it takes, and meet its locks in the shards.
    */
   readonly isSolitary?: boolean
   /** Transactions of the same kind may share a commit. Null for a transaction that must run alone. */
@@ -32,7 +32,7 @@ interface SharedCommit<Job> {
 }
 
 export interface QueueOwner<Job> {
-  /** Resolves with whether the transactions were applied. It must not reject. After `onSlow`, only their keys delay others. */
+  /** Resolves with whether the transactions were applied, and must not reject. After `onSlow`, they delay only those with common keys. */
   run(jobs: readonly Job[], onSlow: () => void): Promise<boolean>
   /** Called for a waiting transaction when one that it has waited for, directly or through others, is applied. */
   noteProgress(job: Job): void
@@ -140,7 +140,7 @@ export class TransactionQueue<Job extends Queued> {
     if (isSolitary || this.isFull || successors.size > 0) this.advance()
   }
 
-  /** Those that wait only behind a successor have moved up too. Otherwise they would time out in a long line that moves. */
+  /** Transactions that wait only behind a successor have moved up too. Otherwise they would time out in a long queue that is moving. */
   private noteProgress(successors: ReadonlySet<Job>): void {
     const moved = new KeyClaims<Job>()
     for (const job of this.waiting) {
@@ -160,7 +160,7 @@ export class TransactionQueue<Job extends Queued> {
     const mayJoin = (job: Job, commit: SharedCommit<Job>) =>
       fits(commit.operations + job.operations, commit.bytes + job.bytes) &&
       !starting.excludesAny(job.locks, other => commitOf.get(other) === commit) &&
-      // Otherwise two kinds that take turns on a key would never share a commit.
+      // A job may overtake each waiting one once. Otherwise two kinds that take turns on a key would never share a commit.
       !this.wanted.excludesAny(job.locks, other => !this.passed.has(other) && Boolean(passing.add(other)))
     const mayBeFirst = (job: Job) =>
       !starting.excludesAny(job.locks) && !this.wanted.excludesAny(job.locks) && this.mayOpen(job)

@@ -23,13 +23,13 @@ import { isOutage, type Steps } from './steps.ts'
 const stallsMax = 3
 /** A batch waits for a step this many times as long as commits usually take, but at least `leastMs`. Each wait doubles that. */
 const patience = { factor: 4, leastMs: 100 } as const
-/** The weight of the latest commit in their usual duration. */
+/** The weight of the latest commit in `usualCommitMs`. */
 const smoothing = 1 / 4
 
-/** One more node-wide commit runs at a time for each such wait. */
+/** One more node-wide commit may run at a time for each time that this fits into `idleWaitMs`. */
 const waitMsPerCommit = 10
 
-/** Such a batch shares a commit only with those that have waited for the same keys. */
+/** A batch of this kind shares a commit only with those that have waited for the same keys. */
 const apartKind = 'apart'
 
 /** A job that is parked, and the shards that it still waits for. */
@@ -51,10 +51,10 @@ export class Scheduler {
   /** The batches that need a key which has been locked for longer than their patience. */
   private readonly lockedOut = new Set<Job>()
   private readonly slowShards = new Set<number>()
-  /** The `settle` of the jobs that have failed for lack of time. A shared trial does that while its commit may still be repeated. */
+  /** The `settle` functions of the jobs that have timed out. A job can time out in a shared trial whose commit is still being repeated. */
   private readonly over = new WeakSet<Job['settle']>()
   private usualCommitMs = 0
-  /** What a write waits for the disk and the network. The period is long, because a saturated node measures its own queues. */
+  /** How long a write waits for the disk and the network. The period is long, because a saturated node measures its own queues too. */
   private readonly idleWaitMs = new RecentMinimum(600_000)
 
   constructor(coordinator: Coordinator, steps: Steps, resolver: Scheduler['resolver']) {
@@ -95,7 +95,7 @@ export class Scheduler {
     this.enqueue({ ...job, commitKind: commitKindOf(job, batch), settle } as Job)
   }
 
-  /** A batch does not join others, or lock anything, for a wait that is already known. */
+  /** A batch that must wait for a known lock or slow shard stays out of the queue, so that it joins no commit and locks nothing. */
   private enqueue(job: Job): void {
     if (!isOfConnection(job)) this.queue.add(job)
     else if (this.isLockedOut(job)) this.lockedOut.add(job)
@@ -122,7 +122,7 @@ export class Scheduler {
     const { shortestWaitMs } = this.options.host.delays
     if (shortestWaitMs > 0) this.idleWaitMs.note(shortestWaitMs, nowMs)
     for (const each of this.parked) {
-      // As for a write in one shard, only a caller with a short timeout does not wait for as long as the shard is busy.
+      // As for a write in one shard, a caller waits for as long as the shard is busy, unless it has chosen a short timeout.
       if (this.isPatient(each.job) && each.job.call.signal?.aborted !== true) continue
       if (nowMs >= each.job.run.deadline || each.job.call.signal?.aborted === true)
         this.unpark(each, notSent(stalledError([...each.shards][0]!)))
@@ -245,7 +245,7 @@ export class Scheduler {
     return isApplied
   }
 
-  /** Parks the job until those of the shards that it needs accept writes. Returns false if it needs none. */
+  /** Parks the job until the slow shards that it needs accept writes. Returns false if it needs none of them. */
   private park(job: Job, slow: ReadonlySet<number>, needsAll = false): boolean {
     if (slow.size === 0) return false
     const shards = new Set([...slow].filter(shard => needsAll || job.shards.has(shard)))
@@ -282,7 +282,7 @@ export class Scheduler {
 /** Whether the job is a batch that this node has formed. A client forms its own under a session, and keeps its own time. */
 const isOfConnection = ({ call }: Job) => call.batch !== undefined && call.isSessionOwn === true
 
-/** Shards limit the steps of a batch, so it shares no commit with a transaction that a client has asked for. */
+/** Shards limit the steps of a batch, so a batch shares no commit with a transaction that a client has requested. */
 function commitKindOf(job: Job, { mayBeMerged }: BatchReport): string | null {
   if (!mayBeMerged || job.commitKind === null) return null
   const isPlainWrite = job.kind === 'split' && job.commitKind === 'write'
@@ -290,7 +290,7 @@ function commitKindOf(job: Job, { mayBeMerged }: BatchReport): string | null {
   return `${job.commitKind} of a connection`
 }
 
-/** Only a parallel commit can be withdrawn from a shard that fails. Draws precede it, and checked replies rule it out. */
+/** Only a parallel commit can be withdrawn from a shard that fails. Draws need a round before it, and checked replies rule it out. */
 function needsOneRound({ split, steps }: SplitRun): boolean {
   const isChecked = split.mayOverflow && steps !== undefined
   return !isChecked && split.statements.every(({ command }) => command.draws === undefined)

@@ -92,7 +92,7 @@ export interface StepScope {
   readonly batch?: BatchReport | undefined
   /** How long an attempt waits for a shard to read or prepare, before it releases its locks in the others (scheduler.ts). */
   readonly patienceMs?: number | undefined
-  /** It has the batches of connections that may have no key in common, and so must not wait for one of those keys for long. */
+  /** The commit has batches of connections that may have no key in common, so it must not wait long for any one key. */
   readonly isNodeWide?: boolean
 }
 
@@ -106,7 +106,7 @@ const plainRead = {
   sinceRevision: 0,
   sinceMs: 0,
 }
-/** A step with less time may have failed only because earlier steps have used the rest. */
+/** A step that had less time than this may have failed only because earlier steps used up the rest. */
 const conclusiveMsMin = 1_000
 const drainPollMs = 10
 /** Checking a request of this size takes a few milliseconds. */
@@ -165,7 +165,7 @@ export class Steps {
       if (batch !== undefined && timeoutMs >= conclusiveMsMin && isOutage(outcome))
         batch.unavailable.add(shard)
       if (outcome.status === 'notSent' && hasCode(outcome.error, 'OVERLOADED')) batch?.oversized.add(shard)
-      // The step itself has not timed out there, and would otherwise leave the next one no time.
+      // The step has waited in a busy shard without timing out. Without a new deadline, the next step would have no time left.
       if (outcome.status === 'applied' && isPatient(timeoutMs, timeoutMsMax) && this.shards.busy.has(shard))
         scope.deadline = Math.max(scope.deadline, clock.now() + timeoutMs)
       // An error from another node has no facts, and the scheduler needs the shard.
@@ -182,7 +182,7 @@ export class Steps {
     )
   }
 
-  /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that one did. */
+  /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that a commit may have happened. */
   async send(
     shard: number,
     command: Command,
@@ -234,7 +234,7 @@ export class Steps {
       if (this.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
   }
 
-  /** Counts work that leads to further steps as one in flight. */
+  /** Counts work that leads to further steps as a step in flight. */
   async during<Result>(work: Promise<Result>): Promise<Result> {
     this.inFlight++
     try {

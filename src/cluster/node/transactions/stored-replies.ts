@@ -1,8 +1,8 @@
 /**
  * Rebuilds the replies of a transaction from what the session of its primary shard has stored for an earlier attempt.
  *
- * That attempt may have run before a doubling: in one shard, or divided into other pieces. The primary shard of a retry is a descendant
- * of that attempt's, so it has the session.
+ * The earlier attempt may have run before a doubling, and so in one shard or with other pieces. The primary shard of the retry is a
+ * descendant of that attempt's primary shard, so it has the session.
  */
 
 import { runToEnd } from '../../../base/lib/pausable.ts'
@@ -40,7 +40,7 @@ export function storedReplies(
   if (result.kind !== 'value' || committed.replies.length === 0) return null
   const all = [...decodeReplies(result.value), ...decodeReplies(committed.replies)]
   const replies = new Map([...split.pieces].map(([shard, { length }]) => [shard, all.splice(0, length)]))
-  // A caller that reuses a sequence number for another transaction gets no replies of that one.
+  // A caller that reuses a sequence number for another transaction must not get the replies of the first.
   const isSame =
     all.length === 0 &&
     replies.get(split.primaryShard)!.length === split.pieces.get(split.primaryShard)!.length

@@ -99,7 +99,7 @@ export class Transactions {
     }
   }
 
-  /** Must be called every `reviewMs`. */
+  /** Must be called periodically (router.ts). */
   review(): void {
     this.resolver.renew(this.steps.leases.renew())
     this.resolver.review()
@@ -120,8 +120,8 @@ export class Transactions {
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
-    // It does not count toward the connection's share. Small transactions would become heavy calls, and take turns while they
-    // mostly wait for their round trips.
+    // This cost does not count toward the connection's share. Otherwise small transactions would count as heavy calls, and take turns
+    // although they mostly wait for their round trips.
     if (!isRead) call.trace?.charge(coordinatingUs(split), true)
     const mayOverlap = isRead && !split.hasDataFlow
     // A further ticket would wait for the one that the call already holds.
@@ -200,8 +200,8 @@ export class Transactions {
     const { command } = parsed
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
-    // The retry of an MSET or DEL must get the reply that it would get in one shard.
-    // The commands of a batch would not lose their replies at a change of leader if they ran alone.
+    // The session stores the full replies in two more cases. The retry of an MSET or DEL must get the reply that it would get in one shard.
+    // And the commands of a batch must keep their replies at a change of leader, as they would if they ran alone.
     const takes =
       call.batch !== undefined ||
       (isRetried && command.gather !== undefined) ||
@@ -226,7 +226,7 @@ export class Transactions {
     const { operations, bytes } = sizeOf(statements, call)
     const read = isRead ? await this.coordinator.readSplit(run) : null
     if (read !== null) return read
-    // The rounds of reads without locks have all ended in time.
+    // The rounds of reads without locks have all ended in time, which counts as progress.
     if (isRead) extendDeadline(run)
     const isSolitary = keyCountOf(statements) >= transactionLimits.runningKeysMax
     const isLarge = call.args.length > transactionLimits.unpausedArgumentsMax

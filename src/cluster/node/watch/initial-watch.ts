@@ -7,8 +7,8 @@
  * - If the key has not been listed yet, the change is dropped. Its page is a linearizable read that starts later, and so includes it.
  * - If the key's shard was read at the change's revision or later, the page has included the change.
  *
- * The revisions of a page are kept until the plain watch has passed them. A client that resumed earlier would get changes that
- * this watch drops, so the cursor is empty until then.
+ * The revisions of a page are kept until the plain watch has passed them. A client that resumed from an earlier cursor would get changes
+ * that this watch drops, so the cursor is empty until then.
  */
 import { isValueOmitted } from '../../../base/api/json/change.ts'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
@@ -24,9 +24,9 @@ import { Trace } from '../slow-log/trace.ts'
 import type { OpenWatch, WatchOptions, WatchResult, WatchService } from './ports.ts'
 
 export const initialLimits = {
-  /** The pages whose revisions are kept. The load waits for the watch beyond this. */
+  /** The most pages whose revisions are kept. Beyond this, the load waits for the plain watch. */
   pagesMax: 256,
-  /** Between two pages, each shard's changes are read about once, and those of few shards this often in total. */
+  /** Between two pages, the changes are read once per shard, but at least this often. */
   readsMin: 8,
   /** How often it checks whether the watch has passed the pages. */
   checkMs: 100,
@@ -80,7 +80,7 @@ export class InitialWatch implements OpenWatch {
       ...this.options,
       from,
       initial: undefined,
-      // A shard that pauses for this watch cannot serve its reads, so they count like a slow client.
+      // A shard that pauses for this watch cannot serve the watch's own reads, so a read in flight counts like a slow client.
       isBlocked: isBlocked && (() => this.calls > 0 || isBlocked()),
     })
     if (this.isClosed) this.watch.close()
@@ -163,7 +163,7 @@ export class InitialWatch implements OpenWatch {
   private isNewer({ key, index }: Change): boolean {
     if (key >= this.listedTo) return false
     const reads = this.pages.find(({ end }) => key < end)?.reads
-    // The key finds its shard under the count at which the page was read. A child continues the revisions of its parent.
+    // The key's shard is computed under the count at which the page was read. A child continues the revisions of its parent.
     const ofShard = reads?.[shardOfSlot(slotOf(fromLatin1(key)), reads.length)]
     return index > (ofShard?.findLast(({ from }) => from <= key)?.revision ?? -1)
   }

@@ -26,7 +26,7 @@ export interface WatchOptions {
   readonly isInternal?: true
   /** The watch does not need expiries to be reported promptly (listeners.ts). */
   readonly ignoresExpiry?: true
-  /** The cursor also follows entries without changes promptly in shards of which this node has no replica. */
+  /** The cursor promptly advances past entries without changes, even in shards of which this node has no replica. */
   readonly isPrompt?: boolean | undefined
   /**
    * Whether the caller is waiting for its client to read. With this, the node keeps the watch's unread changes for as long as only the
@@ -90,6 +90,6 @@ export type WatchResult =
     }
   | {
       readonly kind: 'idle'
-      /** Only with `initial`: the existing keys follow and replace all that the client has, or they are complete. */
+      /** Only with `initial`. `loading`: the existing keys follow, and replace all that the client has. `loaded`: they are complete. */
       readonly mark?: 'loading' | 'loaded'
     }

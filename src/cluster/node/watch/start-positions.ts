@@ -39,7 +39,7 @@ export async function startPositions(
   const isOtherDatabase = database !== 0 && database !== 'all'
   if (from === null)
     return current(node, shardsOf(slot, shardCount), signal, isLenient, isOtherDatabase ? null : target)
-  // The cursor may be from a node that has seen a doubling before this one. A read then outlasts that doubling.
+  // The cursor may be from a node that has learned of a doubling before this node. A read returns only after that doubling.
   if (typeof from !== 'number' && [...from.keys()].some(shard => shard >= shardCount))
     await current(node, [0], signal)
   const cursor = cursorFrom(from, slot, sharding)

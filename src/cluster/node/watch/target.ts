@@ -9,9 +9,9 @@ import type { WatchOptions } from './ports.ts'
 /**
  * Resolves the options of a watch to its target, the shards that may hold it, and the start position in each.
  *
- * A child continues the revisions of its parent, so a position in a shard is also one in all of its descendants. A cursor does not
- * say under which shard count it was issued. That of all shards has one position for each, so its size tells. A watch of one shard
- * keeps the number with which its cursor started, because clients merge cursors and would never drop the old number.
+ * A child continues the revisions of its parent, so a position in a shard is also a position in all of its descendants. A cursor does not
+ * say under which shard count it was issued. A cursor of all shards has one position for each, so its size shows the count. A watch of one
+ * shard keeps the shard number with which its cursor started, because clients merge cursors and would never drop the old number.
  */
 
 const braceOpen = 0x7b

@@ -40,7 +40,7 @@ import { type Scope, Watch, type WatchOwner } from './watch.ts'
  * the other replicas, whose rings differ in length. If no replica has them, the watch ends with COMPACTED.
  *
  * A watch holds only its subscriptions and the changes in transit to its client. A slow client reads from the ring at its own
- * pace, and gets COMPACTED when the ring has moved past it. The ring waits for one that keeps up (retention.ts).
+ * pace, and gets COMPACTED when the ring has moved past it. The ring waits for a client that keeps up (retention.ts).
  */
 export interface WatchesOptions extends StartPositionsOptions, LongPollsOptions {
   readonly host: Pick<Host, 'readable' | 'all' | 'touch'>
@@ -67,7 +67,7 @@ export const watchLimits = {
   /** The duration of a long poll, and the allowance for network delay. */
   longPollMs: 20_000,
   pollSlackMs: 5_000,
-  /** Its duration while a prompt watch is open. Only the end of a poll reports entries that have no changes. */
+  /** The duration of a long poll while a prompt watch is open. Only the end of a poll reports entries that have no changes. */
   promptPollMs: 500,
   retryMs: { min: 20, max: 1_000 },
   /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
@@ -107,7 +107,7 @@ export class Watches implements WatchService, WatchOwner, Part {
   private readonly expiryListeners = new Set<Watch>()
   /** The watches that count toward the limits. */
   private readonly counted = new Set<Watch>()
-  /** Their totals, including those that are being opened. */
+  /** The totals of the counted watches, including those that are being opened. */
   private readonly reserved = { watches: 0, subscriptions: 0 }
   private historyFetches = 0
   private readonly historyFetchQueue: (() => void)[] = []
@@ -164,7 +164,7 @@ export class Watches implements WatchService, WatchOwner, Part {
       if (isCounted) this.counted.add(watch)
       if (options.isPrompt) this.prompt.add(watch)
       if (options.ignoresExpiry !== true) this.expiryListeners.add(watch)
-      // Finding the positions may have outlasted the announcement.
+      // Announces the watch again, because finding the positions may have outlasted the first announcement.
       this.options.onOpen?.([...positions.keys()], options.ignoresExpiry !== true)
       return watch
     } catch (error) {
@@ -278,7 +278,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     return this.method === 'WATCH.READ' ? replica.changes : replica.movements
   }
 
-  /** Gives a ring its share. Its minimum shrinks with the total, or the minimums alone would exceed a small one. */
+  /** Gives a ring its share. The minimum per ring shrinks with the total, or the minimums alone would exceed a small total. */
   private limitRing(ring: ChangeRing, rings: number): void {
     const total = this.options.ringsBytesMax ?? watchLimits.nodeBytesMax
     const bytesMin = (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax
@@ -286,7 +286,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     ring.limit(total / rings, bytesMin, shardCount === 0 ? 1 : scaleFor(shardCount))
   }
 
-  /** Resolves when the watches have sent their last cursors. With an older one, a client would need history that restarts erase. */
+  /** Resolves when the watches have sent their last cursors. With an older cursor, a client would need history that restarts erase. */
   async stop(): Promise<void> {
     this.isStopped = true
     this.cancelCheck?.()
@@ -501,7 +501,7 @@ export class Watches implements WatchService, WatchOwner, Part {
         after >= 0 &&
         ++gaps < this.options.candidates(feed.shard).length
       ) {
-        // This node's ring starts too late, but another node's may not.
+        // The ring of the node that responded starts too late, but another node's may not.
         attempt++
       } else {
         this.take(shard, after, response)
@@ -555,7 +555,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     const found = respond()
     if (request.waitMs === 0 || after < found.start || found.changes.length > 0 || found.gaps !== undefined)
       return writeResponse(found)
-    // A node has one long poll per shard in flight, so they need no limit.
+    // A node has one long poll per shard in flight, so these watches need no limit.
     const options = isMirror ? { isBlocked: () => false } : {}
     const watch = this.start({ target }, new Map([[shard, found.upTo]]), options)
     // The caller needs to learn of entries without changes too, or restarts would leave its position behind every ring.

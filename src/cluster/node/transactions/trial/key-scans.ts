@@ -52,7 +52,7 @@ export function keyScanOf(name: string, args: readonly Bytes[], sharding: Shardi
 
 export class KeyScans {
   private readonly pass: ScannedPass
-  /** By shard and pattern, the matching keys that were written before a scan entered the shard. It need not return later ones. */
+  /** By shard and pattern, the matching keys that were written before a scan entered the shard. The scan may omit later ones. */
   private readonly written = new Map<string, readonly string[]>()
 
   constructor(pass: ScannedPass) {

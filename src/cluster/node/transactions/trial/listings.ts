@@ -1,7 +1,7 @@
 /**
- * The names that KEYS and SCAN find in a transaction. Locks cover keys and not ranges, so nothing keeps a listing complete until
- * the commit. Its pages are linearizable reads, so they have every key that has existed since the transaction started. That
- * stays true, and all attempts share them.
+ * The names that KEYS and SCAN find in a transaction. Locks cover keys and not ranges, so nothing keeps a listing complete until the
+ * commit. Its pages are linearizable reads, so they have every key that has existed since the transaction started. That remains true in
+ * later attempts, so all attempts share the pages.
  */
 
 import { RoundhouseError } from '../../../../base/errors.ts'

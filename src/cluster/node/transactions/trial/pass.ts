@@ -59,7 +59,7 @@ export class TrialPiece {
     return Buffer.concat(this.replies)
   }
 
-  /** Returns its size with a further operation. Throws TOO_LARGE. */
+  /** Returns the piece's size with a further operation. Throws TOO_LARGE. */
   bytesWith(operation: Omit<PieceOperation, 'position'>, replyBytes: number): number {
     const { pieceBytesMax: max } = transactionLimits
     const bytes = this.bytes + bytesOfOperation(operation) + replyBytes + 24
@@ -250,7 +250,7 @@ export class Pass implements Trial {
     const piece = this.pieces.get(shard) ?? new TrialPiece(sources.headerOf(shard))
     this.pieces.set(shard, piece)
     this.usedShards.add(shard)
-    // A leader would not accept the request either.
+    // Throws early if the request is too large, which a leader would not accept either.
     piece.bytesWith(request, 0)
     // If the trial fails, the next one locks the recorded keys. Those must not be keys that only a guess has led to.
     const { isExact } = sources
@@ -259,7 +259,7 @@ export class Pass implements Trial {
       if (isExact) this.record(piece, { command: command.name, args, position: 0 }, encodeReplies([done]))
       return done
     }
-    // The time is needed before the reply is known.
+    // Draws extend the deadline, and that time is needed before the reply is known.
     if (isExact && command.draws !== undefined) this.countArguments(drawnCountOf(command, args))
     const pair = mayBeLong === true && !piece.writtenKeys.has(names[0]!) ? request : null
     // The revision is read first: if it is still current at commit, the value that was read after it is current too.
@@ -275,7 +275,7 @@ export class Pass implements Trial {
     if (isWriting(command)) for (const name of names) piece.writtenKeys.add(name)
     if (isUnchecked === true || !isExact) return reply
     const revision = check?.reply.kind === 'count' ? check.reply.count : 0
-    // A missing key has no revision that could tell that it existed in between.
+    // The value of a missing key is always validated, because it has no revision that could show that it existed in between.
     if (check === null || revision === 0 || piece.bytes + encoded.length <= repeatedBytesMax)
       this.record(piece, operation, encoded)
     // A recent write that was replayed here has a made-up revision, which another value may have at the leader.

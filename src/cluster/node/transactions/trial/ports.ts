@@ -25,15 +25,15 @@ export interface Trial {
   callWithPauses(name: string, args: readonly Bytes[]): Promise<Reply>
   /** Like `call` for KEYS or SCAN. The reply may lack keys that others have created since the transaction started. */
   listKeys(name: string, args: readonly Bytes[], cost: Cost): Reply
-  /** Returns what `recall` or else the search finds. The commit does not depend on what it reads. */
+  /** Returns the position that `recall` finds, or else the search. The commit does not validate what this reads. */
   findPosition(search: CursorSearch, recall: RecallPosition): Bytes
   /** Lets the node do other work, while the procedure holds this much memory. */
   pause(bytes: number): Promise<void>
 }
 
 /**
- * It may run several times, also on made-up replies, so it must have no effects other than its calls. Given the same replies,
- * it should make the same calls. A RoundhouseError that it throws is its result.
+ * The body of an interactive transaction. It may run several times, also on made-up replies, so it must have no effects other than its
+ * calls. Given the same replies, it should make the same calls. A RoundhouseError that it throws is its result.
  */
 export type Procedure = (trial: Trial) => Reply | Promise<Reply>
 
