@@ -23,7 +23,10 @@ export interface Service extends CallTarget {
   /** The shard count and epoch, cheaper than from `status`. What a protocol remembers about a shard is valid only while these stay. */
   sharding(): Sharding
   stats(): Readonly<Record<string, number>>
-  /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
+  /**
+   * True if the node has joined, has replayed its logs and is not stopping, its disk responds, and the wall clocks are not too far ahead
+   * for it to have a time. Whether it can reach other nodes does not matter.
+   */
   isHealthy(): boolean
   /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
   isServing(): boolean

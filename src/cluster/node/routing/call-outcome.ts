@@ -55,7 +55,7 @@ export function afterUnknown(earlier: Failure, later: Failure, hasSession: boole
   return isStored || later.status === 'unknown' ? later : earlier
 }
 
-/** Turns an uncertain write's error into OUTCOME_UNKNOWN. STORAGE_FAILED, say, would invite a client to repeat what may be applied. */
+/** Reports a write that may have been applied as OUTCOME_UNKNOWN. An error such as STORAGE_FAILED would invite a client to repeat it. */
 export function withDoubtShown(failure: Failure): Failure {
   const { status, error } = failure
   const hidesDoubt = status === 'unknown' && hasCode(error) && error.kind !== 'outcome_unknown'

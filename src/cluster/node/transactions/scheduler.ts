@@ -26,7 +26,7 @@ const patience = { factor: 4, leastMs: 100 } as const
 /** The weight of the latest commit in `usualCommitMs`. */
 const smoothing = 1 / 4
 
-/** One more node-wide commit may run at a time for each time that this fits into `idleWaitMs`. */
+/** For each multiple of this in `idleWaitMs`, one more node-wide commit may run concurrently. */
 const waitMsPerCommit = 10
 
 /** A batch of this kind shares a commit only with those that have waited for the same keys. */

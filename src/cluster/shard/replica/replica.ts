@@ -122,6 +122,7 @@ export class Replica {
   noticedLead = 0
   /** If the latest configuration change removed the leader from the voters, the term in which it stepped down. Otherwise null. */
   vacatedTerm: number | null = null
+  /** Whether the replica has known a leader at any time since it was opened. */
   hasKnownLeader = false
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY

@@ -3,8 +3,9 @@
  *
  * ```
  *  call      flags 1 byte (bit 0: a session follows, bit 1: a shard follows, bit 2: a stale read,
- *            bit 3: a database follows, which needs feature level 4, bit 4: a time to start within follows, which needs level 10)
- *            [session 16 bytes · varint sequence · varint acked below] [varint shard] [database 1 byte] [varint ms]
+ *            bit 3: a database follows, which needs feature level 4, bit 4: a time to start within follows, which needs level 10,
+ *            bit 5: a shard epoch follows)
+ *            [session 16 bytes · varint sequence · varint acked below] [varint shard] [database 1 byte] [varint ms] [shard epoch 1 byte]
  *            sized command · varint count · each argument sized
  *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
  *            1 · sized code · sized text · sized address of the leader
