@@ -5,7 +5,7 @@
  *     node_modules/.cache/roundhouse-tests/run-XXXXXX/
  *       package.json                marks the files as ES modules
  *       out/dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
- *       out/dist/tests/*.js         one file per test file and helper program, plus shared chunks
+ *       out/dist/tests/*.js         one file per group of test files and per helper program, plus shared chunks
  *
  * Edits made during a run do not affect it. Printed stack traces and `import.meta` paths refer to the source files.
  */
@@ -19,12 +19,14 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  writeFileSync,
 } from 'node:fs'
 import { createRequire } from 'node:module'
-import { dirname, join, relative, resolve, sep } from 'node:path'
+import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { threads } from '../scripts/threads.mjs'
 import { isSimulated } from './runner/batches.mjs'
+import { tierOf } from './runner/tiers.mjs'
 import { exposeLimits } from './support/limits/expose.mjs'
 
 const root = resolve(import.meta.dirname, '..')
@@ -129,10 +131,12 @@ const remoteShards = {
 }
 
 /**
- * Compiles the program and these test files into `directory`, which is removed when the process exits. `sources` maps each
- * compiled file to its source. On a compile error, prints it to stderr and rejects.
+ * Compiles the program and these groups of test files into `directory`, which is removed when the process exits. `modules` has
+ * the compiled file of each group. For a group of several files, it exports a list of functions, each of which loads one file.
+ * On a compile error, prints it to stderr and rejects.
  */
-export async function bundle(files) {
+export async function bundle(groups) {
+  const files = groups.flat()
   // The build writes this file, but the tests need no build.
   if (!existsSync(join(root, 'src/base/gen/image.ts')))
     execFileSync(process.execPath, [join(root, 'scripts/write-image.mjs')])
@@ -167,7 +171,12 @@ export async function bundle(files) {
     in: file,
     out: relative(root, resolve(root, file)).replace(/\.ts$/, '').replaceAll(sep, '.'),
   })
-  const named = files.map(flat)
+  const named = groups.map((group, index) => {
+    if (group.length === 1) return flat(group[0])
+    const path = join(directory, `group-${index}.js`)
+    writeFileSync(path, `export default [${group.map(file => `() => import(${JSON.stringify(file)})`)}]`)
+    return { in: path, out: `group-${index}` }
+  })
   const beside = threads.map(file => ({ in: file, out: file.replace(/^.*\/|\.ts$/g, '') }))
   const ofProgram = { external: installed, banner: { js: banner } }
   const ofTest = {
@@ -177,14 +186,20 @@ export async function bundle(files) {
   }
   const simulation = flat('test/support/simulation/preload.ts')
   const entries = files.some(isSimulated) ? [...named, simulation] : named
-  const { metafile } = await compile('tests', entries, { ...ofTest, metafile: true })
+  // The many unit files would share about 750 chunks, which take far longer to link and to load than a copy of the code for each group.
+  const splitting = files.some(file => tierOf(file) !== 'unit' || isSimulated(file))
+  const { metafile } = await compile('tests', entries, { ...ofTest, splitting, metafile: true })
   // The rest takes longer than most test files do, so it is compiled only for tests that can start it.
-  const startsPrograms = 'test/support/program.ts' in metafile.inputs
+  const starters = Object.entries(metafile.inputs)
+    .filter(([, { imports }]) => imports.some(({ path }) => path === 'test/support/program.ts'))
+    .map(([path]) => readFileSync(join(root, path), 'utf8'))
+  const startsPrograms = starters.length > 0
+  const helpers = programs.filter(path => starters.some(text => text.includes(basename(path))))
   if (startsPrograms || 'src/base/lib/thread.ts' in metafile.inputs) {
     await Promise.all([
       compile('program', beside, { ...ofProgram, splitting: false }),
       startsPrograms && compile('program', [{ in: 'src/main.ts', out: 'main' }], ofProgram),
-      startsPrograms && compile('tests', programs.map(flat), ofTest),
+      helpers.length > 0 && compile('tests', helpers.map(flat), ofTest),
     ])
     // Nodes in a test process start their threads from the tests' directory.
     for (const name of beside.flatMap(({ out }) => [`${out}.js`, `${out}.js.map`]))
@@ -194,7 +209,7 @@ export async function bundle(files) {
   return {
     directory: dist,
     simulation: join(dist, 'tests', `${simulation.out}.js`),
-    sources: new Map(named.map(each => [join(dist, 'tests', `${each.out}.js`), each.in])),
+    modules: named.map(({ out }) => join(dist, 'tests', `${out}.js`)),
   }
 }
 

@@ -8,7 +8,7 @@ import { join, relative, resolve, sep } from 'node:path'
 import { run } from 'node:test'
 import { parseArgs } from 'node:util'
 import { bundle } from './bundle.mjs'
-import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
+import { groupFiles, needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
 import { watchExits } from './runner/hung-exits.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tierOf, tiers } from './runner/tiers.mjs'
@@ -92,11 +92,13 @@ if (process.env.TEST_SEED === 'random') process.env.TEST_SEED = String(Math.floo
 if (!/^(-?\d+)?$/.test(process.env.TEST_SEED ?? '')) usage('TEST_SEED: expected an integer or "random"')
 if (values.full) process.env.ROUNDHOUSE_FULL = '1'
 const isFull = process.env.ROUNDHOUSE_FULL === '1'
-const isShortUnitRun = !isFull && !hasNamedFiles && files.every(file => tierOf(file) === 'unit')
-if (isShortUnitRun) process.env.TEST_PROPERTIES ??= 'short'
+const isShortRun = !isFull && !hasNamedFiles
+const isShortUnitRun = isShortRun && files.every(file => tierOf(file) === 'unit')
+if (isShortRun) process.env.TEST_PROPERTIES ??= 'short'
 
 for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.once(name, () => process.exit(1))
-const compiled = await bundle(files).catch(() => process.exit(1))
+const groups = groupFiles(files)
+const compiled = await bundle(groups).catch(() => process.exit(1))
 process.env.TEST_BUILD = compiled.directory
 const v8Flags = isFull ? [] : shortRunFlags
 process.env.TEST_V8_FLAGS = v8Flags.join(' ')
@@ -110,7 +112,7 @@ if (Number.isFinite(startUntilMs)) {
   process.execArgv.push(...preload('start-in-time.mjs', `?${query}`))
 }
 
-const batches = writeBatches(compiled)
+const batches = writeBatches(groups, compiled)
 const exitCodeOf = batch =>
   readTimes(compiled).find(({ file }) => file === batches.get(batch)?.at(-1))?.exitCode
 const report = new Report({
@@ -142,5 +144,5 @@ const times = readTimes(compiled).map(time => ({ ...time, file: relative('.', ti
 const lateBatches = readFileSync(lateLog, 'utf8').split('\n').slice(0, -1)
 report.addLate(lateBatches.flatMap(batch => batches.get(batch)))
 // The budgets are for small sizes and short properties.
-const hasBudgets = !isFull && !hasNamedFiles
+const hasBudgets = isShortRun
 process.exitCode = report.finish(times, { showsAllTimes: values.times || hasNamedFiles, hasBudgets }) ? 0 : 1

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { bundle } from '../bundle.mjs'
 
-const { sources } = await bundle([join(import.meta.dirname, 'main.ts')])
-const [program] = sources.keys()
+const { modules } = await bundle([[join(import.meta.dirname, 'main.ts')]])
+const [program] = modules
 // Jobs are started by this name.
 process.argv[1] = program
 await import(pathToFileURL(program).href)

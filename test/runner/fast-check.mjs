@@ -5,7 +5,7 @@
 import * as fc from 'fast-check'
 
 const defaultSeed = 1
-/** A short run (`npm test`) takes this share of a property's runs, but at least `shortRunsMin`. */
+/** A run of a tier without `--full` takes this share of a property's runs, but at least `shortRunsMin`. */
 const shortShare = 0.1
 const shortRunsMin = 20
 const libraryDefaultRuns = 100

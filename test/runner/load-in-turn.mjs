@@ -5,11 +5,14 @@ import { it } from 'node:test'
 export let loaded = null
 
 /** With static imports, a file that awaits at its top level would register its tests behind the markers of later files. */
-export async function loadInTurn(urls) {
+export async function loadInTurn(markers, loaders) {
   let release
   loaded = new Promise(resolve => {
     release = resolve
   })
-  for (const url of urls) await import(url).catch(error => void it('loads', () => Promise.reject(error)))
+  for (const [index, load] of loaders.entries()) {
+    await import(markers[index])
+    await load().catch(error => void it('loads', () => Promise.reject(error)))
+  }
   release()
 }

@@ -304,7 +304,7 @@ describe('a timestamp', () => {
           bench.check()
         }
       }),
-      { numRuns: scale(150, 1_500), endOnFailure: true },
+      { numRuns: 1_500, endOnFailure: true },
     )
   })
 })
