@@ -153,22 +153,26 @@ const src = resolve(import.meta.dirname, '../src')
 const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(name => /\.tsx?$/.test(name))
 const folderOf = (name: string) => name.replace(parts, '').split('/')[0]!
 
+function memoized<Result>(compute: (name: string) => Result): (name: string) => Result {
+  const results = new Map<string, Result>()
+  return name => results.get(name) ?? results.set(name, compute(name)).get(name)!
+}
+
 const isPure = (name: string) => pure.test(name)
 /** A pure folder implements no port of a higher layer. */
 const isPortFor = (name: string, target: string) =>
   !isPure(name) && /(^|\/)(ports|storage|row-store)\.ts$/.test(target)
-const codeOf = (name: string) =>
-  readFileSync(join(src, name), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '')
+const textOf = memoized(name => readFileSync(join(src, name), 'utf8'))
+const codeOf = (name: string) => textOf(name).replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '')
 
 /** Returns the paths inside src that `name` imports, and whether each import is type-only. */
-function importsOf(name: string): { target: string; typeOnly: boolean }[] {
-  const text = readFileSync(join(src, name), 'utf8')
-  const found = text.matchAll(/^(import|export)\s+(type\s)?[^'"]*?from\s+'(\.[^']+)'/gms)
+const importsOf = memoized(name => {
+  const found = textOf(name).matchAll(/^(import|export)\s+(type\s)?[^'"]*?from\s+'(\.[^']+)'/gms)
   return [...found].map(match => ({
     target: relative(src, resolve(src, dirname(name), match[3]!)),
     typeOnly: match[2] !== undefined,
   }))
-}
+})
 
 describe('architecture', () => {
   it('has import rules for every folder', () => {
@@ -233,8 +237,7 @@ describe('architecture', () => {
     for (const name of ['main.ts', 'tools/cli/keys/get.ts']) load(name)
     const packages = /^import (?!type )[^'"]*'(?:yargs|yaml|smol-toml|pino|cli-|lmdb|koffi)/m
     const heavy = [...loaded].filter(
-      name =>
-        /^(core|cluster|storage|wire)\//.test(name) || packages.test(readFileSync(join(src, name), 'utf8')),
+      name => /^(core|cluster|storage|wire)\//.test(name) || packages.test(textOf(name)),
     )
     assert.deepEqual(heavy, [])
   })
@@ -264,7 +267,7 @@ describe('architecture', () => {
   })
 
   it('keeps koffi in one file', () => {
-    const users = files.filter(name => /from 'koffi'/.test(readFileSync(join(src, name), 'utf8')))
+    const users = files.filter(name => /from 'koffi'/.test(textOf(name)))
     assert.deepEqual(
       users.filter(name => name !== 'base/system/libc.ts'),
       [],

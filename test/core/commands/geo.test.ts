@@ -190,7 +190,7 @@ describe('geo objects', () => {
   it('appear exactly once across all pages while they move within the area', () => {
     const cluster = new Cluster()
     const random = new Prng(3)
-    const ids = Array.from({ length: 100 }, (_, i) => `t${i}`)
+    const ids = Array.from({ length: scale(40, 100) }, (_, i) => `t${i}`)
     const move = (id: string) =>
       cluster.call('GEO.SAVE', 'a', id, String(random.next() * 80), String(random.next() * 170))
     ids.forEach(move)

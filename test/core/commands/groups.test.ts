@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { DescribedGroup } from '../../../src/core/commands/groups/group-describe.ts'
 import type { Partition } from '../../../src/core/keyspace/groups/rows.ts'
 import { largeGroupLimits, limits } from '../../../src/core/keyspace/limits.ts'
+import { scaleLimits } from '../../support/scale.ts'
 import { readMembership } from './membership.ts'
 import { plain, rejection, Shard } from './shard.ts'
 
@@ -464,7 +465,9 @@ describe('limits of groups', () => {
     shard.join('a')
   })
 
-  it('let the groups that have been empty longest give way to new ones, from feature level 6', () => {
+  it('let the groups that have been empty longest give way to new ones, from feature level 6', t => {
+    // This is still more than the limit of earlier levels.
+    scaleLimits(t, largeGroupLimits, { groupsMax: limits.groupsMax + 1 })
     const shard = new Fixture()
     shard.level = 6
     shard.join('a', { timeout: limits.groupTimeoutMsMax })
@@ -476,7 +479,8 @@ describe('limits of groups', () => {
     assert.equal(shard.beat('a', 1).assigned, '0 1 2 3')
   })
 
-  it('never lose their offsets to a new group, which replaces one without offsets or is rejected', () => {
+  it('never lose their offsets to a new group, which replaces one without offsets or is rejected', t => {
+    scaleLimits(t, largeGroupLimits, { groupsMax: 300 })
     const shard = new Fixture()
     const create = (group: string) => shard.call('GROUP.RESET', group, '1', '0', '0')
     for (let group = 1; group < largeGroupLimits.groupsMax; group++) create(`g${group}`)

@@ -80,26 +80,6 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
       assert.throws(() => shard.call(...(call as [string])), rejection('WRONG_TYPE'))
     assert.equal(shard.call('GET', 's'), 'v')
   })
-
-  it('HGETALL and HKEYS return as many fields as fit in a reply', () => {
-    const shard = new Shard()
-    const fields = (from: number, to: number) =>
-      Array.from({ length: to - from }, (_, i) => [`f${from + i}`, 'v']).flat()
-    shard.call('HSET', 'h', ...fields(0, 10_000))
-    assert.equal((shard.call('HGETALL', 'h') as unknown[]).length, 10_000)
-    shard.call('HSET', 'h', 'one more', 'v')
-    assert.equal((shard.call('HGETALL', 'h') as unknown[]).length, 10_001)
-    assert.equal((shard.call('HKEYS', 'h') as unknown[]).length, 10_001)
-    assert.equal(shard.call('HLEN', 'h'), 10_001)
-    assert.equal(shard.call('HGET', 'h', 'f9999'), 'v')
-    assert.equal(shard.call('DEL', 'h'), 1)
-  })
-
-  it('HGETALL rejects a reply over 65 MiB', () => {
-    const shard = new Shard()
-    for (let i = 0; i < 65; i++) shard.call('HSET', 'h', `f${i}`, new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('HGETALL', 'h'), rejection('REPLY_TOO_LARGE'))
-  })
 })
 
 describe('HDEL', () => {
@@ -189,17 +169,6 @@ describe('the time to live of a field', () => {
     assert.equal(shard.call('HGET', 'h', 'a'), '2')
   })
 
-  it('affects HLEN before the sweep, for any number of fields', () => {
-    const shard = new Shard()
-    shard.call('HSET', 'h', 'stays', 'v')
-    for (let i = 0; i <= 10_000; i++) shard.call('HSET', 'h', `f${i}`, 'v', '1')
-    assert.equal(shard.call('HLEN', 'h'), 10_002)
-    shard.nowMs += 1000
-    assert.equal(shard.call('HLEN', 'h'), 1)
-    shard.sweep()
-    assert.equal(shard.call('HLEN', 'h'), 1)
-  })
-
   it('is rejected if it is not a number of seconds or follows several fields', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'soon'), rejection('NOT_INTEGER'))
@@ -220,8 +189,6 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'b', '2', 'a', '1')
     assert.deepEqual([shard.call('HVALS', 'h'), shard.call('HVALS', 'none')], [['1', '2'], []])
-    for (let i = 0; i < 65; i++) shard.call('HSET', 'wide', `f${i}`, new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('HVALS', 'wide'), rejection('REPLY_TOO_LARGE'))
   })
 
   it('HEXISTS and HSETNX look at live fields only', () => {

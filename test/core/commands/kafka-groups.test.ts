@@ -11,6 +11,7 @@ import type {
   KafkaOffset,
 } from '../../../src/core/keyspace/groups/kafka/messages.ts'
 import { limits } from '../../../src/core/keyspace/limits.ts'
+import { scaleLimits } from '../../support/scale.ts'
 import { rejection, Shard } from './shard.ts'
 
 const sessionMs = 10_000
@@ -566,7 +567,8 @@ describe('a Kafka group', () => {
     assert.deepEqual(shard.call('GROUP.LIST', '8'), [])
   })
 
-  it('limits its members, including reserved IDs, and the size of their metadata', () => {
+  it('limits its members, including reserved IDs, and the size of their metadata', t => {
+    scaleLimits(t, limits, { kafkaMembersMax: 100 })
     const shard = stable('a')
     const protocols = [{ name: 'range', metadata: btoa('x'.repeat(limits.kafkaGroupBytesMax)) }]
     assert.equal(shard.join('large', { protocols }), 'GROUP_MAX_SIZE_REACHED')

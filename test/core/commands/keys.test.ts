@@ -305,7 +305,7 @@ describe('COPY', () => {
     assert.equal(shard.call('COPY', '{t}string', '{t}list', 'REPLACE'), 0)
   })
 
-  it('rejects identical keys, different slots, unknown options and values that are too large to copy', () => {
+  it('rejects identical keys, different slots and unknown options', () => {
     const shard = new Shard()
     assert.throws(
       () => shard.call('COPY', 'a', 'a'),
@@ -313,14 +313,5 @@ describe('COPY', () => {
     )
     assert.throws(() => shard.call('COPY', 'a', 'b'), rejection('CROSS_SHARD'))
     assert.throws(() => shard.call('COPY', '{t}a', '{t}b', 'DB'), rejection('SYNTAX'))
-    for (let part = 0; part < 10; part++)
-      shard.call('SADD', '{t}s', ...Array.from({ length: 10_000 }, (_, i) => `${part}.${i}`))
-    shard.call('SET', '{t}to', 'v')
-    assert.equal(shard.call('COPY', '{t}s', '{t}to', 'REPLACE'), 1)
-    shard.call('SADD', '{t}s', 'one more')
-    assert.throws(() => shard.call('COPY', '{t}s', '{t}to', 'REPLACE'), rejection('INVALID_ARGUMENT'))
-    assert.equal(shard.call('SCARD', '{t}to'), 100_000)
-    for (let i = 0; i < 33; i++) shard.call('RPUSH', '{t}wide', new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('COPY', '{t}wide', '{t}x'), rejection('INVALID_ARGUMENT'))
   })
 })

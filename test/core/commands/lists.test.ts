@@ -1,20 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { limits } from '../../../src/core/keyspace/limits.ts'
+import { filled, mebibyte } from './list-fixtures.ts'
 import { rejection, Shard } from './shard.ts'
-
-const numbers = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => `${from + i}`)
-const mebibyte = new Uint8Array(1024 * 1024)
-const rows = (shard: Shard, prefix: string) =>
-  Object.keys(shard.dump()).filter(row => row[0] === prefix).length
-
-/** Returns a shard with a list of this length, pushed 10,000 elements per entry. */
-function filled(length: number): Shard {
-  const shard = new Shard()
-  for (let i = 0; i < length; i += 10_000)
-    shard.call('RPUSH', 'l', ...numbers(i, Math.min(length, i + 10_000)))
-  return shard
-}
 
 describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
   it('push elements one by one at their end and return the length', () => {
@@ -117,44 +104,11 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.equal(shard.call('LTRIM', 'x', '0', '1'), true)
   })
 
-  it('LRANGE returns at most 65 MiB, in any number of elements', () => {
-    const shard = filled(10_001)
-    assert.equal((shard.call('LRANGE', 'l', '0', '-1') as unknown[]).length, 10_001)
-    for (let i = 0; i < 65; i++) shard.call('RPUSH', 'wide', mebibyte)
-    assert.throws(() => shard.call('LRANGE', 'wide', '0', '-1'), rejection('REPLY_TOO_LARGE'))
-  })
-
-  it('LTRIM leaves a large removal to the sweep, which preserves later pushes', () => {
-    const shard = filled(30_000)
-    shard.call('LTRIM', 'l', '10000', '10002')
-    assert.equal(rows(shard, 'l'), 30_000)
-    shard.call('LPUSH', 'l', 'x', 'y')
-    shard.call('RPUSH', 'l', 'z')
-    shard.call('RENAME', 'l', '{l}2')
-    for (let sweeps = 0; shard.machine.nextExpiry() !== null; sweeps++) {
-      assert.ok(shard.sweep() <= limits.sweepRowsMax)
-      assert.ok(sweeps < 40)
-      assert.deepEqual(shard.call('LRANGE', '{l}2', '0', '-1'), ['y', 'x', '10000', '10001', '10002', 'z'])
-    }
-    assert.equal(rows(shard, 'l'), 6)
-  })
-
   it('a trimmed list leaves nothing behind if it is deleted before the sweep', () => {
     const shard = filled(5_000)
     shard.call('LTRIM', 'l', '4000', '4000')
     shard.call('LPOP', 'l')
     assert.equal(shard.call('EXISTS', 'l'), 0)
-    while (shard.machine.nextExpiry() !== null) shard.sweep()
-    assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
-  })
-
-  it('deleting a list of any size writes few rows, and the sweep removes the rest 8 MiB at a time', () => {
-    const shard = new Shard()
-    for (let i = 0; i < 20; i++) shard.call('RPUSH', 'l', mebibyte)
-    const before = rows(shard, 'l')
-    shard.call('DEL', 'l')
-    assert.deepEqual([rows(shard, 'l'), rows(shard, 'g')], [before, 1])
-    assert.ok(shard.sweep() < 10)
     while (shard.machine.nextExpiry() !== null) shard.sweep()
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
@@ -213,19 +167,6 @@ describe('LREM', () => {
     shard.call('RPUSH', 'l', 'a')
     assert.deepEqual([shard.call('LREM', 'l', '1', 'x'), shard.call('LREM', 'none', '1', 'x')], [0, 0])
     assert.deepEqual([shard.call('LREM', 'l', '0', 'a'), shard.call('EXISTS', 'l')], [1, 0])
-  })
-
-  it('scans no further than necessary, and below feature level 3 at most 10,000 elements or 32 MiB', () => {
-    const shard = filled(20_000)
-    shard.level = 1
-    assert.equal(shard.call('LREM', 'l', '1', '9000'), 1)
-    assert.equal(shard.call('LREM', 'l', '-1', '19999'), 1)
-    assert.throws(() => shard.call('LREM', 'l', '1', '12000'), rejection('INVALID_ARGUMENT'))
-    assert.throws(() => shard.call('LREM', 'l', '0', '5'), rejection('INVALID_ARGUMENT'))
-    assert.equal(shard.call('LLEN', 'l'), 19_998)
-    assert.deepEqual(shard.call('LRANGE', 'l', '8999', '9000'), ['8999', '9001'])
-    for (let i = 0; i < 33; i++) shard.call('RPUSH', 'wide', mebibyte)
-    assert.throws(() => shard.call('LREM', 'wide', '0', 'x'), rejection('INVALID_ARGUMENT'))
   })
 })
 

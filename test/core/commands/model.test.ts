@@ -6,6 +6,7 @@ import { StateMachine } from '../../../src/core/commands/machine/machine.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { MemoryRows } from '../../../src/core/keyspace/rows/memory-rows.ts'
 import { decodeHeader, hasRows, prefixes } from '../../../src/core/keyspace/rows/rows.ts'
+import { scale } from '../../support/scale.ts'
 import { type Plain, plain, Shard, sessionId } from './shard.ts'
 
 /**
@@ -622,7 +623,7 @@ describe('a shard under random calls', () => {
         run.model.call('TYPE', names.slice(0, 1))
         assert.equal(run.shard.call('DBSIZE'), run.model.keys.size)
       }),
-      { numRuns: 1500 },
+      { numRuns: scale(600, 1_500) },
     ))
 
   it('leaves no rows behind once all keys are deleted and its sessions have expired', () =>

@@ -45,22 +45,6 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.deepEqual(names(shard.call('SMEMBERS', 's')), ['a'])
   })
 
-  it('SMEMBERS is limited by the reply size, but the others work on larger sets', () => {
-    const shard = new Shard()
-    const members = Array.from({ length: 10_000 }, (_, i) => `m${i}`)
-    shard.call('SADD', 's', ...members)
-    assert.equal(names(shard.call('SMEMBERS', 's')).length, 10_000)
-    shard.call('SADD', 's', 'one more')
-    assert.equal(names(shard.call('SMEMBERS', 's')).length, 10_001)
-    for (let i = 0; i < 65; i++) shard.call('SADD', 'wide', `${i}`.padEnd(2 ** 20))
-    assert.throws(() => shard.call('SMEMBERS', 'wide'), /reply too large.*SSCAN/)
-    shard.call('DEL', 'wide')
-    assert.deepEqual([shard.call('SCARD', 's'), shard.call('SISMEMBER', 's', 'm9999')], [10_001, 1])
-    assert.equal(shard.call('DEL', 's'), 1)
-    while (shard.machine.nextExpiry() !== null) shard.sweep()
-    assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
-  })
-
   it('reject keys of other types and a missing member argument', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')

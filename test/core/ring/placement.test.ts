@@ -11,6 +11,7 @@ import {
 } from '../../../src/core/ring/placement.ts'
 import { Ring, vNodeCountDefault } from '../../../src/core/ring/ring.ts'
 import { votersAcrossZones, votersPerZoneMax } from '../../../src/core/ring/zones.ts'
+import { scale } from '../../support/scale.ts'
 import { difference, hash64, leadersOn, member, members, replicasOn } from './cluster.ts'
 
 interface Cluster {
@@ -155,7 +156,7 @@ describe('place', () => {
   })
 
   it('gives a joining node its share with the fewest copies, and moves nothing else', () => {
-    for (const shardCount of [1, 16, 64, 1024]) {
+    for (const shardCount of [1, 16, 64, scale(128, 1024)]) {
       let today = checkedPlacement({ members: members(1), shardCount, replicationFactor: 3 })
       for (let count = 2; count <= 20; count++) {
         const target = checkedPlacement(

@@ -23,6 +23,7 @@ import {
   prefixes,
 } from '../../../src/core/keyspace/rows/rows.ts'
 import { longRowLimits, truncatedBytesMin } from '../../../src/storage/state/caches/long-rows.ts'
+import { scale } from '../../support/scale.ts'
 
 /** A state store on a medium that outlives it. */
 export interface StateHarness {
@@ -77,6 +78,8 @@ export function stateContract(name: string, create: () => StateHarness): void {
     })
 
     it('gives each row one lot, and finds it by its rank, through writes, checkpoints and write buffers', async () => {
+      // The rows grow for one phase and shrink for another. Each phase has rounds before and after its checkpoint.
+      const phase = scale(3, 6)
       const random = new Prng(1)
       const state = store.open(1)
       for (const prefix of [prefixes.header, `${databasePrefix(3)}f${generationOf(1, 0)}`]) {
@@ -111,10 +114,12 @@ export function stateContract(name: string, create: () => StateHarness): void {
           for (const rank of [keys.length, ...Array.from({ length: 8 }, () => random.below(keys.length))])
             assert.equal(new Overlay(rows).rowAt(prefix, keys.length, rank)?.[0], keys[rank])
         }
-        for (let round = 0; round < 12; round++) {
-          change(state, 300, round % 12 < 6 ? 0.2 : 0.95)
+        for (let round = 0; round < 2 * phase; round++) {
+          change(state, 1_800 / phase, round < phase ? 0.2 : 0.95)
           const written =
-            round % 6 === 2 ? state.checkpoint(meta((state.checkpointed?.index ?? 0) + 1)) : null
+            round % phase === Math.floor(phase / 3)
+              ? state.checkpoint(meta((state.checkpointed?.index ?? 0) + 1))
+              : null
           check(state)
           const buffer = new Overlay(state)
           change(buffer, 40, 0.5)

@@ -8,6 +8,7 @@ import { runToEnd } from '../../../src/base/lib/pausable.ts'
 import { commandLimits } from '../../../src/core/keyspace/limits.ts'
 import { parsingJson } from '../../../src/wire/http/long-json.ts'
 import { Query } from '../../../src/wire/http/query.ts'
+import { scaleLimits } from '../../support/scale.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 
 describe('the body of a command', () => {
@@ -82,7 +83,8 @@ describe('the body of a command', () => {
     assert.match(text, /headers are not an object/)
   })
 
-  it('is rejected if it expands beyond a limit', async () => {
+  it('is rejected if it expands beyond a limit', async t => {
+    scaleLimits(t, commandLimits, { argumentsMax: 50_000 })
     const bomb = Buffer.concat(Array(49).fill(gzipSync(Buffer.alloc(2 ** 20, ' '))))
     assert.equal((await server.call('POST', '/command', gzip, bomb)).status, 413)
     const count = commandLimits.argumentsMax + 1

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict'
-import { after, before, describe, it } from 'node:test'
+import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
 import { isError } from '../../../src/base/errors.ts'
 import { preconditionsOf } from '../../../src/wire/http/preconditions.ts'
-import { type HttpHarness, startHttp } from './harness.ts'
+import { startHttp } from './harness.ts'
 
-let h: HttpHarness
-before(async () => {
-  h = await startHttp()
-})
+const h = await startHttp()
 after(() => h.close())
 
 describe('preconditions on a key', () => {

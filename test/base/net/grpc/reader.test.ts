@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { grpcFrame } from '../../../../src/base/net/grpc/frame.ts'
 import { GrpcReader, type Unreadable } from '../../../../src/base/net/grpc/reader.ts'
+import { scale } from '../../../support/scale.ts'
 
 class Rejected extends Error {
   readonly reason: Unreadable
@@ -67,12 +68,13 @@ describe('gRPC messages', () => {
   })
 
   it('take about their own length in memory, even if they arrive byte by byte', () => {
-    const read = reader(1_000_000)
-    const message = grpcFrame(Buffer.alloc(1_000_000, 7))
+    const length = scale(50_000, 1_000_000)
+    const read = reader(length)
+    const message = grpcFrame(Buffer.alloc(length, 7))
     for (const piece of pieces(message.subarray(0, -1), [1])) read.push(piece)
     const parts = (read as unknown as { parts: readonly unknown[] }).parts.length
     assert.ok(parts <= message.byteLength / 4096 + 2, `${parts} parts`)
     read.push(message.subarray(-1))
-    assert.equal(read.next()?.byteLength, 1_000_000)
+    assert.equal(read.next()?.byteLength, length)
   })
 })

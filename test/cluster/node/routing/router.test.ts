@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
+import { describe, it, type TestContext } from 'node:test'
 import { shardingOf, shardOfSlot, slotOf } from '../../../../src/base/api/slot.ts'
 import {
   type ErrorCode,
@@ -50,6 +50,7 @@ import { limits } from '../../../../src/core/keyspace/limits.ts'
 import type { NodeRecord } from '../../../../src/core/metadata/metadata.ts'
 import { peersOf } from '../../../support/call-target.ts'
 import { setLimits } from '../../../support/limits/shrink.ts'
+import { isFull, scale } from '../../../support/scale.ts'
 import { idleSlowLog } from '../idle-slow-log.ts'
 
 const shardCount = 4
@@ -974,6 +975,12 @@ describe('a stale read', () => {
   })
 })
 
+/** A full run checks the real limit on calls in flight. */
+function scaledCallsMax(t: TestContext): number {
+  if (!isFull) t.after(setLimits(new Map([['cluster/node/router:callsMax', 500]])))
+  return scale(500, 20_000)
+}
+
 describe('a node under load', () => {
   for (const [where, read] of [
     ['here', 'linearizable'],
@@ -1005,10 +1012,11 @@ describe('a node under load', () => {
       assert.deepEqual([(await running).reply, runs], [large.reply, 2])
     })
 
-  it('rejects calls beyond its limit at once, and accepts them again as others complete', async () => {
+  it('rejects calls beyond its limit at once, and accepts them again as others complete', async t => {
+    const callsMax = scaledCallsMax(t)
     const bench = new Bench().lead(0, () => null)
     const key = keyOn(0)
-    const waiting = Array.from({ length: 20_000 }, () => bench.run('GET', [key]))
+    const waiting = Array.from({ length: callsMax }, () => bench.run('GET', [key]))
     await assert.rejects(bench.run('GET', [key]), { code: 'OVERLOADED' })
     assert.equal(bench.router.counters.rejected, 1)
     for (const { caller } of bench.here) caller.settle(responded('v'))
@@ -1029,9 +1037,10 @@ describe('a node under load', () => {
     await Promise.all(waiting)
   })
 
-  it('counts a failed call as completed', async () => {
+  it('counts a failed call as completed', async t => {
+    const callsMax = scaledCallsMax(t)
     const bench = new Bench().lead(0, () => rejection(fail('WRONG_TYPE', { actual: 'a', wanted: 'b' })))
-    for (let i = 0; i < 20_001; i++)
+    for (let i = 0; i <= callsMax; i++)
       await assert.rejects(bench.run('GET', [keyOn(0)]), { code: 'WRONG_TYPE' })
   })
 })

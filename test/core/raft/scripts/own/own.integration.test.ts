@@ -3,8 +3,8 @@
  * journal, what must be on disk before a message is sent, sessions and quarantine. The first lines of each *.txt say
  * what it shows. node-machine.ts defines the directives, or cluster-machine.ts for a script that starts with `boot`.
  *
- *   npm test -- test/core/raft/scripts/own/own.test.ts
- *   npx tsx test/core/raft/scripts/own/own.test.ts --rewrite     writes the actual output into the scripts; review the diff
+ *   npm test -- test/core/raft/scripts/own/own.integration.test.ts
+ *   npx tsx test/core/raft/scripts/own/own.integration.test.ts --rewrite     writes the actual output into the scripts; review the diff
  */
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
