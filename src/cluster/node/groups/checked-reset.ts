@@ -9,7 +9,7 @@ import { groupReset, parseGroupReset } from '../../../core/commands/groups/group
 import { atomic, operationsOf } from '../../../core/commands/server/atomic.ts'
 import { isWord } from '../../../core/commands/shared/groups.ts'
 import { parseSpanningCall } from '../../../core/commands/table.ts'
-import { type Call, type CallResult, changedCall, execute } from '../ports.ts'
+import { type Call, type CallResult, execute } from '../ports.ts'
 import type { Router } from '../router.ts'
 import type { StreamService } from '../streams/streams.ts'
 
@@ -19,14 +19,11 @@ const partitionsAtOnce = 32
 export function executeReset(streams: StreamService, router: Router, call: Call): Promise<CallResult> | null {
   if (call.hops > 0) return null
   const name = call.command.toUpperCase()
-  const isAlone = name === groupReset.name
-  if (!isAlone && !(name === atomic.name && hasReset(call))) return null
+  if (name !== groupReset.name && !(name === atomic.name && hasReset(call))) return null
   return router.inOrder(call, async unordered => {
     for (const { command, args } of parseSpanningCall(name, call.args).statements)
       if (command === groupReset) await checkRanges(streams, args)
-    // Without the word, the entry needs no feature level.
-    const args = isAlone ? parseGroupReset(call.args).plainArgs : call.args
-    return await execute(router, changedCall(unordered, { args }))
+    return await execute(router, unordered)
   })
 }
 

@@ -28,15 +28,15 @@ function wordsOf(args: readonly Bytes[]) {
   const isForced = isWord(args[1], 'FORCE')
   const uncheckedAt = isForced ? 2 : 1
   const isUnchecked = isWord(args[uncheckedAt], 'UNCHECKED')
-  return { isForced, isUnchecked, uncheckedAt, offsetsAt: uncheckedAt + Number(isUnchecked) }
+  return { isForced, isUnchecked, offsetsAt: uncheckedAt + Number(isUnchecked) }
 }
 
-/** `plainArgs` lacks UNCHECKED. Throws WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT. */
+/** Throws WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT. */
 export function parseGroupReset(args: readonly Bytes[]) {
   checkGroup(groupReset, args[0]!)
-  const { isForced, isUnchecked, uncheckedAt, offsetsAt } = wordsOf(args)
+  const { isForced, isUnchecked, offsetsAt } = wordsOf(args)
   const offsets = parseOffsets(groupReset, args.slice(offsetsAt), text =>
     isWord(text, 'NONE') ? null : parseOffset(text),
   )
-  return { offsets, isForced, isUnchecked, plainArgs: isUnchecked ? args.toSpliced(uncheckedAt, 1) : args }
+  return { offsets, isForced, isUnchecked }
 }
