@@ -286,7 +286,7 @@ describe('a node that replaces a lost one', () => {
   it('resumes a first join that could not record the cluster, with the same meta replica', async () => {
     const { cluster, first, lost, seeds } = await replaced()
     lost.start({ seeds }).catch(() => {})
-    const { options } = lost.node!.membership as unknown as { options: object }
+    const { options } = lost.node!
     const setClusterId = () => {
       throw new RoundhouseError('STORAGE_FAILED', { what: 'identity', why: 'it is read-only' })
     }

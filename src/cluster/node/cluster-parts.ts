@@ -29,7 +29,6 @@ import { ClusterView } from './control/status.ts'
 import { Verifier } from './control/verifier.ts'
 import { EventLog } from './event-log/event-log.ts'
 import { Observer } from './event-log/observer.ts'
-import type { NewEvent } from './event-log/ports.ts'
 import { replicaEvent } from './event-log/replica-events.ts'
 import { SilentLeaders } from './event-log/silent-leaders.ts'
 import type { NodeOptions } from './node-options.ts'
@@ -56,13 +55,6 @@ export interface NodeHooks extends Usage, Pick<LoadMeterOptions, 'forwarded' | '
   /** Called when a parent has applied its last entry. */
   onSplit(): void
   hasCalls(): boolean
-}
-
-/** What the components share besides `NodeContext`. */
-interface Reporting extends Pick<NodeHooks, 'onFatal'> {
-  level(): number
-  hasQuorum(group: number): boolean
-  onEvent(event: NewEvent): void
 }
 
 export type ClusterParts = Readonly<ReturnType<typeof createClusterParts>>
@@ -97,7 +89,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   const reachability: Reachability = new Reachability({ ticks: () => host.ticks, electionTicks })
   const others = () => nodes.liveAddresses
   const subscribers = new SubscriberDirectory({ clock, random, peers, others })
-  const shared: Omit<NodeContext, 'host'> & Reporting = {
+  const shared: Omit<NodeContext, 'host'> = {
     nodeId,
     peers,
     clock,
@@ -252,7 +244,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   // The controller of the metadata, membership, heartbeats and surveys.
   const context = { ...shared, host }
   const upkeep: ReplicaUpkeep = new ReplicaUpkeep({ ...context, sweepMs: options.cleanupIntervalMs })
-  const archives: Archives = new Archives(context, options.journal)
+  const archives: Archives = new Archives({ ...context, journal: options.journal })
   const loadMeter = new LoadMeter({
     ...hooks,
     clock,
@@ -301,7 +293,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
     },
   })
   const membership: Membership = new Membership({ ...control, controller, processGuard })
-  const view = new ClusterView(host, controller, detector, clock, clusterClock, pace, reachability)
+  const view = new ClusterView({ ...control, controller })
   const members = { sizes, controller, processGuard, membership, view }
   const heartbeats: Heartbeats = new Heartbeats({ ...control, ...members })
   peers.onRefused(node => {

@@ -44,7 +44,7 @@ export type NodeParts = Readonly<ReturnType<typeof addFeatureParts>>
 /** `node` returns the node that these parts make up. */
 export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service, 'submit' | 'stats'>) {
   const { options, context, host, view, detector, reachability, heartbeats, clusterClock, sizes } = cluster
-  const { ticker, pauses, leaderWaits, metaRequests, subscribers } = cluster
+  const { ticker, pauses, leaderWaits, metaRequests, subscribers, nodes, verifier } = cluster
   const { clock, memory } = options
   const sampler = new Sampler({ ...context, streamName: id => streams.known(id)?.name })
   const slowLog = new SlowLog({
@@ -153,7 +153,7 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     status: () => view.status(),
     isStopping: () => detector.view.self.isStopping === true,
   })
-  const copies = new ShardCopies(context, router.transactions.coordinator)
+  const copies = new ShardCopies({ ...context, transactions: router.transactions.coordinator })
   const placement = new PlacementChanges({
     ...context,
     movesMax: options.rebalanceMovesMax,
@@ -200,13 +200,13 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
         ),
       ],
     },
-    producerTimeouts: new ProducerTimeouts(context, producers.calls),
+    producerTimeouts: new ProducerTimeouts({ ...context, calls: producers.calls }),
     geoWatches: new GeoWatches({ ...context, watches: movements, router }),
     keyNotifications: new KeyNotifications({ watches, channels, clock }),
     tracking: new Tracking({ watches, clock, bytesMax: memory?.trackingBytes }),
     termination: new Termination(context),
     images: new ImageInstalls(context),
-    administration: new Administration({ ...cluster, placement, stopCheck }),
+    administration: new Administration({ ...context, metaRequests, nodes, verifier, placement, stopCheck }),
     replication: new Replication({ ...context, router }),
     rewinds: new Rewinds({
       ...context,

@@ -35,6 +35,15 @@ export interface Task {
   readonly run: () => void
 }
 
+/** A component that takes its dependencies as one object. The initializers of its fields can use them. */
+export abstract class Component<Options> {
+  protected readonly options: Options
+
+  constructor(options: Options) {
+    this.options = options
+  }
+}
+
 export const every = (ms: number, run: () => void): Task => ({ ms, run })
 
 /** The interval of the tasks that delay calls or moves if they run late. */

@@ -1,31 +1,21 @@
 /** The periodic work on a node's replicas that belongs to no feature, and their statistics. */
-import type { ClusterMetadata } from '../../core/metadata/metadata.ts'
-import type { Host } from '../shard/loop/host.ts'
 import type { Replica } from '../shard/replica/replica.ts'
 import { scaleCheckMs, scaleLimits } from './limit-scales.ts'
-import { every, type Part, promptMs, type Task } from './part.ts'
+import { Component, every, type Part, promptMs, type Task } from './part.ts'
+import type { NodeContext } from './routing/context.ts'
 
-export interface ReplicaUpkeepOptions {
-  readonly host: Host
+export interface ReplicaUpkeepOptions extends Pick<NodeContext, 'host' | 'metadata' | 'hasQuorum'> {
   readonly sweepMs: number
-  readonly metadata: () => ClusterMetadata | null
-  readonly hasQuorum: (group: number) => boolean
 }
 
-export class ReplicaUpkeep implements Part {
-  readonly periodic: readonly Task[]
+export class ReplicaUpkeep extends Component<ReplicaUpkeepOptions> implements Part {
+  readonly periodic: readonly Task[] = [
+    every(promptMs, () => this.reviewDeposed()),
+    every(this.options.sweepMs, () => this.options.host.sweep()),
+    every(scaleCheckMs, () => scaleLimits(this.options.host, this.options.metadata())),
+  ]
   /** Former leaders whose writes wait to learn from the next leader whether they have committed. */
   readonly deposed = new Set<Replica>()
-  private readonly options: ReplicaUpkeepOptions
-
-  constructor(options: ReplicaUpkeepOptions) {
-    this.options = options
-    this.periodic = [
-      every(promptMs, () => this.reviewDeposed()),
-      every(options.sweepMs, () => options.host.sweep()),
-      every(scaleCheckMs, () => scaleLimits(options.host, options.metadata())),
-    ]
-  }
 
   stats() {
     const { host } = this.options

@@ -1,15 +1,13 @@
 /** Reports how full the session and receipt tables of this node's shards are, in the log and in metrics. */
 
 import { isError } from '../../base/errors.ts'
-import type { Logger } from '../../base/lib/logger.ts'
 import type { SessionUsage } from '../../core/keyspace/sessions.ts'
-import { every, type Part } from './part.ts'
+import { Component, every, type Part } from './part.ts'
+import type { NodeContext } from './routing/context.ts'
 
-interface SessionPressureOptions {
+interface SessionPressureOptions extends Pick<NodeContext, 'level' | 'log'> {
   /** The replicas that this node leads. */
   readonly leaders: () => readonly { readonly group: number; sessionUsage(level: number): SessionUsage }[]
-  readonly level: () => number
-  readonly log: Logger
 }
 
 /** A table is reported once when it passes the first ratio, and again only after it has fallen below the second. */
@@ -20,16 +18,11 @@ const warnings = {
     'an idempotency key table is nearly full: the oldest keys will be dropped before their hour is over',
 } as const
 
-export class SessionPressure implements Part {
+export class SessionPressure extends Component<SessionPressureOptions> implements Part {
   readonly periodic = [every(2_000, () => this.check())]
   /** The highest usage among the shards that this node leads, as of the last check. */
   usage: SessionUsage = { sessions: 0, receipts: 0 }
-  private readonly options: SessionPressureOptions
   private readonly reported = new Set<string>()
-
-  constructor(options: SessionPressureOptions) {
-    this.options = options
-  }
 
   stats() {
     return { session_table_ratio: this.usage.sessions, receipt_table_ratio: this.usage.receipts }

@@ -8,6 +8,7 @@ import type { Intervals } from '../../base/lib/intervals.ts'
 import { spanOf } from '../shard/loop/delays.ts'
 import type { Host } from '../shard/loop/host.ts'
 import type { TickSource } from '../shard/loop/host-options.ts'
+import { Component } from './part.ts'
 import { Pauses } from './pauses.ts'
 
 export interface TickerOptions {
@@ -26,18 +27,12 @@ export interface TickerOptions {
   readonly onTick?: (nowMs: number, lateMs: number) => void
 }
 
-export class Ticker implements TickSource {
-  readonly pauses: Pauses
-  private readonly options: TickerOptions
+export class Ticker extends Component<TickerOptions> implements TickSource {
+  readonly pauses = new Pauses(this.options.clock, () => this.dueMs)
   /** The time of the last tick, whether it ran or was skipped. */
   private tickedMs = Number.POSITIVE_INFINITY
   /** The ticks of the current rest that the host has not been told about. */
   private ticksToSkip = 0
-
-  constructor(options: TickerOptions) {
-    this.options = options
-    this.pauses = new Pauses(options.clock, () => this.dueMs)
-  }
 
   start(): void {
     const { clock, tickMs, intervals, host } = this.options

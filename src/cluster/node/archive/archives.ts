@@ -17,13 +17,12 @@ import {
   type LogPosition,
   type ReadExcerpt,
 } from '../../shard/archive/excerpts.ts'
-import type { Journal } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { ArchiveStatus } from '../control/ports.ts'
+import { Component } from '../part.ts'
 import { type Call, type CallResult, executeAt, plainCall, type Session } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
-import type { NodeContext } from '../routing/context.ts'
-import { confirmMsMax, LocalLogs, shardEpochOf } from './local-logs.ts'
+import { type ArchiveOptions, confirmMsMax, LocalLogs, shardEpochOf } from './local-logs.ts'
 
 /** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
 export const readLogsCommand = 'ARCHIVE.READ'
@@ -56,45 +55,39 @@ const peerMsMax = confirmMsMax + 2_000
 /** The longest that a move waits for an archive, and that a doubling waits for one that makes no progress. */
 const removalMsMax = 30_000
 
-export class Archives {
-  private readonly context: NodeContext
-  private readonly logs: LocalLogs
+export class Archives extends Component<ArchiveOptions> {
+  private readonly logs = new LocalLogs(this.options)
   private readonly reports = new Map<string, Report>()
   private readonly removals = new WeakMap<Replica, { readonly operation: number; readonly untilMs: number }>()
   private finishing = { progress: '', untilMs: 0 }
 
-  constructor(context: NodeContext, journal: Journal) {
-    this.context = context
-    this.logs = new LocalLogs(context, journal)
-  }
-
   /** A cluster that replaces a lost one at the same address has entries with the same indexes and terms. Throws WRONG_CLUSTER. */
   requireCluster(theirs: string): void {
-    const ours = requireJoined(this.context.metadata()).clusterId
+    const ours = requireJoined(this.options.metadata()).clusterId
     if (theirs !== ours) throw new RoundhouseError('WRONG_CLUSTER', { ours, theirs })
   }
 
   /** Returns the number under which the caller is now the only writer. */
   async open(request: OpenArchiveRequest, session: Session | null = null): Promise<number> {
     const plan = () => ({ command: 'META.ARCHIVE.OPEN', request })
-    return (await this.context.decide<{ writer: number }>(session, plan)).response.writer
+    return (await this.options.decide<{ writer: number }>(session, plan)).response.writer
   }
 
   async noteGap(request: ArchiveGapRequest, session: Session | null = null): Promise<void> {
-    await this.context.decide(session, () => ({ command: 'META.ARCHIVE.GAP', request }))
+    await this.options.decide(session, () => ({ command: 'META.ARCHIVE.GAP', request }))
   }
 
   async remove(id: string, session: Session | null = null): Promise<void> {
-    await this.context.decide(session, () => ({ command: 'META.ARCHIVE.REMOVE', request: { id } }))
+    await this.options.decide(session, () => ({ command: 'META.ARCHIVE.REMOVE', request: { id } }))
   }
 
   /** Returns at most one excerpt per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
   async read(request: ReadLogsRequest): Promise<Bytes> {
     // Only a writer that has opened the archive may read, and the other nodes rely on this check.
-    if (requireJoined(this.context.metadata()).epoch < request.writer)
+    if (requireJoined(this.options.metadata()).epoch < request.writer)
       throw notReady('its cluster metadata does not have this writer yet')
     this.note(request)
-    const metadata = requireJoined(this.context.metadata())
+    const metadata = requireJoined(this.options.metadata())
     const { doublings = 0, doubling } = metadata
     const behind = doublings - shardEpochOf(request.positions, metadata)
     const byLog = new Map<number, ReadExcerpt>()
@@ -114,7 +107,7 @@ export class Archives {
           last: last!,
           clockMs: 0,
           entries: emptyBytes,
-          node: this.context.nodeId,
+          node: this.options.nodeId,
           state: 'lost',
           throughMs: 0,
         },
@@ -147,7 +140,7 @@ export class Archives {
   }
 
   private async readEverywhere(request: ReadLogsRequest, wanted?: readonly number[]) {
-    const { metadata, nodeId, isDown, peers, addressOf } = this.context
+    const { metadata, nodeId, isDown, peers, addressOf } = this.options
     const members = requireJoined(metadata()).nodes.filter(({ state }) => state !== 'left')
     const bytesMax = request.error === '' ? Math.ceil(responseBytes / members.length) : 0
     const args = [fromUtf8(JSON.stringify({ ...request, bytesMax, wanted }))]
@@ -176,7 +169,7 @@ export class Archives {
 
   /** A writer that was replaced must not free entries, because its successor may not have seen its last writes. */
   private note({ id, writer, positions, throughMs, error }: ReadLogsRequest): void {
-    const metadata = requireJoined(this.context.metadata())
+    const metadata = requireJoined(this.options.metadata())
     const { archives = [], epoch, settings } = metadata
     if (positions.length > 0 && !isCount(shardEpochOf(positions, metadata)))
       throw invalid('positions', `none, or ${settings.shardCount + 1}`)
@@ -197,7 +190,7 @@ export class Archives {
   }
 
   private reportOf(id: string): Report {
-    const firstSeenMs = this.context.clock.now()
+    const firstSeenMs = this.options.clock.now()
     if (!this.reports.has(id))
       this.reports.set(id, { writer: 0, positions: [], throughMs: 0, error: '', firstSeenMs })
     return this.reports.get(id)!
@@ -205,7 +198,7 @@ export class Archives {
 
   /** The index through which every archive has the group's log. Whatever a node does not know yet counts as not archived. */
   archivedIndex({ group, shardEpoch }: Pick<Replica, 'group' | 'shardEpoch'>): number {
-    const metadata = this.context.metadata()
+    const metadata = this.options.metadata()
     if (metadata === null) return 0
     let index = Number.POSITIVE_INFINITY
     for (const { id } of metadata.archives ?? []) {
@@ -221,7 +214,7 @@ export class Archives {
   /** Whether a leader should wait before it removes a member, which may have the last copy of entries that are not archived. */
   delaysRemoval(leader: Replica, operation: number): boolean {
     if (this.archivedIndex(leader) + 1 >= leader.raft.firstIndex) return false
-    const nowMs = this.context.clock.now()
+    const nowMs = this.options.clock.now()
     // An operation waits once, however many members it removes.
     if (this.removals.get(leader)?.operation !== operation)
       this.removals.set(leader, { operation, untilMs: nowMs + removalMsMax })
@@ -230,19 +223,19 @@ export class Archives {
 
   /** Whether the meta leader should wait before it has the parents destroyed, because an archive has not reached their children. */
   delaysFinish(): boolean {
-    const metadata = requireJoined(this.context.metadata())
+    const metadata = requireJoined(this.options.metadata())
     const behind = (metadata.archives ?? [])
       .map(({ id }) => this.reportOf(id).positions)
       .filter(({ length }) => length <= metadata.settings.shardCount)
     // The logs of the parents have ended, which bounds the progress.
     const progress = `${metadata.doublings} ${sum(behind.flatMap(each => each.slice(0, -1).map(({ index }) => index)))}`
-    const nowMs = this.context.clock.now()
+    const nowMs = this.options.clock.now()
     if (progress !== this.finishing.progress) this.finishing = { progress, untilMs: nowMs + removalMsMax }
     return behind.length > 0 && nowMs < this.finishing.untilMs
   }
 
   status(): ArchiveStatus[] {
-    const { metadata, clock, timeMs } = this.context
+    const { metadata, clock, timeMs } = this.options
     return (metadata()?.archives ?? []).map(({ id, location, coverage }) => {
       const { throughMs, error, firstSeenMs } = this.reportOf(id)
       const lagMs = Math.max(

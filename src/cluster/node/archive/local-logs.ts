@@ -14,6 +14,7 @@ import {
 } from '../../shard/archive/excerpts.ts'
 import type { Journal } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { Component } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { confirmedIndex } from '../routing/own-reads.ts'
 
@@ -45,20 +46,15 @@ export const shardEpochOf = (
   { settings, doublings = 0 }: ClusterMetadata,
 ) => doublings + Math.log2((positions.length - 1) / settings.shardCount)
 
-export class LocalLogs {
-  private readonly context: NodeContext
-  private readonly journal: Journal
+export type ArchiveOptions = NodeContext & { readonly journal: Journal }
+
+export class LocalLogs extends Component<ArchiveOptions> {
   /** The last position that each replica was compared with. */
   private readonly compared = new WeakMap<
     Replica,
     { readonly position: LogPosition; readonly differs: boolean }
   >()
   private turn = 0
-
-  constructor(context: NodeContext, journal: Journal) {
-    this.context = context
-    this.journal = journal
-  }
 
   /**
    * Returns what follows `positions` in the logs that this node leads or, given `wanted`, in its replicas of those logs. With a
@@ -69,7 +65,7 @@ export class LocalLogs {
     bytesMax: number,
     wanted?: readonly number[],
   ): Promise<ReadExcerpt[]> {
-    const { host, metadata } = this.context
+    const { host, metadata } = this.options
     const shardEpoch = shardEpochOf(positions, metadata()!)
     const finding = positions.flatMap((position, log) => {
       const replica =
@@ -101,7 +97,7 @@ export class LocalLogs {
     // The time is taken first. A write that is acknowledged later in the same millisecond may be missing.
     const nowMs = replica.isLeader && replica.children === null ? replica.stampMs() : null
     if (nowMs === null) return 0
-    return await confirmedIndex(this.context, replica, confirmMsMax).then(
+    return await confirmedIndex(this.options, replica, confirmMsMax).then(
       () => nowMs - 1,
       () => 0,
     )
@@ -112,7 +108,7 @@ export class LocalLogs {
     const { log, replica, position, confirmedMs } = source
     const { appliedIndex, appliedTerm, logClockMs } = replica
     const excerptOf = (state: ReadExcerpt['state'], last = position, throughMs = 0, entries = emptyBytes) =>
-      ({ log, last, clockMs: logClockMs, entries, node: this.context.nodeId, state, throughMs }) as const
+      ({ log, last, clockMs: logClockMs, entries, node: this.options.nodeId, state, throughMs }) as const
     const hasSplit = replica.children !== null
     if (position.index === 0)
       return confirmedMs > 0 || hasSplit
@@ -121,7 +117,7 @@ export class LocalLogs {
     // `recover --unsafe` and an old volume take committed entries away, or put others in their place.
     if (position.index > appliedIndex) return confirmedMs > 0 || hasSplit ? excerptOf('diverged') : null
     if (this.differs(replica, position)) return excerptOf('diverged')
-    const term = this.journal.term(replica.id, position.index)
+    const term = this.options.journal.term(replica.id, position.index)
     if (term === undefined) return replica.isInstalling ? null : excerptOf('missing')
     if (term !== position.term) return excerptOf('diverged')
     if (position.index === appliedIndex && hasSplit) return excerptOf('split')
@@ -134,7 +130,7 @@ export class LocalLogs {
     const last = entries.at(-1)
     if (last === undefined) return excerptOf('more')
     const image = imageOf(last)
-    if (image !== null && !this.context.host.images.has(image.id)) return excerptOf('missing')
+    if (image !== null && !this.options.host.images.has(image.id)) return excerptOf('missing')
     const state = image !== null ? 'image' : last.index < appliedIndex ? 'more' : 'current'
     // A write that was acknowledged before an entry got its timestamp is before that entry in the log.
     const throughMs =
@@ -174,10 +170,13 @@ export class LocalLogs {
   /** Returns null if the entry was freed or is damaged. */
   private entryAt({ id, raft, isInstalling, halted }: Replica, index: number): Entry | null {
     if (isInstalling || halted !== null || index < raft.firstIndex) return null
-    if (this.journal.term(id, index - 1) === undefined || this.journal.term(id, index) === undefined)
+    if (
+      this.options.journal.term(id, index - 1) === undefined ||
+      this.options.journal.term(id, index) === undefined
+    )
       return null
     try {
-      return this.journal.entries(id, index, index + 1, 0)[0]!
+      return this.options.journal.entries(id, index, index + 1, 0)[0]!
     } catch (error) {
       if (isError(error, 'CORRUPT')) return null
       throw error
@@ -190,10 +189,10 @@ export class LocalLogs {
     const [from, bytesMax] = [position.index + 1, Math.ceil(budget.bytes / shares)]
     const wanted = Math.min(replica.appliedIndex + 1, from + Math.ceil(budget.entries / shares))
     // Old entries are loaded by another thread, and follow in the next response.
-    const to = this.journal.loadedEnd(replica.id, from, wanted, bytesMax, () => {})
+    const to = this.options.journal.loadedEnd(replica.id, from, wanted, bytesMax, () => {})
     if (to === from) return []
     try {
-      const entries = this.journal.entries(replica.id, from, to, bytesMax)
+      const entries = this.options.journal.entries(replica.id, from, to, bytesMax)
       budget.entries -= entries.length
       for (const { data } of entries) budget.bytes -= data.length
       const imageAt = entries.findIndex(entry => imageOf(entry) !== null)

@@ -4,7 +4,7 @@ import { isTransferId } from '../../../base/transfer/parts.ts'
 import { type Image, imageKinds, isImageKind } from '../../../core/keyspace/rows/image.ts'
 import { type ImageChunk, ImageUploads } from '../../shard/catch-up/image-uploads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { callNode, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
 import { requireShard, requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -23,15 +23,9 @@ const callMsMax = 3_000
  *
  * Every step can be repeated, and only the client drives them. An image whose client has gone is deleted after a minute.
  */
-export class ImageInstalls implements ImageService, Part {
+export class ImageInstalls extends Component<NodeContext> implements ImageService, Part {
   readonly periodic = [every(5_000, () => this.uploads.leases.expire())]
-  readonly uploads: ImageUploads
-  private readonly options: NodeContext
-
-  constructor(options: NodeContext) {
-    this.options = options
-    this.uploads = new ImageUploads(options.host.images, options.clock)
-  }
+  readonly uploads = new ImageUploads(this.options.host.images, this.options.clock)
 
   async write(chunk: ImageChunk): Promise<void> {
     if (chunk.position === 0) checkedId(chunk.id)

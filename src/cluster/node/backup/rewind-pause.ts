@@ -11,7 +11,7 @@
 import { isInterrupted } from '../../../base/api/health/rewinds.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { readHold } from '../../../core/keyspace/hold.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { drain, type Pause } from '../routing/pause.ts'
 
@@ -27,13 +27,7 @@ export const drainMsMax = 2_000
 /** How long clients wait for a local replica to apply its release. One that is cut off never does. */
 const releaseLagMsMax = 1_000
 
-export class RewindPause implements Part {
-  private readonly options: RewindPauseOptions
-
-  constructor(options: RewindPauseOptions) {
-    this.options = options
-  }
-
+export class RewindPause extends Component<RewindPauseOptions> implements Part {
   /** Called when the local metadata has changed. */
   registered(): void {
     const { requests } = this.options

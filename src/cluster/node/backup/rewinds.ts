@@ -13,6 +13,7 @@ import { metaGroup, type RewindRecord } from '../../../core/metadata/metadata.ts
 import type { ChangeRewind, EndRewind, StartRewind } from '../../../core/metadata/rewinds.ts'
 import { callOthers } from '../every-node.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { Component } from '../part.ts'
 import { type CallTarget, runCommand, type Session } from '../ports.ts'
 import type { WaitingPops } from '../pubsub/waiting-pops.ts'
 import { requireJoined } from '../require.ts'
@@ -46,13 +47,7 @@ const namedClientsMax = 100
 /** 30 s in all, which is six times the default for which a call waits without progress. */
 const drainRoundsMax = 15
 
-export class Rewinds {
-  private readonly options: Options
-
-  constructor(options: Options) {
-    this.options = options
-  }
-
+export class Rewinds extends Component<Options> {
   /** What this node contributes to the preview of a rewind. */
   report(selection: KeySelection): RewindReport {
     const { nodeId, host, storage, pops, tails } = this.options

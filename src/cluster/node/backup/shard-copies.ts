@@ -11,7 +11,7 @@ import {
 } from '../../../core/metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { type BarrierStep, callNode, type LeaderBarrier } from '../peer-methods.ts'
 import type { Session, Transfer } from '../ports.ts'
 import { requireAddress, requireShard, requireSharding } from '../require.ts'
@@ -41,6 +41,8 @@ export const copyReadBytesMax = 1024 * 1024
 const lostBarrier = (shard: number, index: number) =>
   new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} at entry ${index}` })
 
+type Options = NodeContext & { readonly transactions: Pick<Coordinator, 'pause' | 'attempts'> }
+
 /**
  * Shard copies for backups. The leader confirms its leadership as for a read, then copies a checkpoint that includes
  * everything it has applied. The copy therefore reflects one committed entry and contains every write acknowledged
@@ -55,28 +57,22 @@ const lostBarrier = (shard: number, index: number) =>
  * Before that, the nodes pause transactions across shards and let those in flight finish, so that no shard has a prepared
  * piece at the barrier. The backup checks this in each copy (backup/dump/transactions.ts).
  */
-export class ShardCopies implements Part {
+export class ShardCopies extends Component<Options> implements Part {
   readonly periodic = [every(5_000, () => this.held.expire())]
   readonly onStop = { starting: () => this.stop() }
-  readonly held: Leases<Snapshot>
-  private readonly options: NodeContext
-  private readonly transactions: Pick<Coordinator, 'pause' | 'attempts'>
-  private readonly marked: BarrierCopies
+  readonly held: Leases<Snapshot> = new Leases({
+    clock: this.options.clock,
+    free: snapshot => snapshot.release(),
+  })
+  private readonly marked = new BarrierCopies(
+    this.options.clock,
+    (replica, index) => this.copyAt(replica, index),
+    replica =>
+      !replica.isLeader || replica.wantsCheckpoint || this.options.host.snapshotter.wantsCheckpoint(replica),
+  )
   private making = 0
   private processId: string | undefined
   private isStopped = false
-
-  constructor(options: NodeContext, transactions: ShardCopies['transactions']) {
-    this.options = options
-    this.transactions = transactions
-    this.held = new Leases({ clock: options.clock, free: snapshot => snapshot.release() })
-    this.marked = new BarrierCopies(
-      options.clock,
-      (replica, index) => this.copyAt(replica, index),
-      replica =>
-        !replica.isLeader || replica.wantsCheckpoint || options.host.snapshotter.wantsCheckpoint(replica),
-    )
-  }
 
   /** Whether a backup is reading from this node, and would have to start over after a doubling. */
   get isInUse(): boolean {
@@ -135,7 +131,7 @@ export class ShardCopies implements Part {
     else if (step === 'hold') host.hold(holdMsMax)
     else if (step === 'release') {
       host.release()
-      this.transactions.pause.end('backup')
+      this.options.transactions.pause.end('backup')
     }
     if (step !== 'mark') return []
     if (!host.isHolding) throw notReady('the write pause for the backup timed out')
@@ -150,8 +146,8 @@ export class ShardCopies implements Part {
 
   /** An attempt that is still running afterward may only be waiting for a lock, so it is no reason to fail. */
   private async pauseTransactions(): Promise<void> {
-    this.transactions.pause.start('backup', holdMsMax)
-    await pollUntil(this.options.clock, () => this.transactions.attempts === 0, drainMsMax, pollMs)
+    this.options.transactions.pause.start('backup', holdMsMax)
+    await pollUntil(this.options.clock, () => this.options.transactions.attempts === 0, drainMsMax, pollMs)
   }
 
   private async drainTransactions(): Promise<void> {

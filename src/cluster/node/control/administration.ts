@@ -14,10 +14,10 @@ import {
   storeExpected,
 } from '../../../core/metadata/metadata.ts'
 import { rejection } from '../../../core/metadata/placement.ts'
-import type { NodeOptions } from '../node-options.ts'
+import { Component } from '../part.ts'
 import type { Session } from '../ports.ts'
 import { presentIds, presentNodes, requireJoined, requireNode } from '../require.ts'
-import type { Controller } from './controller.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { MetaRequests } from './meta-requests.ts'
 import type { NodeTable } from './node-table.ts'
 import type { PlacementChanges } from './placement-changes.ts'
@@ -29,10 +29,8 @@ import type { Verifier } from './verifier.ts'
 /** The response of META.STATE or of META.LEAVE. */
 type Removal = NodeRecord | { readonly isOutdated?: true }
 
-interface Parts {
-  readonly options: NodeOptions
-  readonly controller: Controller
-  readonly metaRequests: MetaRequests
+interface Options extends NodeContext {
+  readonly metaRequests: Pick<MetaRequests, 'retry'>
   readonly nodes: NodeTable
   readonly verifier: Verifier
   /** What a decision is based on. These fail on a node that reaches no majority. */
@@ -44,13 +42,7 @@ interface Parts {
  * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
  * across an election.
  */
-export class Administration {
-  private readonly parts: Parts
-
-  constructor(parts: Parts) {
-    this.parts = parts
-  }
-
+export class Administration extends Component<Options> {
   /** Starts draining the node and the `others` together, unless that breaks a placement rule that the request does not waive. */
   async leave(
     node: string,
@@ -68,7 +60,7 @@ export class Administration {
     const leavers = [...new Set([node, ...others])]
     const reject = (why: string) =>
       new RoundhouseError('LEAVE_REFUSED', { node: leavers.join(' with '), why })
-    await this.parts.metaRequests.decide(session, () => this.planRemoval(leavers, waivers, reject))
+    await this.options.decide(session, () => this.planRemoval(leavers, waivers, reject))
   }
 
   private async planRemoval(
@@ -76,7 +68,7 @@ export class Administration {
     waivers: Waivers,
     reject: (why: string) => Error,
   ): Promise<MetaPlan<Removal>> {
-    const { nodes } = await this.parts.placement.current()
+    const { nodes } = await this.options.placement.current()
     const members = memberIdsOf(nodes)
     const known = leavers.map(node => recordOf(nodes, node))
     const pending = known
@@ -85,7 +77,7 @@ export class Administration {
     if (pending.length === 0) return { response: known[0]! }
     if (members.every(member => leavers.includes(member)))
       throw reject(leavers.length === 1 ? 'it is the last member' : 'no member would remain')
-    const { brokenRules } = await this.parts.placement.preview({
+    const { brokenRules } = await this.options.placement.preview({
       add: [],
       remove: leavers,
       replicationFactor: null,
@@ -107,15 +99,15 @@ export class Administration {
 
   /** Makes a leaving node a member again. It does nothing for a node that is not leaving. */
   async cancelLeave(node: string, session: Session | null = null): Promise<void> {
-    await this.parts.placement.current()
+    await this.options.placement.current()
     const plan = () => ({ command: 'META.STAY', request: { nodeId: node } })
-    const { response } = await this.parts.metaRequests.decide<NodeRecord>(session, plan)
+    const { response } = await this.options.decide<NodeRecord>(session, plan)
     if (response.state === 'left')
       throw rejection(
         `cancel the removal of ${node}`,
         'it has already left; it can rejoin with an empty data directory',
       )
-    await this.parts.placement.catchUp()
+    await this.options.placement.catchUp()
   }
 
   /**
@@ -123,54 +115,49 @@ export class Administration {
    * another member replaces it, its replicas move as they do for any node that leaves.
    */
   async replace(dead: string, replacement: string, session: Session | null = null): Promise<void> {
-    await this.parts.metaRequests.decide(session, () => this.planReplacement(dead, replacement))
+    await this.options.decide(session, () => this.planReplacement(dead, replacement))
   }
 
   private async planReplacement(dead: string, replacement: string): Promise<MetaPlan<Removal>> {
     const reject = (why: string) => new RoundhouseError('REPLACE_REFUSED', { node: dead, why })
-    const { nodes } = await this.parts.placement.current()
+    const { nodes } = await this.options.placement.current()
     const [lost, successor] = [recordOf(nodes, dead), recordOf(nodes, replacement)]
-    if (!this.parts.nodes.isDown(dead))
+    if (!this.options.nodes.isDown(dead))
       throw reject('it is not dead; use leave instead, or stop it and wait until status shows it as dead')
     // Just after a partition has healed, this node has a majority again but still considers the others dead.
-    const witness = lost.storeId === storeExpected ? null : await this.parts.stopCheck.witnessOf(dead)
+    const witness = lost.storeId === storeExpected ? null : await this.options.stopCheck.witnessOf(dead)
     if (witness !== null) throw reject(`it is not dead: ${witness} still hears from it`)
     if (dead === replacement) {
       const request: ReplaceRequest = { nodeId: dead, storeId: lost.storeId }
       return { command: 'META.REPLACE', request }
     }
-    if (successor.state !== 'member' || this.parts.nodes.isDown(replacement))
+    if (successor.state !== 'member' || this.options.nodes.isDown(replacement))
       throw reject(`${replacement} is not a live member`)
     return this.planRemoval([dead], {}, why => reject(`${why}, or use leave, which can waive the rule`))
   }
 
   async verify(shard: number): Promise<VerifyResult> {
-    const { shardCount } = requireJoined(this.parts.controller.metadata).settings
+    const { shardCount } = requireJoined(this.options.metadata()).settings
     if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
       throw invalid(`shard ${shard}`, `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`)
-    return this.parts.metaRequests.retry(() => this.parts.verifier.verify(shard))
+    return this.options.metaRequests.retry(() => this.options.verifier.verify(shard))
   }
 
   async pauseRebalance(isPaused: boolean, session: Session | null = null): Promise<void> {
-    await this.parts.metaRequests.decide(session, () => ({ command: 'META.PAUSE', request: { isPaused } }))
+    await this.options.decide(session, () => ({ command: 'META.PAUSE', request: { isPaused } }))
     await this.awaitLocally(metadata => metadata.isPaused === isPaused)
   }
 
   /** At full speed, moves do not yield to clients. */
   async setRebalanceSpeed(isFullSpeed: boolean, session: Session | null = null): Promise<void> {
-    await this.parts.metaRequests.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
+    await this.options.decide(session, () => ({ command: 'META.SPEED', request: { isFullSpeed } }))
     await this.awaitLocally(metadata => (metadata.isFullSpeed ?? false) === isFullSpeed)
   }
 
   /** Resolves when the local metadata shows a change that has been committed, or after one second. */
   private async awaitLocally(isShown: (metadata: ClusterMetadata) => boolean): Promise<void> {
-    const { controller, options } = this.parts
-    await pollUntil(
-      options.clock,
-      () => controller.metadata !== null && isShown(controller.metadata),
-      1_000,
-      10,
-    )
+    const { clock, metadata } = this.options
+    await pollUntil(clock, () => metadata() !== null && isShown(metadata()!), 1_000, 10)
   }
 }
 

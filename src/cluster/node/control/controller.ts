@@ -28,7 +28,7 @@ import type { Settled } from '../../shard/writes/proposal.ts'
 import { automaticDoubling } from '../doubling/due.ts'
 import { causeOfMove, causeOfRelief } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
-import { every, type Part, promptMs } from '../part.ts'
+import { Component, every, type Part, promptMs } from '../part.ts'
 import { callNode, callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Gathering } from './gathering.ts'
@@ -69,7 +69,6 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly measureFor: (change: 'join' | 'leave') => Promise<void> | null
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
-  readonly onEvent: (event: NewEvent) => void
 }
 
 /** A follower that is not behind and lags by at most this many entries can become a voter or the leader. */
@@ -83,10 +82,12 @@ const transferPauseMs = 1_000
 const idleRoundMs = 450
 const saveRetryMs = 30_000
 
-export class Controller implements Part {
+export class Controller extends Component<ControllerOptions> implements Part {
   readonly periodic = [every(promptMs, () => this.tick())]
-  private readonly options: ControllerOptions
-  readonly slowStart: SlowStart
+  readonly slowStart = new SlowStart({
+    ...this.options,
+    onDue: () => this.options.host.isStopped || this.runRound(),
+  })
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
   /** See `ShardContext.sharding`. */
@@ -117,12 +118,6 @@ export class Controller implements Part {
    * The shard at which the next round of transfers starts, so that shards that cannot move do not starve the others.
    */
   private nextTransfer = 0
-
-  constructor(options: ControllerOptions) {
-    this.options = options
-    const { clock, yieldsToClients, host } = options
-    this.slowStart = new SlowStart({ clock, yieldsToClients, onDue: () => host.isStopped || this.runRound() })
-  }
 
   get metadata(): ClusterMetadata | null {
     return this.known

@@ -8,7 +8,7 @@ import type { MemberDetails, MemberRecord } from '../../../core/gossip/member.ts
 import { levelIn } from '../../../core/metadata/feature-level.ts'
 import { memberIdsOf } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LoadMeter } from './load-meter.ts'
 
@@ -27,16 +27,11 @@ const calmShareMax = 0.7
 /** A node is slow if its delay exceeds the best one by this factor plus this margin. */
 const slow = { factor: 2, marginMs: 4 }
 
-export class Gathering implements Part {
-  private readonly options: GatheringOptions
+export class Gathering extends Component<GatheringOptions> implements Part {
   private busyShares: number[] = [0]
   private syncsMs: number[] = []
   /** The shortest round trip to each peer, which is that of the network and not of a busy node. */
   private readonly tripsMs = new Map<string, number>()
-
-  constructor(options: GatheringOptions) {
-    this.options = options
-  }
 
   get periodic() {
     return [every(LoadMeter.sampleMs / (this.options.node.surveySpeedup ?? 1), () => this.sample())]

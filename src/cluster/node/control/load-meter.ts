@@ -14,7 +14,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { loadPercent, overheadFactor } from '../../../core/ring/loads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Work } from '../../shard/replica/work.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { LoadReport, ShardRates } from './ports.ts'
 
 const appliedUs = ({ entries, entryBytes, rows }: Work) => applyingUs(entries, entryBytes, rows)
@@ -56,17 +56,11 @@ interface Sample {
 /** Rates are means over this many samples, which is the time between two surveys. */
 const windowSamples = 15
 
-export class LoadMeter implements Part {
+export class LoadMeter extends Component<LoadMeterOptions> implements Part {
   static readonly sampleMs = 1_000
-  private readonly options: LoadMeterOptions
   private readonly samples: Sample[] = []
-  private sampledMs: number
+  private sampledMs = this.options.clock.now()
   private nodeUs = 0
-
-  constructor(options: LoadMeterOptions) {
-    this.options = options
-    this.sampledMs = options.clock.now()
-  }
 
   get periodic() {
     return [every(LoadMeter.sampleMs / (this.options.speedup ?? 1), () => this.sample())]

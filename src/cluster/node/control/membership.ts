@@ -12,8 +12,10 @@ import {
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { Component } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Heartbeat } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { Controller } from './controller.ts'
 import { FormerCluster } from './former-cluster.ts'
 import type { NodeTable } from './node-table.ts'
@@ -32,26 +34,23 @@ const requestTimeoutMs = 3_000
 const firstMetaReplica = 1
 const firstShardReplica = 2
 
-export interface MembershipOptions {
+export interface MembershipOptions extends Pick<NodeContext, 'host' | 'onFatal'> {
   readonly node: NodeOptions
-  readonly host: Host
   readonly controller: Controller
   readonly phase: { readonly isStopping: boolean }
   readonly processGuard: Pick<ProcessGuard, 'mayAnnounce'>
   readonly nodes: Pick<NodeTable, 'knownAddresses' | 'note'>
   readonly onLeft: () => void
-  readonly onFatal: (error: Error) => void
 }
 
-export class Membership {
-  clusterId: string | null
+export class Membership extends Component<MembershipOptions> {
+  clusterId: string | null = this.options.node.clusterId
   /** Whether the membership was confirmed since this node started. If not, a removal predates the start, and the node may rejoin. */
   wasMember = false
-  private readonly options: NodeOptions
-  private readonly host: Host
-  private readonly controller: Controller
-  private readonly parent: MembershipOptions
-  private readonly former: FormerCluster
+  private readonly node: NodeOptions = this.options.node
+  private readonly host: Host = this.options.host
+  private readonly controller: Controller = this.options.controller
+  private readonly former = new FormerCluster(this.options.node)
   /** The address of a caller that has sent a heartbeat for this node's ID, and was not admitted. */
   private deniedCaller: string | null = null
   private isAnnouncing = false
@@ -63,25 +62,16 @@ export class Membership {
   /** The cluster's replication factor when it was last compared with this node's setting. */
   private factorReported = 0
 
-  constructor(options: MembershipOptions) {
-    this.parent = options
-    this.options = options.node
-    this.host = options.host
-    this.controller = options.controller
-    this.clusterId = options.node.clusterId
-    this.former = new FormerCluster(options.node)
-  }
-
   async enter(): Promise<void> {
-    const { log } = this.options
+    const { log } = this.node
     // Only a directory without a cluster can be given an ID that it has used before.
     if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
-    if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
-      const awaitsRestore = this.options.awaitsRestore === true || (await this.hasBackups())
-      if (this.parent.phase.isStopping) return
+    if (this.clusterId === null && this.node.isBootstrap && (await this.mayBootstrap())) {
+      const awaitsRestore = this.node.awaitsRestore === true || (await this.hasBackups())
+      if (this.options.phase.isStopping) return
       if (this.former.address === null) return await this.bootstrap(awaitsRestore)
     }
-    if (this.former.address !== null && this.options.isBootstrap)
+    if (this.former.address !== null && this.node.isBootstrap)
       log.warn(
         'this node has been a member of another cluster, so it joins that one and creates none; if that cluster is lost, stop its nodes and start this one once with --start-empty',
         { address: this.former.address },
@@ -103,7 +93,7 @@ export class Membership {
     if (this.clusterId === null) this.former.observeAsNew(heartbeat)
     else if (metadata !== null) this.former.observeAsMember(heartbeat, metadata)
     const { error } = this.former
-    if (this.clusterId !== null && error !== null) this.parent.onFatal(error)
+    if (this.clusterId !== null && error !== null) this.options.onFatal(error)
   }
 
   /**
@@ -111,7 +101,7 @@ export class Membership {
    * has proved nothing, it only keeps this process from creating a cluster, and nothing is stored.
    */
   observeDenied(caller: string): void {
-    const { isBootstrap, startsEmpty, log } = this.options
+    const { isBootstrap, startsEmpty, log } = this.node
     if (this.clusterId !== null || !isBootstrap || startsEmpty === true || this.deniedCaller !== null) return
     this.deniedCaller = caller
     log.error(
@@ -150,8 +140,8 @@ export class Membership {
   async checkSeeds(): Promise<void> {
     const seeds = this.seeds()
     let theirs = await this.otherClusterAt(seeds)
-    if (theirs !== null && seeds.every(seed => this.parent.nodes.knownAddresses.includes(seed))) {
-      this.options.log.warn('the seeds belong to another cluster; check --data-dir, --seed and DNS', {
+    if (theirs !== null && seeds.every(seed => this.options.nodes.knownAddresses.includes(seed))) {
+      this.node.log.warn('the seeds belong to another cluster; check --data-dir, --seed and DNS', {
         seeds,
         theirs,
       })
@@ -159,13 +149,13 @@ export class Membership {
     }
     const ours = this.clusterId
     if (ours !== null && theirs !== null)
-      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs }))
+      this.options.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs }))
   }
 
   /** The ID of another cluster, or null if any of the addresses is silent or belongs to this one. */
   private async otherClusterAt(addresses: readonly string[]): Promise<string | null> {
     const requests = addresses.map(address =>
-      callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs),
+      callPeer(this.node.peers, address, 'cluster', {}, requestTimeoutMs),
     )
     let foreign: string | null = null
     for (const response of await Promise.allSettled(requests)) {
@@ -205,21 +195,21 @@ export class Membership {
    * waits for a silent seed, which may be a member of the cluster that this node belonged to before it lost its volume.
    */
   private async mayBootstrap(): Promise<boolean> {
-    const { clock, bootstrapWaitMs = 0, startsEmpty } = this.options
+    const { clock, bootstrapWaitMs = 0, startsEmpty } = this.node
     const earliestMs = clock.now() + (startsEmpty === true ? 0 : bootstrapWaitMs)
     const withoutCluster = new Set<string>()
-    for (let round = 0; !this.parent.phase.isStopping && this.former.address === null; round++) {
+    for (let round = 0; !this.options.phase.isStopping && this.former.address === null; round++) {
       const isResolved = await this.resolveName(round)
       const seeds = this.seeds()
       for (const seed of seeds) {
         if (withoutCluster.has(seed)) continue
         try {
-          const { clusterId } = await callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs)
+          const { clusterId } = await callPeer(this.node.peers, seed, 'cluster', {}, requestTimeoutMs)
           if (clusterId !== null) return false
           withoutCluster.add(seed)
         } catch (error) {
           if (round % 20 === 0)
-            this.options.log.info('waiting for a seed before bootstrapping a cluster', {
+            this.node.log.info('waiting for a seed before bootstrapping a cluster', {
               seed,
               why: (error as Error).message,
             })
@@ -229,7 +219,7 @@ export class Membership {
       const leftMs = earliestMs - clock.now()
       const { servingLeftover } = this.former
       if (servingLeftover !== null && round % 20 === 19)
-        this.options.log.warn(
+        this.node.log.warn(
           'a node of an earlier cluster still leads shards, so this node creates no cluster; to start over, stop that node and restart this one',
           { address: servingLeftover },
         )
@@ -245,9 +235,9 @@ export class Membership {
 
   /** Whether the backup directory shows that a cluster has existed. Storage that fails may hide one, so the node waits for it. */
   private async hasBackups(): Promise<boolean> {
-    const { findBackup, startsEmpty, log, clock } = this.options
+    const { findBackup, startsEmpty, log, clock } = this.node
     if (findBackup === undefined || startsEmpty === true) return false
-    for (let round = 0; !this.parent.phase.isStopping && this.former.address === null; round++) {
+    for (let round = 0; !this.options.phase.isStopping && this.former.address === null; round++) {
       try {
         const path = await findBackup()
         if (path !== null)
@@ -270,7 +260,7 @@ export class Membership {
 
   /** Resolves the cluster's DNS name. Returns false if it has no addresses. A failed lookup keeps the previous ones. */
   private async resolveName(round: number): Promise<boolean> {
-    const { discoverSeeds, log } = this.options
+    const { discoverSeeds, log } = this.node
     if (discoverSeeds === undefined) return true
     try {
       this.resolved = await discoverSeeds()
@@ -283,12 +273,12 @@ export class Membership {
   }
 
   private seeds(): string[] {
-    const { seeds, peerAddress } = this.options
+    const { seeds, peerAddress } = this.node
     return [...new Set([...seeds, ...this.resolved])].filter(seed => seed !== peerAddress)
   }
 
   private async bootstrap(awaitsRestore: boolean): Promise<void> {
-    const { options, host } = this
+    const { node: options, host } = this
     const clusterId = Buffer.from(options.random.bytes(16)).toString('hex')
     const { shardCount } = options.cluster
     const shards = Array.from({ length: shardCount }, (_, group) => ({
@@ -314,19 +304,19 @@ export class Membership {
       node: { ...self, metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))
-    while (this.controller.metadata === null && !this.parent.phase.isStopping)
-      await sleep(this.options.clock, 5)
+    while (this.controller.metadata === null && !this.options.phase.isStopping)
+      await sleep(this.node.clock, 5)
     this.setCluster(this.controller.metadata?.clusterId ?? clusterId)
     options.log.info('bootstrapped a cluster', { cluster: this.clusterId, shards: shardCount })
   }
 
   private async join(): Promise<NodeRecord | null> {
-    const { peers, log, discoverSeeds } = this.options
+    const { peers, log, discoverSeeds } = this.node
     if (this.clusterId === null && this.contacts().length === 0 && discoverSeeds === undefined)
       throw notReady(
         'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
       )
-    for (let round = 0; !this.parent.phase.isStopping; round++) {
+    for (let round = 0; !this.options.phase.isStopping; round++) {
       await this.resolveName(round)
       for (const seed of this.contacts()) {
         // The receiver knows the cluster's level.
@@ -344,7 +334,7 @@ export class Membership {
           this.setCluster(clusterId)
           this.wasMember = true
           // The addresses are needed until the metadata arrives.
-          this.parent.nodes.note(nodes)
+          this.options.nodes.note(nodes)
           return node
         } catch (error) {
           if (this.clusterId === null) this.former.observeRejection(seed, error)
@@ -352,20 +342,20 @@ export class Membership {
           if (round % 20 === 0) log.info('waiting to join', { seed, why: (error as Error).message })
         }
       }
-      await sleep(this.options.clock, joinPauseMs)
+      await sleep(this.node.clock, joinPauseMs)
     }
     return null
   }
 
   /** The addresses to contact: the seeds and the nodes that have sent a heartbeat. */
   private contacts(): string[] {
-    const known = this.parent.nodes.knownAddresses.filter(address => address !== this.options.peerAddress)
+    const known = this.options.nodes.knownAddresses.filter(address => address !== this.node.peerAddress)
     const { address } = this.former
     return [...new Set([...this.seeds(), ...known, ...(address === null ? [] : [address])])]
   }
 
   private joinRequest(): JoinRequest {
-    const { nodeId, storeId, peerAddress, clientAddress, zone, machine, expected } = this.options
+    const { nodeId, storeId, peerAddress, clientAddress, zone, machine, expected } = this.node
     const self = { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
     return { ...self, ...(machine !== undefined && { machine }), ...(expected && { expected }) }
   }
@@ -376,7 +366,7 @@ export class Membership {
    */
   private get allowedLevel(): number {
     const reached = Math.max(this.levelReached, levelIn(this.controller.metadata))
-    return Math.min(this.level, Math.max(this.options.featureLevelMax ?? this.level, reached))
+    return Math.min(this.level, Math.max(this.node.featureLevelMax ?? this.level, reached))
   }
 
   /** Returns true if only the hold made the cluster reject `request`. The next request then offers a higher level. */
@@ -388,7 +378,7 @@ export class Membership {
 
   /** Logs what `feature_level_max` does in this cluster. */
   reportHold(): void {
-    const { featureLevelMax = this.level, log } = this.options
+    const { featureLevelMax = this.level, log } = this.node
     if (featureLevelMax >= this.level) return
     const fields = { featureLevelMax, cluster: this.controller.metadata?.level, release: this.level }
     if (this.allowedLevel > featureLevelMax)
@@ -397,7 +387,7 @@ export class Membership {
   }
 
   private get level(): number {
-    return (this.options.release ?? thisRelease).level
+    return (this.node.release ?? thisRelease).level
   }
 
   /**
@@ -407,7 +397,7 @@ export class Membership {
   rejectOlderRelease(): void {
     const { metadata } = this.controller
     if (metadata === null || metadata.level <= this.level) return
-    const { nodeId: node } = this.options
+    const { nodeId: node } = this.node
     throw new RoundhouseError('RELEASE_TOO_OLD', { node, supported: this.level, level: metadata.level })
   }
 
@@ -416,8 +406,8 @@ export class Membership {
    * settings would be ignored silently, and after a rolling restart on every node.
    */
   async rejectOtherSettings(): Promise<void> {
-    const { expected = {}, clock, log } = this.options
-    for (let round = 0; !this.parent.phase.isStopping; round++) {
+    const { expected = {}, clock, log } = this.node
+    for (let round = 0; !this.options.phase.isStopping; round++) {
       this.controller.refresh()
       const isFresh = this.host.group(metaGroup)?.isFresh === true
       const { metadata } = this.controller
@@ -434,19 +424,19 @@ export class Membership {
 
   /** Warns, once per change, if the cluster's replication factor is no longer the one in this node's settings. */
   reportOtherFactor(): void {
-    const here = this.options.expected?.replicationFactor
+    const here = this.node.expected?.replicationFactor
     const cluster = this.controller.metadata?.settings.replicationFactor
     if (here === undefined || cluster === undefined || cluster === this.factorReported) return
     this.factorReported = cluster
     if (here === cluster) return
     const message =
       "replication_factor differs from the cluster's and is ignored; update or remove the setting"
-    this.options.log.warn(message, { here, cluster })
+    this.node.log.warn(message, { here, cluster })
   }
 
   private setCluster(clusterId: string): void {
     if (this.clusterId === null) this.former.forget()
-    this.options.setClusterId(clusterId)
+    this.node.setClusterId(clusterId)
     this.clusterId = clusterId
   }
 
@@ -458,12 +448,12 @@ export class Membership {
     try {
       this.rejectOlderRelease()
     } catch (error) {
-      this.parent.onFatal(error as Error)
+      this.options.onFatal(error as Error)
       return
     }
-    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.node.nodeId)
     const request = this.joinRequest()
-    if (own === undefined || this.isAnnouncing || !this.parent.processGuard.mayAnnounce) return
+    if (own === undefined || this.isAnnouncing || !this.options.processGuard.mayAnnounce) return
     const isSame =
       own.peerAddress === request.peerAddress &&
       own.clientAddress === request.clientAddress &&
@@ -476,20 +466,20 @@ export class Membership {
       await this.retry(() => this.controller.execute('META.JOIN', request))
     } catch (error) {
       // The node was removed while it was down, and its local metadata predates that.
-      if (hasCode(error, 'NOT_MEMBER')) this.parent.onLeft()
-      else if (!this.relaxHold(error, request)) this.parent.onFatal(error as Error)
+      if (hasCode(error, 'NOT_MEMBER')) this.options.onLeft()
+      else if (!this.relaxHold(error, request)) this.options.onFatal(error as Error)
     } finally {
       this.isAnnouncing = false
     }
   }
 
   private async retry<Result>(work: () => Promise<Result>): Promise<Result | null> {
-    while (!this.parent.phase.isStopping) {
+    while (!this.options.phase.isStopping) {
       try {
         return await work()
       } catch (error) {
         if (!isTransient(error)) throw error
-        await sleep(this.options.clock, 50)
+        await sleep(this.node.clock, 50)
       }
     }
     return null
@@ -497,18 +487,18 @@ export class Membership {
 
   /** A leave can finish before the first poll returns. Current metadata confirms the membership too, but stale metadata does not. */
   confirm({ nodes }: ClusterMetadata): void {
-    const own = nodes.find(node => node.nodeId === this.options.nodeId)
+    const own = nodes.find(node => node.nodeId === this.node.nodeId)
     if (own !== undefined && own.state !== 'left' && this.host.group(metaGroup)?.isFresh === true)
       this.wasMember = true
   }
 
   /** Polls for this node's removal. The node leaves the meta shard first, so it may never receive that entry. */
   checkRemoval(address: string, heartbeat: number): void {
-    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.node.nodeId)
     if (own?.state !== 'leaving' && heartbeat % heartbeatsBetweenRemovalChecks !== 1) return
-    callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs).then(
+    callPeer(this.node.peers, address, 'cluster', {}, requestTimeoutMs).then(
       response => {
-        if (response.hasLeft) this.parent.onLeft()
+        if (response.hasLeft) this.options.onLeft()
         else if (response.clusterId === this.clusterId) this.wasMember = true
       },
       () => {

@@ -9,6 +9,7 @@ import { hasCode, isErrorCode, isTransient, outcomeUnknown, RemoteError } from '
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Random } from '../../../base/lib/prng.ts'
 import type { Settlement } from '../../../core/metadata/settlements.ts'
+import { Component } from '../part.ts'
 import type { Pauses } from '../pauses.ts'
 import type { Session } from '../ports.ts'
 import type { Decision, MetaPlan, Once } from './ports.ts'
@@ -30,13 +31,7 @@ const retryPauseMs = 100
 /** A leader accepts an attempt for this long, so that one which its sender has given up cannot arrive much later. */
 const validMs = 5_000
 
-export class MetaRequests {
-  private readonly options: MetaRequestsOptions
-
-  constructor(options: MetaRequestsOptions) {
-    this.options = options
-  }
-
+export class MetaRequests extends Component<MetaRequestsOptions> {
   /** For a read, or a write that does no harm however late it is repeated. */
   execute<Response>(command: string, request: unknown): Promise<Response> {
     return this.retry(() => this.options.send<Response>(command, request))

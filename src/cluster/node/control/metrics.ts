@@ -16,7 +16,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import { Ring } from '../../../core/ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { Router } from '../router.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -52,11 +52,10 @@ const background = new Set([
 const ringNodesMax = 32
 const noSlotCalls = new Uint8Array(slotCount * Uint32Array.BYTES_PER_ELEMENT)
 
-export class MetricsSampler implements Part {
+export class MetricsSampler extends Component<MetricsSamplerOptions> implements Part {
   readonly periodic = [every(1_000, () => this.sample())]
-  private readonly options: MetricsSamplerOptions
   private readonly rows: (readonly number[])[] = []
-  private readonly jobs: Jobs
+  private readonly jobs = new Jobs(this.options.clock)
   private second = 0
   /** The counters at the last sample. */
   private totals: readonly number[] = []
@@ -64,11 +63,6 @@ export class MetricsSampler implements Part {
   private isIdle = true
   private cachedSizes: { readonly second: number; readonly sizes: Sizes } | null = null
   private layout: (RingLayout & { readonly members: string }) | null = null
-
-  constructor(options: MetricsSamplerOptions) {
-    this.options = options
-    this.jobs = new Jobs(options.clock)
-  }
 
   /** Adds a backup or a restore to this node's metrics for a few seconds. */
   async report(job: Job): Promise<void> {

@@ -3,6 +3,7 @@ import { isGone, type MemberRecord, type PaceReport, type PullStage } from '../.
 import type { View } from '../../../core/gossip/view.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { SnapshotReceiver } from '../../shard/catch-up/snapshot-receiver.ts'
+import { Component } from '../part.ts'
 import type { RebalancePlan } from './rebalancer.ts'
 
 /** A node that serves no more than this has only probes and idle consumers as clients. */
@@ -24,13 +25,8 @@ const stageTexts: Record<PullStage, (node: string) => string> = {
   install: node => `the CPU and disk of ${node}`,
 }
 
-export class MovePace {
+export class MovePace extends Component<MovePaceOptions> {
   readonly own = new BulkShare()
-  private readonly options: MovePaceOptions
-
-  constructor(options: MovePaceOptions) {
-    this.options = options
-  }
 
   /** A new node has no clients itself, but those of the others wait for its replicas. */
   private get hasClients(): boolean {

@@ -17,6 +17,7 @@ import {
 } from '../../../core/metadata/placement.ts'
 import { rulesBrokenByCount } from '../doubling/needs.ts'
 import { previewDoubling } from '../doubling/preview.ts'
+import { Component } from '../part.ts'
 import type { Session } from '../ports.ts'
 import { requireJoined, requireShard } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -36,13 +37,7 @@ export interface PlacementChangesOptions extends NodeContext, Pick<RebalanceInpu
 const catchUpMsMax = 2_000
 
 /** A change resolves when it is committed, and the status then shows its progress. */
-export class PlacementChanges {
-  private readonly options: PlacementChangesOptions
-
-  constructor(options: PlacementChangesOptions) {
-    this.options = options
-  }
-
+export class PlacementChanges extends Component<PlacementChangesOptions> {
   /** Changes nothing. */
   async preview(change: ClusterChange): Promise<RebalancePlan> {
     await this.catchUp()

@@ -13,16 +13,15 @@
 import { hasCode, RoundhouseError } from '../../../base/errors.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
 import { compareVersions, isSuspected, type MemberRecord } from '../../../core/gossip/member.ts'
-import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { Component } from '../part.ts'
 import { callPeer, type ProcessInfo, type ProcessRequest } from '../peer-methods.ts'
+import type { NodeContext } from '../routing/context.ts'
 
-interface ProcessGuardOptions {
+interface ProcessGuardOptions extends Pick<NodeContext, 'metadata' | 'onFatal'> {
   readonly node: NodeOptions
   readonly detector: Detector
-  readonly metadata: () => ClusterMetadata | null
   readonly onAdmitted: () => void
-  readonly onFatal: (error: Error) => void
 }
 
 const probeTimeoutMs = 1_000
@@ -31,20 +30,13 @@ const probesMax = 3
 /** How long `status` shows a rejected duplicate. */
 const duplicateShownMs = 10 * 60_000
 
-export class ProcessGuard {
-  private readonly options: ProcessGuardOptions
-  private readonly id: number
-  private isAdmitted: boolean
+export class ProcessGuard extends Component<ProcessGuardOptions> {
+  private readonly id = Math.floor(this.options.node.random.next() * Number.MAX_SAFE_INTEGER)
+  /** No other process can have joined with a directory that belongs to no cluster. */
+  private isAdmitted = this.options.node.clusterId === null
   private isProbing = false
   private hasLost = false
   private duplicate: { readonly address: string; readonly atMs: number } | null = null
-
-  constructor(options: ProcessGuardOptions) {
-    this.options = options
-    this.id = Math.floor(options.node.random.next() * Number.MAX_SAFE_INTEGER)
-    // No other process can have joined with a directory that belongs to no cluster.
-    this.isAdmitted = options.node.clusterId === null
-  }
 
   /** Whether this process may tell other nodes where it is. */
   get mayAnnounce(): boolean {

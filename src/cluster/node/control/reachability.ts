@@ -1,3 +1,5 @@
+import { Component } from '../part.ts'
+
 /**
  * Whether this node can reach a peer now, from its own connections. Gossip takes seconds to suspect a node, and keeps one alive
  * that only others can reach. The status, the controller and the router all get their answer here.
@@ -32,16 +34,11 @@ const oneWayMisses = 5
 /** This node is unreached once peers have only responded to it for this many election timeouts. */
 const unreachedTimeouts = 5
 
-export class Reachability {
-  private readonly options: ReachabilityOptions
+export class Reachability extends Component<ReachabilityOptions> {
   private readonly peers = new Map<string, Peer>()
   /** The first and the latest response to a heartbeat since a peer last reached this node by itself. -1 if there is none. */
   private firstResponseTick = -1
   private lastResponseTick = -1
-
-  constructor(options: ReachabilityOptions) {
-    this.options = options
-  }
 
   heard(node: string): void {
     const peer = this.peerOf(node)

@@ -1,5 +1,6 @@
 import { sleep } from '../../../base/lib/clock.ts'
 import { groupBy } from '../../../base/lib/lists.ts'
+import { Component } from '../part.ts'
 import { callNode, type ShardProgress } from '../peer-methods.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireSharding } from '../require.ts'
@@ -16,13 +17,7 @@ interface ShardCount {
   followers: number
 }
 
-export class Replication {
-  private readonly options: ReplicationOptions
-
-  constructor(options: ReplicationOptions) {
-    this.options = options
-  }
-
+export class Replication extends Component<ReplicationOptions> {
   /**
    * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
    * timeout or the signal. Returns the lowest number of such followers in any shard.

@@ -10,7 +10,7 @@ import { loadPercent } from '../../../core/ring/loads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { queryNodes } from '../every-node.ts'
 import type { NodeOptions } from '../node-options.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { SizeReport } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Gathering } from './gathering.ts'
@@ -43,17 +43,12 @@ const storedBytesAgeMsMax = 5_000
 
 const holdsUserData = ({ group, halted }: Replica) => group !== metaGroup && halted === null
 
-export class SizeSurvey implements Part {
-  private readonly options: SizeSurveyOptions
+export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
   private history = new LoadHistory()
   private readonly measured = new WeakMap<Replica, Measurement>()
   /** When the last measurement of all replicas started. */
   private measuredAtMs = Number.NEGATIVE_INFINITY
   private wasSpreadDue = false
-
-  constructor(options: SizeSurveyOptions) {
-    this.options = options
-  }
 
   get periodic() {
     const speedup = this.options.node.surveySpeedup ?? 1

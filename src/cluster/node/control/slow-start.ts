@@ -12,6 +12,7 @@
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
+import { Component } from '../part.ts'
 import type { RebalancePlan } from './rebalancer.ts'
 
 export const slowStart = { durationMs: 10_000, moveEveryMs: 160 } as const
@@ -28,14 +29,9 @@ interface Receiver {
   isDue: boolean
 }
 
-export class SlowStart {
-  private readonly options: SlowStartOptions
+export class SlowStart extends Component<SlowStartOptions> {
   /** The nodes to which a move was opened, until none remains. */
   private readonly receivers = new Map<string, Receiver>()
-
-  constructor(options: SlowStartOptions) {
-    this.options = options
-  }
 
   /** Whether any node receives its replicas at intervals now. The balancing of leaders waits meanwhile. */
   get isActive(): boolean {

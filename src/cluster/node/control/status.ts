@@ -1,5 +1,4 @@
 import { slotsOfShard } from '../../../base/api/slot.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
 import { isGone, type MemberRecord, type MoveProgress, type ReplicaLag } from '../../../core/gossip/member.ts'
 import { awaitsRestore } from '../../../core/metadata/backups.ts'
@@ -11,12 +10,13 @@ import {
   type ShardRecord,
   storeExpected,
 } from '../../../core/metadata/metadata.ts'
-import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { type BackupDuty, backupDutyOf } from '../backup/duty.ts'
 import { DoublingWait, shardCountAdvice, withDoubling } from '../doubling/status.ts'
+import { Component } from '../part.ts'
 import { presentNodes } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import { votersOf } from './majority.ts'
@@ -30,46 +30,29 @@ import { machinesByNode, type RebalancePlan } from './rebalancer.ts'
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
 
+interface ClusterViewOptions extends Pick<NodeContext, 'host' | 'clock'> {
+  readonly controller: Controller
+  readonly detector: Detector
+  readonly clusterClock: ClusterClock
+  readonly pace: MovePace
+  readonly reachability: Reachability
+}
+
 /** The cluster as this node sees it. Sources, in order of precedence: local replicas, gossip, cluster metadata. */
-export class ClusterView {
-  private readonly host: Host
-  private readonly controller: Controller
-  private readonly detector: Detector
-  private readonly clock: Clock
-  private readonly clusterClock: ClusterClock
-  private readonly pace: MovePace
-  private readonly reachability: Reachability
+export class ClusterView extends Component<ClusterViewOptions> {
   /** For each group without a known leader, when that was first observed. */
   private readonly leaderlessSince = new Map<number, number>()
   /** The starting point of the rebalancing in progress. */
   private run: { readonly doneBefore: number; readonly estimate: MoveEstimate } | null = null
   private readonly doublingWait = new DoublingWait()
 
-  constructor(
-    host: Host,
-    controller: Controller,
-    detector: Detector,
-    clock: Clock,
-    clusterClock: ClusterClock,
-    pace: MovePace,
-    reachability: Reachability,
-  ) {
-    this.host = host
-    this.controller = controller
-    this.detector = detector
-    this.clock = clock
-    this.clusterClock = clusterClock
-    this.pace = pace
-    this.reachability = reachability
-  }
-
   /** Called once per heartbeat, so that the status can tell an election from an outage, and a step from a stall. */
   checkLeaders(): void {
-    for (const group of this.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
-    const [plan, { metadata }] = [this.controller.plan(), this.controller]
+    for (const group of this.options.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
+    const [plan, { metadata }] = [this.options.controller.plan(), this.options.controller]
     if (plan === null || metadata === null) return
     const run = this.runOf(plan, metadata)
-    const atMs = this.clock.now()
+    const atMs = this.options.clock.now()
     run?.estimate.add({ atMs, movesDone: metadata.movesDone, bytesDone: this.moveProgress().doneBytes })
     this.doublingWait.check(metadata, run !== null, atMs)
   }
@@ -89,14 +72,14 @@ export class ClusterView {
   private usableLeaderOf(group: number): ReturnType<ClusterView['leaderOf']> {
     const leader = this.hasQuorum(group) ? this.leaderOf(group) : null
     if (leader !== null) this.leaderlessSince.delete(group)
-    else if (!this.leaderlessSince.has(group)) this.leaderlessSince.set(group, this.clock.now())
+    else if (!this.leaderlessSince.has(group)) this.leaderlessSince.set(group, this.options.clock.now())
     return leader
   }
 
   /** The leader of a group and its term, as far as this node knows. */
   leaderOf(group: number): { readonly nodeId: string; readonly term: number } | null {
-    const replica = this.host.group(group)
-    const hint = this.detector.view.leaderHint(group)
+    const replica = this.options.host.group(group)
+    const hint = this.options.detector.view.leaderHint(group)
     if (replica === undefined || replica.halted !== null) return hint
     const nodeId = replica.leaderNode
     const own = nodeId === null ? null : { nodeId, term: replica.raft.term }
@@ -108,14 +91,14 @@ export class ClusterView {
 
   /** Other nodes that may lead `shard`, most likely first. */
   candidates(shard: number): string[] {
-    const self = this.detector.view.self.nodeId
+    const self = this.options.detector.view.self.nodeId
     const leader = this.leaderOf(shard)?.nodeId ?? this.claimantOf(shard)
-    const record = this.controller.metadata?.shards.get(shard)
+    const record = this.options.controller.metadata?.shards.get(shard)
     const nodes = leader === undefined || leader === self ? [] : [leader]
     const unreachable: string[] = []
     for (const voters of [record?.voters, record?.operation?.voters])
       for (const { node } of voters ?? []) {
-        const list = node !== leader && this.reachability.isUnreachable(node) ? unreachable : nodes
+        const list = node !== leader && this.options.reachability.isUnreachable(node) ? unreachable : nodes
         if (node !== self && !list.includes(node)) list.push(node)
       }
     nodes.push(...unreachable)
@@ -124,8 +107,8 @@ export class ClusterView {
 
   /** The node that gossip names as the leader, if it responds. It may be unable to connect to the local replica. */
   private claimantOf(shard: number): string | undefined {
-    const nodeId = this.detector.view.leaderHint(shard)?.nodeId
-    return nodeId === undefined || this.reachability.isInDoubt(nodeId) ? undefined : nodeId
+    const nodeId = this.options.detector.view.leaderHint(shard)?.nodeId
+    return nodeId === undefined || this.options.reachability.isInDoubt(nodeId) ? undefined : nodeId
   }
 
   /**
@@ -134,9 +117,9 @@ export class ClusterView {
    * Otherwise the gossip timeout applies. A voter whose messages only arrive does not count, even if it leads.
    */
   hasQuorum(group: number): boolean {
-    const replica = this.host.group(group)
+    const replica = this.options.host.group(group)
     const isVoter = replica?.halted === null && isVoterOf(replica)
-    const { detector, reachability } = this
+    const { detector, reachability } = this.options
     if (isVoter && replica.leaderNode !== null && !reachability.isOneWay(replica.leaderNode)) return true
     const voters = this.votersOf(group)
     const isConclusive = isVoter || this.isCutOffFrom(group)
@@ -151,21 +134,23 @@ export class ClusterView {
 
   /** Whether the group's leader and half of all members are silent. A silent leader alone may only be busy. */
   private isCutOffFrom(group: number): boolean {
-    const { view } = this.detector
+    const { view } = this.options.detector
     const leader = this.leaderOf(group)
-    if (leader !== null && !this.reachability.isTimedOut(leader.nodeId)) return false
-    const silent = [...view.otherMembers()].filter(({ nodeId }) => this.reachability.isTimedOut(nodeId))
+    if (leader !== null && !this.options.reachability.isTimedOut(leader.nodeId)) return false
+    const silent = [...view.otherMembers()].filter(({ nodeId }) =>
+      this.options.reachability.isTimedOut(nodeId),
+    )
     return 2 * silent.length >= view.size
   }
 
   /** Whether this node can reach a quorum of any shard, including the meta shard. */
   hasAnyQuorum(): boolean {
-    const groups = this.controller.metadata?.shards.keys() ?? []
+    const groups = this.options.controller.metadata?.shards.keys() ?? []
     return this.hasQuorum(metaGroup) || [...groups].some(group => this.hasQuorum(group))
   }
 
   status(): Omit<ClusterStatus, 'timeMs' | 'archives'> {
-    const { metadata } = this.controller
+    const { metadata } = this.options.controller
     const shardCount = metadata?.settings.shardCount ?? 0
     const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))
     const meta = this.shardStatus(metaGroup, metadata)
@@ -189,7 +174,7 @@ export class ClusterView {
         this.doublingWait.isLasting(metadata, this.run !== null),
       ),
       pins: (metadata?.pins ?? []).map(pin =>
-        pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
+        pinStatus(pin, metadata!, this.options.controller.plan()!.target, shards[pin.shard]!.leader),
       ),
       restore: metadata?.restore,
       isRestoring: metadata?.restore?.holdsClients === true,
@@ -200,7 +185,7 @@ export class ClusterView {
 
   backupDuty(metadata: ClusterMetadata): BackupDuty {
     const members = presentNodes(metadata)
-      .map(({ nodeId }) => this.detector.view.member(nodeId))
+      .map(({ nodeId }) => this.options.detector.view.member(nodeId))
       // This node has not heard of a member whose record is still the one that it was registered with.
       .map(member => (member?.incarnation === 0 ? undefined : member))
     return backupDutyOf({ metadata, members, metaLeader: this.leaderOf(metaGroup)?.nodeId ?? null })
@@ -208,9 +193,9 @@ export class ClusterView {
 
   /** Reports by former leaders and on former members are outdated, and a node that is down cannot withdraw its own. */
   private lagging(statusOf: (shard: number) => ShardStatus | undefined): ReplicaLag[] {
-    const { view } = this.detector
+    const { view } = this.options.detector
     const lagging = view.records().flatMap(({ nodeId, lags = [] }) =>
-      (nodeId === view.self.nodeId ? this.host.catchUp.lags : lags).filter(({ shard, node }) => {
+      (nodeId === view.self.nodeId ? this.options.host.catchUp.lags : lags).filter(({ shard, node }) => {
         const { leader = null, voters = [], learners = [] } = statusOf(shard) ?? {}
         return leader === nodeId && (voters.includes(node) || learners.includes(node))
       }),
@@ -220,7 +205,7 @@ export class ClusterView {
 
   /** Whether the group's leader has reported that this node's snapshot must not be paced. */
   isHurried(group: number): boolean {
-    const { view } = this.detector
+    const { view } = this.options.detector
     const { lags = [] } = view.member(this.leaderOf(group)?.nodeId ?? '') ?? {}
     return lags.some(
       ({ shard, node, isHurried }) => isHurried && shard === group && node === view.self.nodeId,
@@ -229,8 +214,8 @@ export class ClusterView {
 
   /** The local replica's configuration, or null if there is none or the cluster metadata is newer. */
   private configurationOf(group: number): Configuration | null {
-    const configuration = this.host.group(group)?.configuration
-    const index = this.controller.metadata?.shards.get(group)?.index ?? 0
+    const configuration = this.options.host.group(group)?.configuration
+    const index = this.options.controller.metadata?.shards.get(group)?.index ?? 0
     return configuration !== undefined && configuration.index > 0 && configuration.index >= index
       ? configuration
       : null
@@ -239,11 +224,11 @@ export class ClusterView {
   private votersOf(group: number): readonly string[] {
     const configuration = this.configurationOf(group)
     if (configuration !== null) return nodesOf(configuration, configuration.confState.voters)
-    return votersOf(this.controller.metadata, group)
+    return votersOf(this.options.controller.metadata, group)
   }
 
   private shardStatus(group: number, metadata: ClusterMetadata | null): ShardStatus {
-    const replica = this.host.group(group)
+    const replica = this.options.host.group(group)
     const record = metadata?.shards.get(group)
     const leader = this.usableLeaderOf(group)
     const since = this.leaderlessSince.get(group)
@@ -251,7 +236,8 @@ export class ClusterView {
     const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, metadata.settings.shardCount)
     const configuration = this.configurationOf(group)
     const locked =
-      leader && this.detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
+      leader &&
+      this.options.detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
     return {
       shardId: group,
       slots: [from, to],
@@ -259,7 +245,7 @@ export class ClusterView {
       leader: leader?.nodeId ?? null,
       ...(since === undefined
         ? {}
-        : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), uint32Max) }),
+        : { leaderlessMs: Math.min(Math.round(this.options.clock.now() - since), uint32Max) }),
       ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
       failuresTolerated: failuresTolerated(record, this.votersOf(group)),
       voters: this.votersOf(group),
@@ -277,12 +263,14 @@ export class ClusterView {
     const machines = metadata && machinesByNode(metadata)
     return registered.map(node => {
       const { nodeId, storeId, state } = node
-      const member = this.detector.view.member(nodeId)
+      const member = this.options.detector.view.member(nodeId)
       // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
       const gossiped = member?.state ?? 'joining'
-      const isSelf = member === this.detector.view.self
-      const isOneWay = isSelf ? this.reachability.isUnreached : this.reachability.isOneWay(nodeId)
+      const isSelf = member === this.options.detector.view.self
+      const isOneWay = isSelf
+        ? this.options.reachability.isUnreached
+        : this.options.reachability.isOneWay(nodeId)
       const responsive = gossiped === 'alive' && isOneWay ? 'suspect' : gossiped
       const seen = storeId === storeExpected ? 'dead' : responsive
       const replicas = [...(metadata?.shards ?? [])].filter(
@@ -297,12 +285,12 @@ export class ClusterView {
         replicas,
         leaders: shards.filter(shard => shard.leader === nodeId).length,
         disk: member?.disk ?? 'ok',
-        silentMs: this.detector.silenceMs(nodeId),
+        silentMs: this.options.detector.silenceMs(nodeId),
         redisClusterPort: member?.redisClusterPort ?? 0,
         rules: member?.rules ?? '',
         level: levelOfNode(node),
-        isUnreachable: state !== 'joining' && this.reachability.isUnreachable(nodeId),
-        clockAheadMs: this.clusterClock.offMs(nodeId),
+        isUnreachable: state !== 'joining' && this.options.reachability.isUnreachable(nodeId),
+        clockAheadMs: this.options.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(state === 'leaving' && { leaving: true }),
         ...(machines?.has(nodeId) && { machine: machines.get(nodeId)! }),
@@ -321,8 +309,8 @@ export class ClusterView {
   }
 
   private rebalance(lagging: readonly ReplicaLag[]): RebalanceStatus {
-    const plan = this.controller.plan()
-    const { metadata } = this.controller
+    const plan = this.options.controller.plan()
+    const { metadata } = this.options.controller
     if (plan === null || metadata === null) {
       return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
     }
@@ -330,13 +318,15 @@ export class ClusterView {
     const speed = metadata.isFullSpeed && { isFullSpeed: true }
     if (run === null) {
       // Only the meta leader starts transfers.
-      const wanted = this.hasQuorum(metaGroup) ? [...this.controller.wantedTransfers(metadata).keys()] : []
+      const wanted = this.hasQuorum(metaGroup)
+        ? [...this.options.controller.wantedTransfers(metadata).keys()]
+        : []
       // A leader stays while it helps a follower to catch up. That is worth waiting for only if the follower makes progress.
       const stalled = new Set(
         lagging.filter(({ state }) => state === 'absent' || state === 'waiting').map(({ shard }) => shard),
       )
       const leadersToMove = wanted.filter(shard => !stalled.has(shard) && this.hasQuorum(shard)).length
-      const gatheredOn = this.controller.gatheredOn(metadata)
+      const gatheredOn = this.options.controller.gatheredOn(metadata)
       return {
         leadersToMove,
         ...(gatheredOn !== null && { gatheredOn }),
@@ -350,7 +340,7 @@ export class ClusterView {
     const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
     const secondsLeft = run.estimate.secondsLeft(plan.moves.length, leftBytes)
     const blockedBy = plan.blockedBy ?? this.obstacleTo(plan.moves)
-    const limitedBy = this.pace.limit()
+    const limitedBy = this.options.pace.limit()
     return {
       ...speed,
       ...(limitedBy !== null && { limitedBy }),
@@ -369,10 +359,10 @@ export class ClusterView {
   private obstacleTo(moves: readonly { readonly shard: number }[]): string | null {
     const isLeaderless = (shard: number) =>
       this.leaderOf(shard) === null &&
-      this.clock.now() - (this.leaderlessSince.get(shard) ?? this.clock.now()) > electionMsMax
+      this.options.clock.now() - (this.leaderlessSince.get(shard) ?? this.options.clock.now()) > electionMsMax
     const stuck = moves.find(({ shard }) => isLeaderless(shard))
     if (stuck !== undefined) return `shard ${stuck.shard} has no leader`
-    const member = this.detector.view
+    const member = this.options.detector.view
       .records()
       .find(({ state, moves }) => moves?.obstacle !== undefined && !isGone(state))
     return member === undefined ? null : `${member.nodeId} ${member.moves!.obstacle}`
@@ -381,7 +371,7 @@ export class ClusterView {
   /** The sum of what the leaders report (move-meter.ts). */
   private moveProgress(): MoveProgress {
     const sum = { doneBytes: 0, leftBytes: 0, bytesPerSecond: 0 }
-    for (const { state, moves } of this.detector.view.records()) {
+    for (const { state, moves } of this.options.detector.view.records()) {
       if (moves == null || isGone(state)) continue
       sum.doneBytes += moves.doneBytes
       sum.leftBytes += moves.leftBytes

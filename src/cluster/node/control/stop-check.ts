@@ -8,6 +8,7 @@
 import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { queryNodes } from '../every-node.ts'
+import { Component } from '../part.ts'
 import type { ShardSync, SyncReport } from '../peer-methods.ts'
 import { requireNode } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -27,16 +28,11 @@ const reportMsMax = 2_000
 /** How long a node that has been allowed to stop counts as stopping. The Helm chart's hook stops it after five seconds. */
 const grantMs = 60_000
 
-export class StopCheck {
-  private readonly options: StopCheckOptions
+export class StopCheck extends Component<StopCheckOptions> {
   /** Concurrent checks share their queries, because /readyz needs no credentials. */
   private collecting: Promise<SyncReports> | null = null
   private claimsInFlight = 0
   private grantedUntilMs = Number.NEGATIVE_INFINITY
-
-  constructor(options: StopCheckOptions) {
-    this.options = options
-  }
 
   /** Returns the shards that need the node. It can stop if there are none. */
   async check(node: string): Promise<StopBlocker[]> {

@@ -3,6 +3,7 @@
  * needed for a quorum. If it waits for every running node, the whole cluster is being stopped, and waiting protects no client.
  */
 import { callOthers } from '../every-node.ts'
+import { Component } from '../part.ts'
 import type { NodeContext, OtherNodes } from '../routing/context.ts'
 
 export type TerminationOptions = OtherNodes & Pick<NodeContext, 'clock'>
@@ -11,13 +12,8 @@ export type TerminationOptions = OtherNodes & Pick<NodeContext, 'clock'>
 const leaseMs = 10_000
 const peerTimeoutMs = 2_000
 
-export class Termination {
-  private readonly options: TerminationOptions
+export class Termination extends Component<TerminationOptions> {
   private untilMs = Number.NEGATIVE_INFINITY
-
-  constructor(options: TerminationOptions) {
-    this.options = options
-  }
 
   get isPending(): boolean {
     return this.options.clock.now() < this.untilMs

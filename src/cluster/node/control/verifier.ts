@@ -2,7 +2,7 @@ import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { callNode, callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ReplicaDigest, VerifyResult } from './ports.ts'
@@ -27,16 +27,11 @@ const silenceMs = 3_000
 /** How often a node checks whether a shard that it leads is due. */
 const dueCheckMs = 10_000
 
-export class Verifier implements Part {
+export class Verifier extends Component<VerifierOptions> implements Part {
   readonly periodic = [every(dueCheckMs, () => this.verifyDue())]
-  private readonly options: VerifierOptions
   /** The time of the next verification for each group that this node leads. */
   private readonly due = new Map<number, number>()
   private isVerifying = false
-
-  constructor(options: VerifierOptions) {
-    this.options = options
-  }
 
   /** Verifies a shard, or the meta shard, on its leader. Rejects with NOT_LEADER or with the error of the peer call. */
   async verify(group: number, hops = 0): Promise<VerifyResult> {

@@ -6,15 +6,14 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { pollUntil, sleep } from '../../../base/lib/clock.ts'
 import { holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LongCalls, LongCallsWait } from '../routing/long-calls.ts'
 import { drain } from '../routing/pause.ts'
 import type { Splits } from './splits.ts'
 
-export interface CallPauseOptions
-  extends Pick<NodeContext, 'clock' | 'host' | 'log' | 'metadata' | 'sharding'> {
+export interface CallPauseOptions extends NodeContext {
   readonly gate: CallGate
   readonly longCalls: Pick<LongCalls, 'wait'>
   readonly splits: Pick<Splits, 'isSwitching' | 'children'>
@@ -28,14 +27,9 @@ const pauseMsMax = 3 * holdMsMax
 export const checkpointMsMax = 5_000
 const pollMs = 2
 
-export class CallPause implements Part {
-  private readonly options: CallPauseOptions
+export class CallPause extends Component<CallPauseOptions> implements Part {
   /** The number of the latest hold. */
   private hold = 0
-
-  constructor(options: CallPauseOptions) {
-    this.options = options
-  }
 
   /** Waits for what would prolong a pause: buffered records, a checkpoint, behind which those of the children would queue, and long calls. */
   async prepare(): Promise<LongCallsWait> {

@@ -19,7 +19,7 @@ import {
 } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import type { Archives } from '../archive/archives.ts'
-import { every, type Part, promptMs } from '../part.ts'
+import { Component, every, type Part, promptMs } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -59,9 +59,8 @@ const patience = { delayMsMin: 16_000, extraMs: 1_500 }
 /** The reports by node. A node that has not responded under the current count has none. */
 type Reports = ReadonlyMap<string, DoublingReport>
 
-export class Driver implements Part {
+export class Driver extends Component<DriverOptions> implements Part {
   readonly periodic = [every(promptMs, () => this.tick())]
-  private readonly options: DriverOptions
   private isRunning = false
   private nextRoundMs = Number.NEGATIVE_INFINITY
   private recordedMs = Number.NEGATIVE_INFINITY
@@ -69,10 +68,6 @@ export class Driver implements Part {
   private failure: { readonly why: string; readonly delayMs: number; readonly untilMs: number } | null = null
   private longCallWaits = 0
   private quorumsSinceMs: number | null = null
-
-  constructor(options: DriverOptions) {
-    this.options = options
-  }
 
   tick(): void {
     const { host, clock, log } = this.options

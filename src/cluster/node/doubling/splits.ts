@@ -16,25 +16,23 @@ import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metada
 import { type Children, firstIdAt } from '../../shard/doubling/children.ts'
 import type { Parent } from '../../shard/loop/replicas.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part, promptMs } from '../part.ts'
+import { Component, every, type Part, promptMs } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { doublingBytes, memoryBytesPerReplica } from './needs.ts'
 import type { DoublingReport } from './ports.ts'
 
-export interface SplitsOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'clock' | 'log' | 'metadata'> {
+export interface SplitsOptions extends NodeContext {
   /** What can be written before the disk is nearly full. */
   readonly spareBytes: () => number
   readonly memoryBytes: () => number
   readonly hasCopies: () => boolean
-  readonly onFatal: (error: Error) => void
 }
 
 /** The delay before children that have failed are built again. */
 const retryMs = 2_000
 
-export class Splits implements Part {
+export class Splits extends Component<SplitsOptions> implements Part {
   readonly periodic = [every(promptMs, () => this.review())]
-  private readonly options: SplitsOptions
   /** By the parent's ID. An item stays until its children run, or until nothing is left of them. */
   private readonly building = new Map<number, Children>()
   private readonly retiring = new Set<number>()
@@ -44,10 +42,6 @@ export class Splits implements Part {
   private lackingBytes = 0
   private lacksMemory = false
   private retryAtMs = Number.NEGATIVE_INFINITY
-
-  constructor(options: SplitsOptions) {
-    this.options = options
-  }
 
   get children(): readonly Children[] {
     return [...this.building.values()]

@@ -12,6 +12,7 @@ import { sleep } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
 import { reportsPerEntryMax } from '../../../core/metadata/event-log/append.ts'
 import { bounded, clipped, type EventReport, queueOf } from '../../../core/metadata/event-log/rows.ts'
+import { Component } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { BacklogStore, EventPage, EventQuery, NewEvent } from './ports.ts'
 import { type MetaRows, readEvents, readIndex } from './read-events.ts'
@@ -24,22 +25,21 @@ const confirmationMsMax = 1_000
 /** The longest time between the first and the last flush of one event. */
 const mergedMsMax = 1_000
 
-export interface EventLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'timeMs'> {
+export interface EventLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'timeMs' | 'level'> {
   readonly startCount: number
   readonly version: string
   readonly store: BacklogStore | undefined
-  readonly level: () => number
   readonly rows: MetaRows
   readonly hasLeader: () => boolean
   readonly send: (reports: readonly EventReport[]) => Promise<unknown>
 }
 
-export class EventLog {
-  private readonly options: EventLogOptions
+export class EventLog extends Component<EventLogOptions> {
   /** Distinguishes the keys of this process, even if its directory is a copy that repeats a start count. */
-  private readonly keyPrefix: string
+  private readonly keyPrefix =
+    `${this.options.nodeId} ${this.options.startCount} ${Math.floor(this.options.clock.wall())}`
   private keyCount = 0
-  private backlog: EventReport[]
+  private backlog: EventReport[] = [...(this.options.store?.previous?.reports ?? [])]
   private droppedCount = 0
   /** The events that are timed by the wall clock, because the cluster time was not known yet. */
   private readonly byWallClock = new WeakSet<EventReport>()
@@ -48,12 +48,6 @@ export class EventLog {
   private emptied: Deferred<void> | null = null
   private ending: string | undefined
   private state: 'starting' | 'idle' | 'sending' | 'stopped' = 'starting'
-
-  constructor(options: EventLogOptions) {
-    this.options = options
-    this.keyPrefix = `${options.nodeId} ${options.startCount} ${Math.floor(options.clock.wall())}`
-    this.backlog = [...(options.store?.previous?.reports ?? [])]
-  }
 
   /** Called once the node is a member. */
   start(): void {

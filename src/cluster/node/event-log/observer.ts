@@ -12,17 +12,16 @@ import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
 import { votersOf } from '../control/majority.ts'
 import type { NodeOptions } from '../node-options.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { WrongNode } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { EventLog } from './event-log.ts'
 
-interface ObserverOptions {
+interface ObserverOptions extends Pick<NodeContext, 'metadata' | 'hasQuorum'> {
   readonly node: NodeOptions
   readonly events: EventLog
   readonly detector: Detector
-  readonly metadata: () => ClusterMetadata | null
   readonly disk: () => DiskState
-  readonly hasQuorum: (group: number) => boolean
   /** Whether calls to the node fail now, which gossip learns only later. */
   readonly isUnreachable: (node: string) => boolean
 }
@@ -37,8 +36,7 @@ const shardsNamedMax = 8
 /** A wrong node at an address is reported again only after it has not been reached there for this long. */
 const wrongNodeQuietMs = 60_000
 
-export class Observer implements Part {
-  private readonly options: ObserverOptions
+export class Observer extends Component<ObserverOptions> implements Part {
   /** The members that were reported as down, with their last records. */
   private readonly down = new Map<
     string,
@@ -47,21 +45,15 @@ export class Observer implements Part {
   /** By the message of its event, when a wrong node was last reached. */
   private readonly wrongNodes = new Map<string, number>()
   private disk: DiskState = 'ok'
-  private rules: string
+  private rules = this.options.node.rules?.() ?? ''
   /** Since when the meta shard has had no quorum, and the shards that lost theirs with it. */
   private quorumLoss: { readonly sinceMs: number; readonly shards: readonly number[] } | null = null
   /** When this node was last without a quorum. */
-  private cutOffMs: number
+  private cutOffMs = this.options.node.clock.now()
   /** The highest count of shards without a quorum that was reported in the current outage, or 0 outside one. */
   private unavailableCount = 0
   /** All shards that were reported in that outage. */
   private readonly unavailable = new Set<number>()
-
-  constructor(options: ObserverOptions) {
-    this.options = options
-    this.rules = options.node.rules?.() ?? ''
-    this.cutOffMs = options.node.clock.now()
-  }
 
   get periodic() {
     return [every(this.options.node.heartbeatIntervalMs, () => this.check())]

@@ -17,7 +17,7 @@ import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { ElectionNotice } from '../../shard/loop/notices.ts'
 import type { NodeOptions } from '../node-options.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { EventLog } from './event-log.ts'
 
 interface Leader {
@@ -45,8 +45,7 @@ interface Silence {
 const shardsNamedMax = 8
 const unknownCause = 'it was frozen or overloaded, or its machine or network failed'
 
-export class SilentLeaders implements Part {
-  private readonly options: SilentLeadersOptions
+export class SilentLeaders extends Component<SilentLeadersOptions> implements Part {
   private readonly silences = new Map<string, Silence>()
   /** By shard, the term of the silent leader that this node has last reported. */
   private readonly reported = new Map<number, number>()
@@ -55,10 +54,6 @@ export class SilentLeaders implements Part {
 
   /** The late elections that this node has won since `atMs`. */
   private late: { readonly atMs: number; readonly notices: ElectionNotice[] } | null = null
-
-  constructor(options: SilentLeadersOptions) {
-    this.options = options
-  }
 
   get periodic() {
     return [every(this.options.node.heartbeatIntervalMs, () => this.check())]

@@ -19,6 +19,7 @@ import { integerBytes } from '../../../core/commands/shared/integer.ts'
 import { changeDatabase, type DatabaseChange } from '../../../core/metadata/databases.ts'
 import type { ClusterStatus } from '../control/ports.ts'
 import type { SizeSurvey } from '../control/size-survey.ts'
+import { Component } from '../part.ts'
 import { plainCall, type Session } from '../ports.ts'
 import { requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -51,13 +52,7 @@ const unmeasured = (limit: DatabaseLimit) => ({
   isEstimate: false,
 })
 
-export class Databases {
-  private readonly options: DatabasesOptions
-
-  constructor(options: DatabasesOptions) {
-    this.options = options
-  }
-
+export class Databases extends Component<DatabasesOptions> {
   /** What this node knows without a call. */
   status(): DatabaseStatus[] {
     return this.options.evictor.status()

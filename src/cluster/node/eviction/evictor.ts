@@ -7,7 +7,7 @@ import type { Command } from '../../../core/commands/command.ts'
 import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { CacheSpace } from '../control/ports.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { Call } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { DiskCeilings } from './disk-ceilings.ts'
@@ -20,7 +20,6 @@ import { Reports, visitUses } from './reports.ts'
 export interface EvictorOptions extends NodeContext, Pick<LimitedDatabaseOptions, 'leaderTerm'> {
   readonly space: () => CacheSpace | undefined
   readonly recencyBytesMax: number | undefined
-  readonly onFatal: (error: Error) => void
 }
 
 /** As in Redis, inspecting or watching a key does not use it. */
@@ -37,19 +36,14 @@ const inspections = [
   'KEY.WATCH',
 ]
 
-export class Evictor implements Part {
+export class Evictor extends Component<EvictorOptions> implements Part {
   readonly periodic = [every(200, () => this.tick())]
-  private readonly options: EvictorOptions
   private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
   private readonly isUse = new Map<Command, boolean>()
   private readonly ceilings = new DiskCeilings()
   private sharding = oneShard
   private isScheduled = false
   private hasYielded = false
-
-  constructor(options: EvictorOptions) {
-    this.options = options
-  }
 
   registered({ databases = [], settings, doublings = 0 }: ClusterMetadata): void {
     const { clock, host, leaderTerm, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options

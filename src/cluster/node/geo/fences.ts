@@ -11,7 +11,7 @@ import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../
 import { type FenceRecord, metaGroup, type StreamRecord } from '../../../core/metadata/metadata.ts'
 import { eventsIn, rangesIn } from '../../../core/metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { type Call, type CallResult, countIn, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -52,17 +52,12 @@ function areaOf(shape: Shape): unknown {
   return { box: { south: Math.min(...latitudes), west, north: Math.max(...latitudes), east } }
 }
 
-export class Fences implements Part {
-  private readonly options: FencesOptions
+export class Fences extends Component<FencesOptions> implements Part {
   private isSweeping = false
   /** The IDs of the fences that this node last sent to all shards. */
   private sentIds: ReadonlySet<number> = new Set()
 
   readonly periodic = [every(5_000, () => void this.sweep())]
-
-  constructor(options: FencesOptions) {
-    this.options = options
-  }
 
   /** Runs a command that is routed to the cluster metadata instead of a shard. */
   async execute(command: Command, args: readonly Bytes[], session: Session | null): Promise<CallResult> {

@@ -11,6 +11,7 @@ import { checkNamespace, positionText, readAreaQuery } from '../../../core/comma
 import type { Area } from '../../../core/geometry/area.ts'
 import { movementsOf, readMovement } from '../../../core/keyspace/geo/movements.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import { Component } from '../part.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
@@ -44,13 +45,7 @@ interface Delivery {
   cursor: Omit<AreaCursor, 'shard'> | null
 }
 
-export class GeoWatches implements GeoWatchService {
-  private readonly options: GeoWatchesOptions
-
-  constructor(options: GeoWatchesOptions) {
-    this.options = options
-  }
-
+export class GeoWatches extends Component<GeoWatchesOptions> implements GeoWatchService {
   async open(options: AreaWatchOptions): Promise<OpenWatch> {
     const { namespace, area, from, onObjects, isPrompt, isBlocked, signal } = options
     checkNamespace(namespace)

@@ -4,6 +4,7 @@ import { type Bytes, fromUtf8 } from '../../../base/lib/bytes.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import type { ProducerCommand } from '../../../core/commands/producers/producers.ts'
 import { atomic, atomicArgs } from '../../../core/commands/server/atomic.ts'
+import { Component } from '../part.ts'
 import { type CallResult, type CallTarget, runCommand } from '../ports.ts'
 import { requireSharding } from '../require.ts'
 import type { CallGate } from '../routing/call-gate.ts'
@@ -16,13 +17,7 @@ export interface CallOptions extends Pick<NodeContext, 'sharding' | 'timeoutMsMa
 export const keyOfSlot = (slot: number): Bytes => fromUtf8(`{${tagOfSlot(slot)}}`)
 
 /** Sends the commands of Kafka's transactions to their shards. */
-export class ProducerCalls {
-  private readonly options: CallOptions
-
-  constructor(options: CallOptions) {
-    this.options = options
-  }
-
+export class ProducerCalls extends Component<CallOptions> {
   readonly sharding = (): Sharding => requireSharding(this.options)
 
   keyOfShard(shard: number): Bytes {

@@ -40,6 +40,7 @@ import {
 import type { ProducerState } from '../../../core/keyspace/streams/producers.ts'
 import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import { Component } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import type { StreamService } from '../streams/streams.ts'
@@ -57,14 +58,8 @@ export interface ProducerCoordinatorOptions extends CallOptions, Pick<NodeContex
  */
 export type ProducerService = Omit<ProducerCoordinator, 'calls'>
 
-export class ProducerCoordinator {
-  readonly calls: ProducerCalls
-  private readonly options: ProducerCoordinatorOptions
-
-  constructor(options: ProducerCoordinatorOptions) {
-    this.options = options
-    this.calls = new ProducerCalls(options)
-  }
+export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
+  readonly calls = new ProducerCalls(this.options)
 
   /** Fences the earlier producers of the ID, and aborts their transaction. */
   async init({ id, timeoutMs, previous, user, confirm }: InitOptions): Promise<Producer> {

@@ -7,40 +7,33 @@ import { expireIds, getId } from '../../../core/commands/producers/producers.ts'
 import { dueIn, producerKeys, transactionalLimits } from '../../../core/keyspace/producers/rows.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ProducerCalls } from './calls.ts'
 import { fenceAndAbort, settle } from './ending.ts'
 import { endOrphans, openParts } from './orphans.ts'
 
-type Context = Pick<NodeContext, 'host' | 'timeMs' | 'log'>
+type Options = NodeContext & { readonly calls: ProducerCalls }
 
 /** The aborts in flight per shard. */
 const abortsMax = 16
 /** How often a shard is searched for orphans, and how old they must be. */
 const orphanMs = 30_000
 
-export class ProducerTimeouts implements Part {
+export class ProducerTimeouts extends Component<Options> implements Part {
   readonly periodic = [every(1_000, () => this.check())]
-  private readonly context: Context
-  private readonly calls: ProducerCalls
   /** The shards whose round is in progress. */
   private readonly busy = new Set<number>()
   /** When each shard was last searched for orphans. */
   private readonly searchedMs = new Map<number, number>()
 
-  constructor(context: Context, calls: ProducerCalls) {
-    this.context = context
-    this.calls = calls
-  }
-
   /** Must be called every `checkMs`. Whatever fails stays due, so the next round or the next leader repeats it. */
   check(): void {
-    for (const replica of this.context.host.all()) {
+    for (const replica of this.options.host.all()) {
       const { group, isLeader, isInstalling, halted } = replica
       if (!isLeader || isInstalling || halted !== null || group === metaGroup || this.busy.has(group))
         continue
-      const nowMs = Math.floor(Math.max(this.context.timeMs(), replica.logClockMs))
+      const nowMs = Math.floor(Math.max(this.options.timeMs(), replica.logClockMs))
       const isSearchDue = nowMs >= (this.searchedMs.get(group) ?? 0) + orphanMs
       if (!isSearchDue && !this.hasIds(replica)) continue
       this.busy.add(group)
@@ -62,7 +55,7 @@ export class ProducerTimeouts implements Part {
 
   private async runRound(replica: Replica, nowMs: number, isSearchDue: boolean): Promise<void> {
     const { group, state } = replica
-    const { calls } = this
+    const { calls } = this.options
     const { unfinished, idle, endedByDeadline } = producerKeys
     // A round takes all of them, so that those that need an unavailable shard cannot keep the others waiting forever.
     const overdue = dueIn(state, unfinished, nowMs, transactionalLimits.idsMax)
@@ -80,17 +73,17 @@ export class ProducerTimeouts implements Part {
   }
 
   private async abort(id: Bytes, nowMs: number): Promise<void> {
-    const row = await this.calls.run(getId, id, {})
-    if (row?.state === 'PrepareAbort') return settle(this.calls, id, row)
+    const row = await this.options.calls.run(getId, id, {})
+    if (row?.state === 'PrepareAbort') return settle(this.options.calls, id, row)
     if (row?.state !== 'Ongoing' || row.transaction!.deadlineMs > nowMs) return
-    if (await fenceAndAbort(this.calls, id, { ...row.transaction!, isTimeout: true }))
-      this.context.log.info('aborted a Kafka transaction at its timeout', {
+    if (await fenceAndAbort(this.options.calls, id, { ...row.transaction!, isTimeout: true }))
+      this.options.log.info('aborted a Kafka transaction at its timeout', {
         transactionalId: toUtf8(id),
         timeoutMs: row.timeoutMs,
       })
   }
 
   private report(error: unknown): void {
-    if (!isTransient(error)) this.context.log.warn('could not end an overdue Kafka transaction', { error })
+    if (!isTransient(error)) this.options.log.warn('could not end an overdue Kafka transaction', { error })
   }
 }

@@ -9,9 +9,9 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { fanOutLimits, visitEach } from '../../../base/lib/fan-out.ts'
 import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
-import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult } from '../ports.ts'
 import type { Trace } from '../slow-log/trace.ts'
@@ -46,11 +46,10 @@ const counting = 'counting subscribers'
 
 export type ChannelService = Pick<Channels, 'subscribe' | 'unsubscribe' | 'announced' | 'count' | 'publish'>
 
-export class Channels implements Part {
-  private readonly options: ChannelsOptions
-  private readonly budget: TurnBudget
-  private readonly subscribers: Subscribers
-  private readonly backlogBytesMax: number
+export class Channels extends Component<ChannelsOptions> implements Part {
+  private readonly budget = turnBudgetOf(this.options.clock)
+  private readonly subscribers = new Subscribers(this.budget, this.options.log)
+  private readonly backlogBytesMax = this.options.backlogBytesMax ?? defaultWaitingBytesMax
   private readonly outboxes = new Map<string, PeerOutbox>()
   /** The nodes that failed their last count. Each outage is logged once. */
   private readonly uncounted = new Set<string>()
@@ -59,13 +58,6 @@ export class Channels implements Part {
   private cutOffSinceMs: number | null = null
   private rejectsSubscribers = false
   private rejectsPublishers = false
-
-  constructor(options: ChannelsOptions) {
-    this.options = options
-    this.budget = turnBudgetOf(options.clock)
-    this.subscribers = new Subscribers(this.budget, options.log)
-    this.backlogBytesMax = options.backlogBytesMax ?? defaultWaitingBytesMax
-  }
 
   /**
    * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER

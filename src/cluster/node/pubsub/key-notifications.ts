@@ -5,6 +5,7 @@ import { type Clock, pollUntil } from '../../../base/lib/clock.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import { Component } from '../part.ts'
 import { AllKeysWatch } from '../watch/all-keys-watch.ts'
 import type { WatchService } from '../watch/ports.ts'
 import type { Channels } from './channels.ts'
@@ -39,16 +40,10 @@ export function notifiedKey(channel: string, message: Bytes): { database: number
   }
 }
 
-export class KeyNotifications {
-  private readonly options: KeyNotificationsOptions
+export class KeyNotifications extends Component<KeyNotificationsOptions> {
   /** The number of clients that are waiting to subscribe. */
   private joining = 0
-  private readonly watch: AllKeysWatch
-
-  constructor(options: KeyNotificationsOptions) {
-    this.options = options
-    this.watch = new AllKeysWatch(options.watches, options.clock, { isLenient: true })
-  }
+  private readonly watch = new AllKeysWatch(this.options.watches, this.options.clock, { isLenient: true })
 
   get areWanted(): boolean {
     return this.joining > 0 || this.options.channels.hasKeyspaceSubscribers

@@ -11,7 +11,7 @@ import { resultOr } from '../../../base/lib/clock.ts'
 import { visitEach } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { NodeContext, OtherNodes } from '../routing/context.ts'
 import type { Announcement, ChannelKind } from './ports.ts'
@@ -47,9 +47,8 @@ interface Incoming {
   heardMs: number
 }
 
-export class SubscriberDirectory implements Part {
+export class SubscriberDirectory extends Component<SubscriberDirectoryOptions> implements Part {
   readonly periodic = [every(1_000, () => this.tick())]
-  private readonly options: SubscriberDirectoryOptions
   private readonly totals: Record<ChannelKind, Map<string, number>> = {
     channel: new Map(),
     pattern: new Map(),
@@ -60,10 +59,6 @@ export class SubscriberDirectory implements Part {
   private readonly outgoing = new Map<string, Outgoing>()
   /** By node ID. */
   private readonly incoming = new Map<string, Incoming>()
-
-  constructor(options: SubscriberDirectoryOptions) {
-    this.options = options
-  }
 
   /** Always the same object. */
   get counts(): SubscriberCounts {

@@ -10,7 +10,7 @@ import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
 import type { Paused } from '../routing/pause.ts'
@@ -40,16 +40,11 @@ const retryMs = 200
 const claimMs = 200
 const waking = 'waking blocked clients'
 
-export class WaitingPops implements PopService, Part {
+export class WaitingPops extends Component<WaitingPopsOptions> implements PopService, Part {
   readonly onStop = { draining: () => this.stop() }
-  private readonly options: WaitingPopsOptions
   private readonly queues = new Map<string, KeyQueue>()
   private readonly waiters = new Set<Waiter>()
   private isStopped = false
-
-  constructor(options: WaitingPopsOptions) {
-    this.options = options
-  }
 
   get size(): number {
     return this.waiters.size

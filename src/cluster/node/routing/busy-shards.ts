@@ -1,4 +1,5 @@
 import { busyMs } from '../../shard/replica/replica.ts'
+import { Component } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { ShardContext } from './context.ts'
 
@@ -12,8 +13,9 @@ export const isPatient = (timeoutMs: number, timeoutMsMax: number) => 2 * timeou
  * Knows which shards are busy: working through a backlog or on one long call. A call whose timeout ends then has only been
  * waiting in line, so it gets more time. A shard without a leader or a quorum is not busy, and its calls time out.
  */
-export class BusyShards {
-  private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf' | 'timeoutMsMax'>
+export class BusyShards extends Component<
+  Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf' | 'timeoutMsMax'>
+> {
   private readonly busyUntilMs = new Map<number, number>()
   /** Until when a leader's report that it is busy holds. */
   private readonly reportedUntilMs = new Map<number, number>()
@@ -21,10 +23,6 @@ export class BusyShards {
   private readonly held = new Map<number, { readonly node: string; readonly sinceMs: number }>()
   /** Infinity while a query is in flight. */
   private readonly nextQueryMs = new Map<number, number>()
-
-  constructor(options: BusyShards['options']) {
-    this.options = options
-  }
 
   has(shard: number): boolean {
     const { host, clock } = this.options

@@ -8,6 +8,7 @@ import type { ClusterMetadata } from '../../../core/metadata/metadata.ts'
 import type { Hash64 } from '../../../core/ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { MetaRequests } from '../control/meta-requests.ts'
+import type { NewEvent } from '../event-log/ports.ts'
 import type { Peers } from '../ports.ts'
 
 /** The dependencies for running a call on a shard, locally or on another node. */
@@ -58,6 +59,12 @@ export interface NodeContext extends ShardContext {
   readonly isSilent: (node: string) => boolean
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs: () => number
+  /** The feature level of the cluster. */
+  readonly level: () => number
+  /** Whether enough of the group's voters can be reached from here. */
+  readonly hasQuorum: (group: number) => boolean
+  readonly onEvent: (event: NewEvent) => void
+  readonly onFatal: (error: Error) => void
 }
 
 /** The dependencies of a component that calls all other nodes. */

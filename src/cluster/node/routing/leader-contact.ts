@@ -11,7 +11,7 @@
 
 import { RoundhouseError } from '../../../base/errors.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
@@ -50,19 +50,13 @@ interface Observed {
   appliedIndex: number
 }
 
-export class LeaderContact implements Part {
+export class LeaderContact extends Component<LeaderContactOptions> implements Part {
   readonly onStop = { handedOver: () => this.stop() }
-  private readonly options: LeaderContactOptions
-  private readonly tickMs: number
+  private readonly tickMs = Math.max(tickMsMin, this.options.electionMs / 2)
   private readonly shards = new Map<number, Observed>()
   private tick = 0
   private cancelTick: (() => void) | null = null
   private isStopped = false
-
-  constructor(options: LeaderContactOptions) {
-    this.options = options
-    this.tickMs = Math.max(tickMsMin, options.electionMs / 2)
-  }
 
   /** Returns the error for the shard's listeners, or null. It must be called about every second while there are any. */
   check(shard: number): RoundhouseError | null {

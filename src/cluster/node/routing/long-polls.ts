@@ -1,3 +1,4 @@
+import { Component } from '../part.ts'
 import { callPeer, type PeerMethod, type PeerRequest, type PeerResponse } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
@@ -20,13 +21,8 @@ interface Open {
  * Long polls to other nodes, which return on an event or after a long timeout. A poll is aborted early if its node goes
  * silent, its replica stalls or the shard's leader changes, so that a partitioned node does not stall it until the timeout.
  */
-export class LongPolls {
-  private readonly options: LongPollsOptions
+export class LongPolls extends Component<LongPollsOptions> {
   private readonly open = new Set<Open>()
-
-  constructor(options: LongPollsOptions) {
-    this.options = options
-  }
 
   /** Polls a node that has a replica, rotating with each attempt. Returns null if there is no response. */
   async poll<Name extends PeerMethod>(

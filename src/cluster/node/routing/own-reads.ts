@@ -1,6 +1,5 @@
 /** Reads that a node makes of its own replicas, without a call. */
-import type { Command } from '../../../core/commands/command.ts'
-import { read } from '../../../core/commands/command.ts'
+import { type Command, read } from '../../../core/commands/command.ts'
 import { done } from '../../../core/commands/shared/replies.ts'
 import type { Keyspace } from '../../../core/keyspace/keyspace.ts'
 import type { Replica } from '../../shard/replica/replica.ts'

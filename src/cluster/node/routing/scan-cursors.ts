@@ -7,6 +7,7 @@ import {
   type Scan,
   shardOfPage,
 } from '../../../core/commands/shared/numeric-cursors.ts'
+import { Component } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireSharding } from '../require.ts'
@@ -21,13 +22,7 @@ export interface ScanCursorsOptions extends Pick<NodeContext, 'sharding' | 'time
 const peerTimeoutMs = 500
 
 /** Translates between scan positions and the integers that Redis clients use. */
-export class ScanCursors {
-  private readonly options: ScanCursorsOptions
-
-  constructor(options: ScanCursorsOptions) {
-    this.options = options
-  }
-
+export class ScanCursors extends Component<ScanCursorsOptions> {
   encode(scan: Scan, position: Bytes): number {
     return this.options.cache.issue(scan, requireSharding(this.options), position)
   }

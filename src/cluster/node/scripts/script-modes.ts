@@ -2,6 +2,7 @@
 import { LRUCache } from 'lru-cache'
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
+import { Component } from '../part.ts'
 import type { ShardContext } from '../routing/context.ts'
 import { namesPublish, usesOnlyDeclaredKeys } from './declared-keys.ts'
 import type { ScriptMode } from './ports.ts'
@@ -19,14 +20,9 @@ interface Behavior {
   hasCrossed?: boolean
 }
 
-export class ScriptModes {
-  private readonly options: Pick<ShardContext, 'commands' | 'sharding'>
+export class ScriptModes extends Component<Pick<ShardContext, 'commands' | 'sharding'>> {
   /** By SHA-1. */
   private behaviors: LRUCache<string, Behavior> | null = null
-
-  constructor(options: ScriptModes['options']) {
-    this.options = options
-  }
 
   of({ scripts, keys }: Pick<ScriptCall, 'scripts' | 'keys'>, database: number): ScriptMode {
     if (database !== 0) return 'one-shard'

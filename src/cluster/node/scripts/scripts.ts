@@ -35,6 +35,7 @@ import type { RecallPosition } from '../../../core/commands/shared/numeric-curso
 import { count, nested, nil, valueOrNil } from '../../../core/commands/shared/replies.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
 import type { Evictor } from '../eviction/evictor.ts'
+import { Component } from '../part.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { Channels } from '../pubsub/channels.ts'
 import { requireSharding } from '../require.ts'
@@ -99,18 +100,11 @@ interface ScriptState {
   readonly bodies: Map<string, Bytes | null>
 }
 
-export class Scripts {
-  private readonly options: ScriptsOptions
-  readonly bodies: ScriptBodies
+export class Scripts extends Component<ScriptsOptions> {
+  readonly bodies = new ScriptBodies(this.options.execute, this.options.clock, this.options.cacheBytes)
   /** The price of the scripts across shards that this node has run. */
   spentUs = 0
-  private readonly modes: ScriptModes
-
-  constructor(options: ScriptsOptions) {
-    this.options = options
-    this.bodies = new ScriptBodies(options.execute, options.clock, options.cacheBytes)
-    this.modes = new ScriptModes(options)
-  }
+  private readonly modes = new ScriptModes(this.options)
 
   /** Runs a client's call if it contains a script, and returns null otherwise. */
   execute(call: Call): Promise<CallResult> | null {

@@ -2,6 +2,7 @@ import { notReady, overloaded } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import type { Packed } from '../../../base/lib/packed.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
+import { Component } from '../part.ts'
 import { isPatient } from '../routing/busy-shards.ts'
 import { SharedTrace, type Trace } from '../slow-log/trace.ts'
 
@@ -49,15 +50,10 @@ interface Queue {
   waiting: Waiting[]
 }
 
-export class AppendQueue {
-  private readonly options: AppendQueueOptions
+export class AppendQueue extends Component<AppendQueueOptions> {
   /** A partition has a queue while it has an append in flight. */
   private readonly queues = new Map<string, Queue>()
   private waiting = 0
-
-  constructor(options: AppendQueueOptions) {
-    this.options = options
-  }
 
   /** The number of appends that wait for an earlier one. */
   get size(): number {

@@ -37,6 +37,7 @@ import {
   type TopicConfigs,
   withCompression,
 } from '../../../core/metadata/topic-configs.ts'
+import { Component } from '../part.ts'
 import { type OwnCalls, runCommand, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -44,18 +45,11 @@ import { underOneCount } from '../routing/one-count.ts'
 import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
-type Options = OwnCalls &
-  Pick<NodeContext, 'metadata' | 'sharding' | 'meta' | 'decide' | 'leaderOf' | 'random'>
+interface Options extends NodeContext, OwnCalls {
+  readonly names: StreamNames
+}
 
-export class CatalogChanges {
-  private readonly options: Options
-  private readonly names: StreamNames
-
-  constructor(options: Options, names: StreamNames) {
-    this.options = options
-    this.names = names
-  }
-
+export class CatalogChanges extends Component<Options> {
   async create(options: StreamOptions, session: Session | null): Promise<StreamRecord> {
     checkStreamName(options.name)
     checkPartitions(options.partitions)
@@ -72,25 +66,19 @@ export class CatalogChanges {
         `at least 1, and fewer than ${partitions}`,
       )
     // A restore, which sets `leastId`, brings back what was stored, whatever the size of the cluster.
-    if (leastId === undefined) this.checkReplicas(name, options.configs, this.names.known(name))
+    if (leastId === undefined) this.checkReplicas(name, options.configs, this.options.names.known(name))
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
+    const slots = options.slots ?? this.slotsFor(name, partitions) ?? slotsByName(name, partitions)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
-    const slots = options.slots ?? this.slotsFor(name, partitions)
-    const more = {
+    return this.place(session, {
+      ...request,
+      slots,
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
       ...(firstPartitions !== undefined && { firstPartitions }),
       ...partitionerField(options.partitioner ?? defaultPartitioner),
       ...configsField(options.configs),
-    }
-    if (slots === null && Object.keys(more).length === 0)
-      return this.send(session, 'META.STREAM.CREATE', request)
-    const placement: PlaceStreamRequest = {
-      ...request,
-      slots: slots ?? slotsByName(name, partitions),
-      ...more,
-    }
-    return this.send(session, 'META.STREAM.PLACE', placement)
+    })
   }
 
   /**
@@ -107,7 +95,7 @@ export class CatalogChanges {
       level < featureLevels.fenceRanges ? shardCount : Math.max(shardCount, plannedCount, fenceRangesMin),
     )
     checkPartitions(starts.length)
-    const stream = await this.send(null, 'META.STREAM.PLACE', {
+    const stream = await this.place(null, {
       name,
       partitions: starts.length,
       retentionMs: null,
@@ -116,7 +104,7 @@ export class CatalogChanges {
       nonce: Math.floor(random.next() * 2 ** 48),
       slots: starts,
       partitioner: defaultPartitioner,
-    } satisfies PlaceStreamRequest)
+    })
     if (shardsWithout(stream, shardCount).length === 0) return stream
     if (maySpread) {
       const { id, partitions } = stream
@@ -139,9 +127,10 @@ export class CatalogChanges {
     )
   }
 
-  private async send(session: Session | null, command: string, request: object): Promise<StreamRecord> {
-    const { response } = await this.options.decide<StreamRecord>(session, () => ({ command, request }))
-    return this.names.note(response)
+  private async place(session: Session | null, request: PlaceStreamRequest): Promise<StreamRecord> {
+    const plan = () => ({ command: 'META.STREAM.PLACE', request })
+    const { response } = await this.options.decide<StreamRecord>(session, plan)
+    return this.options.names.note(response)
   }
 
   /** Returns null if the name has a hash tag, which then determines the slots. */
@@ -161,8 +150,8 @@ export class CatalogChanges {
     const name = named(given)
     const { response } = await this.options.decide<StreamRecord>(session, async () => {
       // This creates `default`. The local record may be that of an earlier stream of the same name.
-      await this.names.find(name)
-      const stream = await this.names.lookUp(name)
+      await this.options.names.find(name)
+      const stream = await this.options.names.lookUp(name)
       if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
       if (partitions !== undefined) this.checkExtension(stream, partitions)
       checkKeysStay(stream, changes)
@@ -176,7 +165,7 @@ export class CatalogChanges {
       return { command: 'META.STREAM.CHANGE', request }
     })
     // Any copy of the call may finish it: these steps name the stream by its ID, and only ever raise a number.
-    const changed = this.names.note(response)
+    const changed = this.options.names.note(response)
     const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
       await underOneCount(this.options, sharding => this.revise(changed, sharding))
@@ -232,7 +221,7 @@ export class CatalogChanges {
       const existing = slotsOfStream(seen)
       const slots = this.slotsFor(name, wanted, existing) ?? slotsByName(name, wanted).slice(partitions)
       const request: ExtendStreamRequest = { name, id, partitions, slots, force }
-      seen = this.names.note(await this.options.meta('META.STREAM.EXTEND', request))
+      seen = this.options.names.note(await this.options.meta('META.STREAM.EXTEND', request))
     }
     return seen
   }

@@ -1,4 +1,5 @@
 import { pollUntil, resultOr } from '../../../base/lib/clock.ts'
+import { Component } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 const syncLimits = {
@@ -10,18 +11,13 @@ const syncLimits = {
 } as const
 
 /** Brings this node's copy of the metadata up to date, for clients that change a stream on one node and list it on another. */
-export class CatalogSync {
-  private readonly context: Pick<NodeContext, 'metadata' | 'meta' | 'clock'>
+export class CatalogSync extends Component<Pick<NodeContext, 'metadata' | 'meta' | 'clock'>> {
   private requests = 0
-
-  constructor(context: Pick<NodeContext, 'metadata' | 'meta' | 'clock'>) {
-    this.context = context
-  }
 
   /** Returns true when the copy has every change that was committed before the call, or false after a timeout. */
   async run(): Promise<boolean> {
     if (this.requests >= syncLimits.requestsMax) return false
-    const { clock, metadata } = this.context
+    const { clock, metadata } = this.options
     const untilMs = clock.now() + syncLimits.waitMsMax
     const epoch = await resultOr(this.currentEpoch(), 0, clock, syncLimits.waitMsMax)
     const isCurrent = () => (metadata()?.epoch ?? 0) >= epoch
@@ -32,7 +28,7 @@ export class CatalogSync {
   private async currentEpoch(): Promise<number> {
     this.requests++
     try {
-      return (await this.context.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
+      return (await this.options.meta<{ readonly epoch: number }>('META.EPOCH', {})).epoch
     } finally {
       this.requests--
     }

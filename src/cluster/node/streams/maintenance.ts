@@ -18,7 +18,7 @@ import type { StreamRecord } from '../../../core/metadata/metadata.ts'
 import { argsOf, type PartitionLocation, partitionKey } from '../../../core/metadata/partition-slots.ts'
 import { revisionOf } from '../../../core/metadata/streams.ts'
 import { tombstoneMsMinOf } from '../../../core/metadata/topic-configs.ts'
-import type { NewEvent } from '../event-log/ports.ts'
+import { Component } from '../part.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { MaintenanceQueue } from './maintenance-queue.ts'
@@ -34,14 +34,14 @@ import type { StreamNames } from './names.ts'
  * changed them has crashed. The shard also rejects the step once a change has been acknowledged
  * (commands/streams/stream-settings.ts).
  */
-export interface MaintenanceOptions extends Pick<NodeContext, 'nodeId' | 'timeMs' | 'log' | 'metadata'> {
+export interface MaintenanceOptions
+  extends Pick<NodeContext, 'nodeId' | 'timeMs' | 'log' | 'metadata' | 'onEvent'> {
   readonly names: Pick<StreamNames, 'known' | 'lookUp'>
   /** Shards that this node leads. */
   readonly led: () => readonly number[]
   readonly shardOf: (key: Uint8Array) => number
   /** Runs the call within the node's budget for background work. */
   readonly execute: (call: Call) => Promise<CallResult>
-  readonly onEvent: (event: NewEvent) => void
 }
 
 type Work = 'retention' | 'compaction'
@@ -66,8 +66,7 @@ export const maintenanceLimits = {
   callMs: 5_000,
 } as const
 
-export class StreamMaintenance {
-  private readonly options: MaintenanceOptions
+export class StreamMaintenance extends Component<MaintenanceOptions> {
   private readonly queue = new MaintenanceQueue()
   /** The last truncation offset of each partition, so that it is not proposed again. */
   private readonly trimOffsets = new Map<string, number>()
@@ -76,10 +75,6 @@ export class StreamMaintenance {
   /** The deletions that each shard is about to be sent, or `unknown` if it must be queried for those that it lacks. */
   private readonly unreported = new Map<number, IdRange[] | 'unknown'>()
   private lastFailure: string | null = null
-
-  constructor(options: MaintenanceOptions) {
-    this.options = options
-  }
 
   /** See `MemberDetails.failures`. */
   get failure(): string | null {

@@ -15,6 +15,7 @@ import type { PartitionLocation } from '../../../core/metadata/partition-slots.t
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
+import { Component } from '../part.ts'
 import { emptyRead } from '../routing/own-reads.ts'
 import type { PartitionWatch, WatchedPartition } from './ports.ts'
 import { rangeAt, type StreamTails, type TailListener } from './tails.ts'
@@ -83,16 +84,10 @@ class Watched implements WatchedPartition, TailListener {
   }
 }
 
-export class ShardedWatch implements PartitionWatch {
-  private readonly options: WatchOptions
+export class ShardedWatch extends Component<WatchOptions> implements PartitionWatch {
   private shards = new Map<number, WatchedShard>()
-  private catalog: unknown
+  private catalog: unknown = this.options.catalog()
   private isClosed = false
-
-  constructor(options: WatchOptions) {
-    this.options = options
-    this.catalog = options.catalog()
-  }
 
   add(location: PartitionLocation, onChange: () => void): WatchedPartition {
     if (this.isClosed) throw notReady('the consumer has disconnected')

@@ -10,29 +10,25 @@ import type {
   StageRequest,
 } from '../../../core/metadata/staged-streams.ts'
 import { checkPartitions } from '../../../core/metadata/streams.ts'
+import { Component } from '../part.ts'
 import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { underOneCount } from '../routing/one-count.ts'
 import { named } from './names.ts'
 
-type Options = OwnCalls & Pick<NodeContext, 'metadata' | 'sharding' | 'meta' | 'leaderOf' | 'random'>
+interface Options extends NodeContext, OwnCalls {
+  /** Brings this node's copy of the metadata up to date. */
+  readonly catchUp: () => Promise<unknown>
+}
 
 const positionReadsMax = 32
 
 /** The calls of a restore to the stream catalog (metadata/staged-streams.ts). */
-export class StreamStaging {
-  private readonly options: Options
-  private readonly catchUp: () => Promise<unknown>
+export class StreamStaging extends Component<Options> {
   /** The staged streams as of the last change of the metadata. */
   private source: ClusterMetadata['stagedStreams']
   private byId: ReadonlyMap<number, StreamRecord> = new Map()
-
-  /** `catchUp` brings this node's copy of the metadata up to date. */
-  constructor(options: Options, catchUp: () => Promise<unknown>) {
-    this.options = options
-    this.catchUp = catchUp
-  }
 
   /** Called when the local metadata has changed. Returns true if a staged stream was discarded. */
   update({ streams, stagedStreams }: ClusterMetadata): boolean {
@@ -82,7 +78,7 @@ export class StreamStaging {
 
   private async change<Result>(command: string, request: object): Promise<Result> {
     const result = await this.options.meta<Result>(command, request)
-    await this.catchUp()
+    await this.options.catchUp()
     return result
   }
 }

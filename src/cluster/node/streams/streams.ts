@@ -34,8 +34,7 @@ import { argsOf, type PartitionLocation, partitionKey } from '../../../core/meta
 import { newProducerId } from '../../../core/metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../../core/metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../../core/metadata/topic-configs.ts'
-import type { NewEvent } from '../event-log/ports.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import {
   type Call,
   type CallResult,
@@ -95,7 +94,6 @@ export interface StreamsOptions extends NodeContext {
   readonly hold: Paused
   readonly router: CallTarget
   readonly slowLog: Pick<SlowLog, 'onStream'>
-  readonly onEvent: (event: NewEvent) => void
 }
 
 /** The number of partitions of one stream that are queried concurrently. */
@@ -118,48 +116,35 @@ export type StreamService = Omit<Streams, Internal | 'staged' | 'held'> &
 /** The members that only the node itself uses. */
 type Internal = 'tails' | 'maintenance' | 'changes' | 'staging' | 'counters' | keyof Part
 
-export class Streams implements Part {
+export class Streams extends Component<StreamsOptions> implements Part {
   readonly periodic = [
     every(maintenanceLimits.retainMs, () => this.maintenance.startRound()),
     every(maintenanceLimits.sweepMs, () => this.maintenance.sweep()),
   ]
-  private readonly options: StreamsOptions
-  readonly tails: StreamTails
-  readonly maintenance: StreamMaintenance
-  private readonly appends: AppendQueue
-  private readonly names: StreamNames
-  readonly changes: CatalogChanges
-  private readonly sync: CatalogSync
-  readonly staging: StreamStaging
+  private readonly names = new StreamNames(this.options, name =>
+    this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
+  )
+  readonly tails = new StreamTails(this.options)
+  readonly maintenance = new StreamMaintenance({
+    ...this.options,
+    names: this.names,
+    led: () => ledReplicas(this.options.host).map(each => each.group),
+    shardOf: key => this.shardOf(key),
+    execute: call => this.options.host.background.run(() => execute(this.options.router, call)),
+  })
+  private readonly appends = new AppendQueue({
+    timeoutMsMax: this.options.timeoutMsMax,
+    clock: this.options.clock,
+    append: (location, batches, timeoutMs, trace) =>
+      this.appendPacked(location, batches, { timeoutMs, trace }),
+  })
+  readonly changes = new CatalogChanges({ ...this.options, names: this.names })
+  private readonly sync = new CatalogSync(this.options)
+  readonly staging = new StreamStaging({ ...this.options, catchUp: () => this.sync.run() })
   private streams: ClusterMetadata['streams'] = new Map()
   /** The round-robin counter for batches without a key or a session. */
-  private turn: number
+  private turn = Math.floor(this.options.random.next() * 2 ** 20)
   readonly counters = { batches: 0, records: 0, reads: 0 }
-
-  constructor(options: StreamsOptions) {
-    this.options = options
-    this.names = new StreamNames(options, name =>
-      this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
-    )
-    this.changes = new CatalogChanges(options, this.names)
-    this.sync = new CatalogSync(options)
-    this.staging = new StreamStaging(options, () => this.sync.run())
-    this.tails = new StreamTails(options)
-    this.maintenance = new StreamMaintenance({
-      ...options,
-      names: this.names,
-      led: () => ledReplicas(options.host).map(each => each.group),
-      shardOf: key => this.shardOf(key),
-      execute: call => options.host.background.run(() => execute(options.router, call)),
-    })
-    this.appends = new AppendQueue({
-      timeoutMsMax: options.timeoutMsMax,
-      clock: options.clock,
-      append: (location, batches, timeoutMs, trace) =>
-        this.appendPacked(location, batches, { timeoutMs, trace }),
-    })
-    this.turn = Math.floor(options.random.next() * 2 ** 20)
-  }
 
   stats() {
     return {

@@ -4,7 +4,7 @@ import { partitionRow } from '../../../core/keyspace/streams/partitions.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import type { WaitRequest, WaitResponse } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
@@ -61,19 +61,13 @@ export function rangeAt(replica: Replica, { id, partition }: TailLocation): Part
 
 const noRange: PartitionRange = { start: 0, visibleEnd: 0, stable: 0, end: 0 }
 
-export class StreamTails implements Part {
+export class StreamTails extends Component<TailsOptions> implements Part {
   readonly onStop = { handedOver: () => this.stop() }
-  private readonly options: TailsOptions
-  private readonly longPolls: LongPolls
+  private readonly longPolls = new LongPolls(this.options)
   private readonly tails = new Map<number, Map<string, Tail>>()
   private counts = { waiters: 0, listeners: 0 }
   private cancelCheck: (() => void) | null = null
   private isStopped = false
-
-  constructor(options: TailsOptions) {
-    this.options = options
-    this.longPolls = new LongPolls(options)
-  }
 
   /** The number of waiting readers. */
   get size(): number {

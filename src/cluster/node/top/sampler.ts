@@ -8,6 +8,7 @@
 import { overloaded } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { Component } from '../part.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { type AccessContext, accessesOf, partitionLabel } from './accesses.ts'
 import type { Origin, Sample, SampledCall, TopQuery } from './ports.ts'
@@ -37,19 +38,14 @@ export interface StreamUse {
   readonly bytes: number
 }
 
-export class Sampler {
+export class Sampler extends Component<SamplerOptions> {
   /** Callers test this first, so that a call costs nothing more without a viewer. */
   isActive = false
-  private readonly options: SamplerOptions
   private readonly running = new Map<string, { readonly tally: Tally; readonly sample: Promise<Sample> }>()
   private probability = 1
   /** The calls since the latest query started, and when that was. */
   private calls = 0
   private sinceMs = 0
-
-  constructor(options: SamplerOptions) {
-    this.options = options
-  }
 
   /** Resolves after the query's duration, or earlier with the result of an equal query that is running. Throws OVERLOADED. */
   sample(query: TopQuery): Promise<Sample> {

@@ -13,9 +13,9 @@ import { fanOutLimits, Inboxes } from '../../../base/lib/fan-out.ts'
 import { Fifo } from '../../../base/lib/fifo.ts'
 import { KeyIndex } from '../../../base/lib/key-index.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
-import { type TurnBudget, turnBudgetOf } from '../../../base/lib/turn-budget.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import { AllKeysWatch } from '../watch/all-keys-watch.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { Tracker, TrackingListener, TrackingService } from './ports.ts'
@@ -48,11 +48,10 @@ interface Dropped {
   readonly remove: (key: string) => void
 }
 
-export class Tracking implements TrackingService, Part {
-  private readonly options: TrackingOptions
+export class Tracking extends Component<TrackingOptions> implements TrackingService, Part {
   private readonly listeners = new Set<TrackingListener>()
   private readonly index = new KeyIndex<TrackingListener>()
-  private readonly budget: TurnBudget
+  private readonly budget = turnBudgetOf(this.options.clock)
   private readonly dropped = new Fifo<Dropped>()
   private isSweeping = false
   /** The listeners that have yet to learn of a loss. */
@@ -62,13 +61,7 @@ export class Tracking implements TrackingService, Part {
   private bytes = 0
   /** Resolves after the first attempt to open the watch. */
   private started = Promise.resolve()
-  private readonly watch: AllKeysWatch
-
-  constructor(options: TrackingOptions) {
-    this.options = options
-    this.budget = turnBudgetOf(options.clock)
-    this.watch = new AllKeysWatch(options.watches, options.clock)
-  }
+  private readonly watch = new AllKeysWatch(this.options.watches, this.options.clock)
 
   get isWanted(): boolean {
     return this.listeners.size > 0

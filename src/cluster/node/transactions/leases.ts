@@ -6,6 +6,7 @@
  * keep the locks of a crashed coordinator for too long.
  */
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
+import { Component } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { ShardContext } from '../routing/context.ts'
 
@@ -25,14 +26,9 @@ const renewedIdsMax = 5_000
 /** A lease survives two renewals that are lost or late. */
 export const renewalMs = () => transactionLimits.abandonedMs / 4
 
-export class Leases {
+export class Leases extends Component<Pick<ShardContext, 'clock' | 'peers' | 'candidates' | 'addressOf'>> {
   readonly held = new Set<Lease>()
-  private readonly options: Pick<ShardContext, 'clock' | 'peers' | 'candidates' | 'addressOf'>
   private renewedMs = 0
-
-  constructor(options: Leases['options']) {
-    this.options = options
-  }
 
   /** Must be called every few ticks. Sends the renewals that are due, and returns their IDs for this node's own resolver. */
   renew(): string[] {

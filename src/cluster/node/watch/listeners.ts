@@ -1,6 +1,6 @@
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import { callOthers } from '../every-node.ts'
-import type { Part } from '../part.ts'
+import { Component, type Part } from '../part.ts'
 import type { PeerRequest } from '../peer-methods.ts'
 import type { OtherNodes } from '../routing/context.ts'
 
@@ -21,9 +21,8 @@ const sweepMs = 200
 const announceMs = 1_000
 const leaseMs = 3_000
 
-export class Listeners implements Part {
+export class Listeners extends Component<ListenersOptions> implements Part {
   readonly onStop = { handedOver: () => this.stop() }
-  private readonly options: ListenersOptions
   private isRunning = false
   private isStopped = false
   /** Some node is assumed to wait for expiries until this time, and for the changes of each shard until its own. */
@@ -31,10 +30,6 @@ export class Listeners implements Part {
   private readonly shardsUntilMs = new Map<number, number>()
   /** What the other nodes were told in the current interval. */
   private announced = { atMs: Number.NEGATIVE_INFINITY, shards: new Set<number>(), hasExpiries: false }
-
-  constructor(options: ListenersOptions) {
-    this.options = options
-  }
 
   isWatched(shard: number): boolean {
     const untilMs = this.shardsUntilMs.get(shard)

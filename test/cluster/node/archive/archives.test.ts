@@ -2,9 +2,8 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { Archives, readLogsCommand } from '../../../../src/cluster/node/archive/archives.ts'
+import type { ArchiveOptions } from '../../../../src/cluster/node/archive/local-logs.ts'
 import { plainCall } from '../../../../src/cluster/node/ports.ts'
-import type { NodeContext } from '../../../../src/cluster/node/routing/context.ts'
-import type { Journal } from '../../../../src/cluster/shard/ports.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -12,7 +11,7 @@ import { ManualClock } from '../../../support/manual-clock.ts'
 it('a move waits at most 30 s for an archive, however many members it removes', async () => {
   const clock = new ManualClock()
   const metadata = () => ({ archives: [{ id: 'a' }], settings: { shardCount: 1 } })
-  const archives = new Archives({ clock, metadata } as unknown as NodeContext, {} as Journal)
+  const archives = new Archives({ clock, metadata } as unknown as ArchiveOptions)
   const leader = { group: 0, shardEpoch: 0, raft: { firstIndex: 50 }, configuration: { index: 60 } }
   const waits = (operation: number) => archives.delaysRemoval(leader as unknown as Replica, operation)
   assert.equal(waits(1), true)
@@ -28,7 +27,7 @@ function doubled() {
   const settings = { shardCount: 2 }
   const metadata = () => ({ archives: [{ id: 'a', writer: 1 }], epoch: 1, settings, doublings: 1 })
   const host = { group: () => undefined, replicas: { ofGroup: () => undefined } }
-  const archives = new Archives({ clock, metadata, host } as unknown as NodeContext, {} as Journal)
+  const archives = new Archives({ clock, metadata, host } as unknown as ArchiveOptions)
   const report = (...indexes: number[]) => {
     const positions = indexes.map(index => ({ index, term: 1 }))
     const request = { id: 'a', writer: 1, positions, throughMs: 0, error: '', bytesMax: 0 }
