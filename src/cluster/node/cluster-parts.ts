@@ -63,7 +63,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   const { clock, random, peers, log, nodeId, memory } = options
   const { level, commands } = options.release ?? thisRelease
   const phase = { isReady: false, isStopping: false }
-  /** They run from `start` until the node stops. */
+  /** These tasks run from `start` until the node stops. */
   const intervals = new Intervals(clock)
 
   // What this node knows about the others.
@@ -166,7 +166,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   const ticker: Ticker = new Ticker({
     ...options,
     intervals,
-    // A rest must not delay gossip or sweeps by more than a fraction of their interval.
+    // A rest of the ticker must not delay gossip or sweeps by more than a fraction of their interval.
     restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
     host: () => host,
     hasWork: () => hooks.hasCalls() || controller.hasOpenWork,

@@ -24,7 +24,7 @@ export interface Part {
 
 /**
  * - `starting`: the node still leads its shards.
- * - `handedOver`: other nodes lead them. Readers that were sent away earlier would have found that this node still does.
+ * - `handedOver`: other nodes lead the shards. Readers that were redirected earlier would have found this node still leading.
  * - `draining`: the protocols have ended their own waits in the way that their clients expect, and finish their last calls.
  * - `drained`: no client has a call in flight.
  */

@@ -1,6 +1,6 @@
 /**
- * A node's part in continuous backup. The writer of an archive (archive/archiver.ts) calls one node, which passes the call to all
- * others. Each call both fetches the next entries and tells every node what the archive has stored, so that it can free the rest.
+ * A node's part in continuous backup. The writer of an archive (archive/archiver.ts) calls one node, which passes the call to all others.
+ * Each call fetches the next entries, and also reports what the archive has stored, so that every node can free those entries.
  */
 
 import { invalid, notReady, RoundhouseError } from '../../../base/errors.ts'
@@ -30,7 +30,7 @@ export const readLogsCommand = 'ARCHIVE.READ'
 export interface ReadLogsRequest {
   readonly id: string
   readonly writer: number
-  /** What the archive has durably, by log. Empty if the writer cannot read its files. */
+  /** The last position that the archive has stored durably, by log. Empty if the writer cannot read its files. */
   readonly positions: readonly LogPosition[]
   /** The time through which the archive is complete, or 0. */
   readonly throughMs: number
@@ -49,7 +49,7 @@ interface Report extends Omit<ReadLogsRequest, 'id'> {
 }
 
 const responseBytes = 8 * 1024 * 1024
-/** Each node returns at least one entry, which can be large. The excerpts beyond this are read again. */
+/** Each node returns at least one entry, which can be large. The entries beyond this limit are left for the next call. */
 const responseBytesMax = 32 * 1024 * 1024
 const peerMsMax = confirmMsMax + 2_000
 /** The longest that a move waits for an archive, and that a doubling waits for one that makes no progress. */
@@ -61,13 +61,13 @@ export class Archives extends Component<ArchiveOptions> {
   private readonly removals = new WeakMap<Replica, { readonly operation: number; readonly untilMs: number }>()
   private finishing = { progress: '', untilMs: 0 }
 
-  /** A cluster that replaces a lost one at the same address has entries with the same indexes and terms. Throws WRONG_CLUSTER. */
+  /** Throws WRONG_CLUSTER for another cluster's ID. A cluster that replaces a lost one at its address repeats its indexes and terms. */
   requireCluster(theirs: string): void {
     const ours = requireJoined(this.options.metadata()).clusterId
     if (theirs !== ours) throw new RoundhouseError('WRONG_CLUSTER', { ours, theirs })
   }
 
-  /** Returns the number under which the caller is now the only writer. */
+  /** Makes the caller the only writer of the archive, and returns the caller's writer number. */
   async open(request: OpenArchiveRequest, session: Session | null = null): Promise<number> {
     const plan = () => ({ command: 'META.ARCHIVE.OPEN', request })
     return (await this.options.decide<{ writer: number }>(session, plan)).response.writer
@@ -98,7 +98,8 @@ export class Archives extends Component<ArchiveOptions> {
       }
     }
     merge(await this.readEverywhere(request))
-    // The parents are destroyed when their doubling finishes. A writer that has no position yet reads the shard count again.
+    // The parents are destroyed when their doubling finishes, so a writer that still follows their logs has lost entries. A writer that has
+    // no position yet loses nothing, and reads the shard count again.
     const [last] = request.positions
     if (behind > (doubling?.phase === 'splitting' ? 1 : 0) && last!.index > 0)
       merge([
@@ -117,7 +118,7 @@ export class Archives extends Component<ArchiveOptions> {
     const others = wanted.length === 0 ? [] : await this.readEverywhere(request, wanted)
     merge(others)
     for (const excerpt of wanted.map(log => byLog.get(log)!)) {
-      // A member that is silent, or is still applying its log, may have them.
+      // The entries are lost only if every member reports them missing. One that is silent, or still applying its log, may have them.
       const lacks = ({ node }: Member) =>
         others.some(each => each.log === excerpt.log && each.node === node && each.state === 'missing')
       if (excerpt.state === 'missing' && behind === 0 && this.membersOf(excerpt.log, metadata).every(lacks))
@@ -152,7 +153,7 @@ export class Archives extends Component<ArchiveOptions> {
         const { reply } = await executeAt(peers, requireAddress(node, addressOf(node)), call)
         return reply.kind === 'value' ? decodeExcerpts(reply.value) : []
       } catch {
-        // Its logs are read in a later call, from it or from their next leaders.
+        // The node's logs are read in a later call, from that node or from their next leaders.
         return []
       }
     }
@@ -203,7 +204,7 @@ export class Archives extends Component<ArchiveOptions> {
     let index = Number.POSITIVE_INFINITY
     for (const { id } of metadata.archives ?? []) {
       const positions = this.reports.get(id)?.positions ?? []
-      // An archive that has reached the children has all of their parents, and one that has not has nothing of the children.
+      // An archive that has reached the children has the whole logs of their parents. Until then, it has nothing of the children's logs.
       const ahead = group === metaGroup ? 0 : shardEpochOf(positions, metadata) - shardEpoch
       const position = ahead === 0 ? positions.at(group === metaGroup ? -1 : group) : undefined
       if (!(ahead > 0)) index = Math.min(index, position?.index ?? 0)
@@ -227,7 +228,7 @@ export class Archives extends Component<ArchiveOptions> {
     const behind = (metadata.archives ?? [])
       .map(({ id }) => this.reportOf(id).positions)
       .filter(({ length }) => length <= metadata.settings.shardCount)
-    // The logs of the parents have ended, which bounds the progress.
+    // Only the parents' logs count as progress. They have ended, so the wait is bounded.
     const progress = `${metadata.doublings} ${sum(behind.flatMap(each => each.slice(0, -1).map(({ index }) => index)))}`
     const nowMs = this.options.clock.now()
     if (progress !== this.finishing.progress) this.finishing = { progress, untilMs: nowMs + removalMsMax }
@@ -247,7 +248,7 @@ export class Archives extends Component<ArchiveOptions> {
   }
 }
 
-/** Any replica that has the next entries is better than one that lacks them. A contradiction overrules both. */
+/** Ranks the excerpts of one log. An excerpt with the next entries beats one that lacks them, and `lost` or `diverged` beats both. */
 function rankOf({ state, throughMs }: ReadExcerpt): number {
   if (state === 'lost' || state === 'diverged') return Number.POSITIVE_INFINITY
   return state === 'missing' ? -1 : throughMs

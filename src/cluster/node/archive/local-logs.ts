@@ -23,7 +23,7 @@ export const confirmMsMax = 1_000
 /** Each entry may take a read of the journal on the main thread. */
 const entriesMax = 4_096
 
-/** How many entries without a timestamp may hide the last one that has one. */
+/** The most entries that are searched backward for the last one with a timestamp. */
 const unstampedMax = 16
 
 /** What is left of one response. */
@@ -36,11 +36,11 @@ interface Source {
   readonly log: number
   readonly replica: Replica
   readonly position: LogPosition
-  /** A time at which the replica was the leader. It has applied all that was acknowledged by then. 0 if there is none. */
+  /** A time at which the replica was the leader, or 0 if none is confirmed. The replica has applied every write acknowledged by then. */
   readonly confirmedMs: number
 }
 
-/** The shard epoch under which the cluster has, had or will have these logs. It is no such number if they are invalid. */
+/** The shard epoch in which the cluster has as many logs as there are positions. It is negative or no integer if no epoch fits. */
 export const shardEpochOf = (
   positions: readonly LogPosition[],
   { settings, doublings = 0 }: ClusterMetadata,
@@ -84,8 +84,8 @@ export class LocalLogs extends Component<ArchiveOptions> {
         replica.halted === null &&
         !replica.isDiverged,
     )
-    // The logs share the response evenly, and take turns at going first. A roll-forward holds the entries that one log has ahead of
-    // another in memory if transactions connect them.
+    // The logs share the response evenly, and take turns at going first. That keeps them level: if transactions connect two logs, a
+    // roll-forward must hold in memory the entries that one has ahead of the other.
     sources.push(...sources.splice(0, this.turn++ % Math.max(1, sources.length)))
     const isBehind = ({ replica, position }: Source) => position.index < replica.appliedIndex
     let behind = sources.filter(isBehind).length
@@ -183,7 +183,7 @@ export class LocalLogs extends Component<ArchiveOptions> {
     }
   }
 
-  /** The entry of an image comes alone. Returns null if the journal is damaged. */
+  /** Returns the next entries, or null if the journal is damaged. The entry of an image is always returned alone. */
   private entriesAfter({ replica, position }: Source, budget: Budget, shares: number): Entry[] | null {
     if (budget.bytes <= 0 || budget.entries <= 0) return []
     const [from, bytesMax] = [position.index + 1, Math.ceil(budget.bytes / shares)]

@@ -17,9 +17,9 @@ const pollMs = { min: 10, max: 100 } as const
 const callMsMax = 3_000
 
 /**
- * Installs images (shard/catch-up/images.ts) for `restore`. A client uploads an image to any node, and then asks that node to install
- * it until there is an outcome. The shard's leader has all members download the image before it proposes the entry, so
- * that a full disk is reported while nothing is in the log. That is only a courtesy: safety does not depend on it.
+ * Installs images (shard/catch-up/images.ts) for `restore`. A client uploads an image to any node, and then repeats its request to install
+ * the image until there is an outcome. The shard's leader makes all members download the image before it proposes the entry, so that a full
+ * disk is reported while nothing is in the log. Safety does not depend on that download.
  *
  * Every step can be repeated, and only the client drives them. An image whose client has gone is deleted after a minute.
  */
@@ -101,7 +101,7 @@ export class ImageInstalls extends Component<NodeContext> implements ImageServic
     return replica.images.outcomeOf(image)
   }
 
-  /** Returns true once each member has the image or has failed. Throws the failure if the others are too few. */
+  /** Returns true once each member has the image or has failed. Throws a member's error unless the leader and a quorum have the image. */
   private async distribute(replica: Replica, request: ImageRequest): Promise<boolean> {
     const { members, confState } = replica.configuration
     const results = await Promise.allSettled(members.map(({ node }) => this.fetchAt(node, request)))

@@ -2,8 +2,8 @@
  * Makes clients wait while the shards are held for a rewind (docs/internals/rewind.md).
  *
  * The protocols start no request of a client during the pause, and the shards are held only once the requests in flight have ended. A
- * request therefore runs before the hold or after it, in the order of its connection. While it waits, it takes no part of the node's
- * budgets, which the holder's own calls need.
+ * request therefore runs before the hold or after it, in the order of its connection. A waiting request uses none of the node's budgets,
+ * because the rewind's own calls need them.
  *
  * Safety does not depend on this: a held shard rejects whatever still reaches it (core/commands/machine/hold-gate.ts).
  */
@@ -22,9 +22,9 @@ export interface RewindPauseOptions extends Pick<NodeContext, 'metadata' | 'cloc
 }
 
 const pollMs = 10
-/** All clients wait meanwhile, so a call that takes longer is left to be rejected. */
+/** The longest wait for calls in flight. All clients wait meanwhile, so a call that takes longer is left to be rejected by its shard. */
 export const drainMsMax = 2_000
-/** How long clients wait for a local replica to apply its release. One that is cut off never does. */
+/** How long clients wait for a local replica to apply its release. A replica that is cut off never applies it. */
 const releaseLagMsMax = 1_000
 
 export class RewindPause extends Component<RewindPauseOptions> implements Part {
@@ -43,7 +43,7 @@ export class RewindPause extends Component<RewindPauseOptions> implements Part {
     await drain(clock, () => isKnown() && !hasCalls(), drainMsMax, pollMs)
   }
 
-  /** As for a busy shard, clients wait only while there is progress. Otherwise they get the error that says what to do. */
+  /** As with a busy shard, clients wait only while the rewind makes progress. Otherwise they get an error that says what to do. */
   private get isProgressing(): boolean {
     const { metadata, timeMs, isStopping } = this.options
     const rewind = metadata()?.restore?.rewind

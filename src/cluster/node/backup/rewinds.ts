@@ -44,7 +44,7 @@ const shardsAtOnce = 32
 const pollMs = 20
 const reportMsMax = 3_000
 const namedClientsMax = 100
-/** 30 s in all, which is six times the default for which a call waits without progress. */
+/** The rounds take 30 s in all, which is six times as long as a call waits without progress by default. */
 const drainRoundsMax = 15
 
 export class Rewinds extends Component<Options> {
@@ -71,7 +71,7 @@ export class Rewinds extends Component<Options> {
     }
   }
 
-  /** Leaves out a node that does not respond. The shards continue without it, or cannot be held. */
+  /** Collects the reports of the nodes that respond. The shards either continue without a silent node, or cannot be held anyway. */
   async inspect(selection: KeySelection): Promise<RewindReport[]> {
     const reports = await callOthers(this.options, 'rewind-report', selection, reportMsMax)
     return [this.report(selection), ...reports.filter(each => each !== null)]
@@ -84,7 +84,7 @@ export class Rewinds extends Component<Options> {
     const plan = () => ({ command: 'META.REWIND.START', request })
     const { response: rewind } = await decide<RewindRecord>(session, plan)
     if (rewind.phase === 'holding') await this.drainNodes(rewind)
-    // A held shard prepares and commits nothing, so a transaction that has no piece left here will never change it.
+    // A held shard prepares and commits nothing, so once it has no prepared piece left, no transaction can change it.
     const drained = await this.holdUntil(
       rewind,
       ({ prepared }) => prepared === 0,
@@ -96,7 +96,7 @@ export class Rewinds extends Component<Options> {
     return { rewind, timeMs, databases: [...new Set([0, ...drained.flatMap(each => each.databases)])] }
   }
 
-  /** Repeats until every node has drained in time. One that never does costs its clients some errors, and nothing else. */
+  /** Repeats until every node has drained in time. If a node never does, the only effect is that its clients get some errors. */
   private async drainNodes({ number }: RewindRecord): Promise<void> {
     const { pause, clock } = this.options
     for (let round = 0; round < drainRoundsMax; round++) {

@@ -37,7 +37,7 @@ const copyMsMax = 300_000
 const pollMs = 10
 export const copyReadBytesMax = 1024 * 1024
 
-/** Makes the backup take a new barrier. */
+/** The error that makes the backup take a new barrier. */
 const lostBarrier = (shard: number, index: number) =>
   new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} at entry ${index}` })
 
@@ -122,7 +122,7 @@ export class ShardCopies extends Component<Options> implements Part {
 
   async runBarrierStep(step: BarrierStep): Promise<readonly LeaderBarrier[]> {
     const { host, nodeId, clock } = this.options
-    // Two backups would otherwise replace each other's barriers until one gives up. The first check spares the write pause.
+    // Two backups would otherwise replace each other's barriers until one aborts. The check at `prepare` avoids a needless write pause.
     if ((step === 'prepare' || step === 'mark') && this.marked.isInUse)
       throw new RoundhouseError('BARRIER_IN_USE', { node: nodeId })
     if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
@@ -172,7 +172,7 @@ export class ShardCopies extends Component<Options> implements Part {
     return callNode(this.options, leader, 'copy-shard', { shard }, copyMsMax)
   }
 
-  /** The node that makes the copy compares its own count with this node's. Only a higher count is worth a retry. */
+  /** Compares the shard count that the backup expects with this node's. Only a higher expected count is worth a retry. */
   private requireShardOf(shard: number, expectedCount?: number): void {
     const count = requireSharding(this.options).shardCount
     if ((expectedCount ?? count) > count) throw new RoundhouseError('DOUBLING', {})

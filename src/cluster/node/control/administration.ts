@@ -33,7 +33,7 @@ interface Options extends NodeContext {
   readonly metaRequests: Pick<MetaRequests, 'retry'>
   readonly nodes: NodeTable
   readonly verifier: Verifier
-  /** What a decision is based on. These fail on a node that reaches no majority. */
+  /** The source of the metadata and previews on which a decision is based. These methods fail on a node that reaches no majority. */
   readonly placement: Pick<PlacementChanges, 'catchUp' | 'current' | 'preview'>
   readonly stopCheck: Pick<StopCheck, 'witnessOf'>
 }

@@ -65,7 +65,7 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly members: () => readonly string[]
   /** Whether a leader should not remove a member yet. */
   readonly delaysRemoval: (leader: Replica, operation: number) => boolean
-  /** Records current sizes and loads, or returns null if neither counts. */
+  /** Records the current sizes and loads. Returns null if the placement depends on neither. */
   readonly measureFor: (change: 'join' | 'leave') => Promise<void> | null
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
@@ -92,7 +92,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
   private known: ClusterMetadata | null = null
   /** See `ShardContext.sharding`. */
   sharding: Sharding = { shardCount: 0, shardEpoch: 0 }
-  /** Whether that metadata has a doubling, an open operation, or a node that is joining or leaving. */
+  /** Whether the local metadata has a doubling, an open operation, or a node that is joining or leaving. */
   hasOpenWork = false
   private hasLearners = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
@@ -205,7 +205,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
     return this.options.gathering.hosts(node => this.mayLead(node))
   }
 
-  /** The node that leads all unpinned shards because the leaders gather, or null if there is none or no other node. */
+  /** The node on which the leaders of all unpinned shards have gathered. Null if there is none, or if the cluster has no other node. */
   gatheredOn({ settings, pins = [] }: ClusterMetadata): string | null {
     const isFree = (shard: number) => !pins.some(pin => pin.shard === shard && pin.role === 'leader')
     if (this.options.gathering.order().length < 2) return null
@@ -230,8 +230,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
       // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) {
-        // The replica has left its unknown group only if it is out of every group. A forgotten ID is not.
-        // Stale metadata would take a child of a doubling for such a replica.
+        // The replica has left its unknown group only if it is out of every group, which is never true of a forgotten ID. With stale
+        // metadata, a child of a doubling would seem to be out of every group.
         const isKnown =
           (metadata.children ?? metadata.doublings) === undefined || host.group(metaGroup)?.isFresh === true
         if (
@@ -248,12 +248,16 @@ export class Controller extends Component<ControllerOptions> implements Part {
     for (const replica of host.replicas.all()) {
       if (replica.isDiverged) this.saveDiverged(metadata, replica)
       else if (!host.replicas.isCurrent(replica)) continue
-      // A removed replica does not lead, so its copy starts at once (backup/barrier-copies.ts).
+      // A replica that a backup has yet to copy stays. Once removed it does not lead, so that copy starts at once
+      // (backup/barrier-copies.ts).
       else if (!replica.awaitsCopy) this.destroyIfOut(metadata, replica.group, replica.id)
     }
   }
 
-  /** A replica whose group is unknown may be a parent, whose children nothing would start. Returns whether any are unreported. */
+  /**
+   * A quarantined replica whose group is unknown may be a parent, and then nothing would start its children. This reports each voter that
+   * the node should have and lacks as unfit, and returns whether there was any.
+   */
   private reportOrphans(metadata: ClusterMetadata): boolean {
     const { host, nodeId } = this.options
     if (metadata.doublings === undefined) return false
@@ -281,8 +285,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
     // The parent is about to start these replicas (doubling/splits.ts).
     if (wanted.length > 0 && group !== metaGroup && host.replicas.hasAncestor(group)) return
     for (const { node, replica } of wanted) {
-      // An operation can still name a replica that was lost with this node's directory. An empty one with its ID would
-      // vote for a candidate that lacks the entries which the lost one has acknowledged.
+      // An operation can still name a replica that was lost with this node's directory. An empty replica with that ID could vote for a
+      // candidate that lacks entries which the lost replica has acknowledged.
       if (node !== nodeId || host.replicas.has(replica) || unfit.includes(replica)) continue
       this.once(`create ${replica}`, async () => {
         await host.replicas.create(group, replica, birth, shardEpoch)
@@ -412,8 +416,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
   }
 
   /**
-   * Raft knows only what a follower has stored, and a leader must also have applied it before it can serve. A count of entries
-   * alone would also accept a new replica that has none of a short log.
+   * Raft knows only what a follower has stored, but a new leader must also have applied it before it can serve. A limit on the lag in
+   * entries alone would also accept a new, empty replica if the log is short.
    */
   private isCaughtUp(leader: Replica, member: number): boolean {
     return (
@@ -423,8 +427,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
   }
 
   /**
-   * No entry holds a forced configuration, so a member that replayed the log would miss it and ignore every later change.
-   * Returns true once new members can only catch up by a snapshot.
+   * A forced configuration is in no entry, so a member that replayed the log would miss it and ignore every later change. This drops the
+   * log up to that configuration, and returns true once new members can only catch up by a snapshot.
    */
   private dropLogBeforeForced(replica: Replica): boolean {
     const { forced, members, index } = replica.configuration
@@ -515,7 +519,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
     const from = metadata.recordedLevel ?? metadata.level
     if (level <= from) return
     const { raisedTo } = await this.execute<{ raisedTo?: number }>('META.LEVEL', {})
-    // The entry cannot record this itself, because it is written at the level before.
+    // The entry cannot record this event itself, because the entry is written at the previous level.
     if (raisedTo !== undefined) {
       const message = `the feature level rose from ${from} to ${raisedTo}`
       this.options.onEvent({ kind: 'upgrade', message, cause: 'every member supports and allows it' })
@@ -550,7 +554,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
     )
   }
 
-  /** A transfer is no operation, so its event is written when it is planned. */
+  /** A leadership transfer is not an operation, so its event is written when the transfer is planned. */
   private async recordTarget({ unrecorded, shards }: Target): Promise<void> {
     const events = shards.flatMap(({ leader, overload }, shard): NewEvent[] => {
       const from = this.options.leaderOf(shard)
@@ -612,7 +616,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
     }
   }
 
-  /** Like `transfer`, but an even load can wait for followers that catch up, and for a long script that would restart. */
+  /** Like `transfer`, but balancing can wait: for followers that are catching up, and for a long script that would have to restart. */
   balanceLeader(group: number, to: string): void {
     this.transfer(
       group,
@@ -639,7 +643,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
    */
   handOver(replicasMax = Number.POSITIVE_INFINITY): number {
     const { host } = this.options
-    // Gathered leaders move together. The controller repeats this call, and a host that has fallen silent is then no longer first.
+    // Gathered leaders move to one node together. If that node falls silent, the controller's next call finds another one first.
     const [firstHost] = this.hosts()
     let left = 0
     for (const [i, replica] of [...host.all()].entries()) {

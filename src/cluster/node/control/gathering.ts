@@ -1,6 +1,6 @@
 /**
  * While every node holds every shard, the leaders *gather* on one node (core/ring/leaders.ts), until a record of loads spreads them
- * (next-loads.ts). This part measures what those decisions need, and orders the nodes that could be that one.
+ * (next-loads.ts). This part measures what those decisions need, and ranks the nodes on which the leaders could gather.
  */
 import { featureLevels } from '../../../base/feature-levels.ts'
 import type { Detector } from '../../../core/gossip/detector.ts'
@@ -18,13 +18,13 @@ export interface GatheringOptions extends Pick<NodeContext, 'host' | 'metadata' 
   readonly loadMeter: LoadMeter
 }
 
-/** A node reports the lowest share of this many samples, so that a burst does not count. */
+/** A node reports the lowest CPU share of this many samples, so that a burst does not count. */
 const busySamples = 4
-/** The same for the duration of its syncs. */
+/** A node reports the shortest sync of this many samples. */
 const syncSamples = 8
-/** On a busier node, a sync seems longer than it is, because the main thread notices its end late. */
+/** Above this CPU share, a sync seems longer than it is, because the main thread notices its end late. */
 const calmShareMax = 0.7
-/** A node is slow if its delay exceeds the best one by this factor plus this margin. */
+/** A node is slow if its write delay exceeds the lowest delay of any node by this factor plus this margin. */
 const slow = { factor: 2, marginMs: 4 }
 
 export class Gathering extends Component<GatheringOptions> implements Part {
@@ -55,8 +55,8 @@ export class Gathering extends Component<GatheringOptions> implements Part {
   }
 
   /**
-   * The members in the order in which they should take over all shards, or none if the leaders do not gather. Slow nodes come last.
-   * Otherwise the latest start comes first, because a rolling restart has already passed that node. The order rests only on facts
+   * The members in the order in which they should take over all shards, or none if the leaders do not gather. Slow nodes come last. Among
+   * the others, the node that started last comes first, because a rolling restart has already passed it. The order depends only on facts
    * that rarely change, so that the survivors of a crash agree on it.
    */
   order(): readonly string[] {
@@ -69,7 +69,7 @@ export class Gathering extends Component<GatheringOptions> implements Part {
     return records.sort(rank).map(({ nodeId }) => nodeId)
   }
 
-  /** The nodes of that order on which the leaders may stay: those that can lead, and are not slow compared with the others that can. */
+  /** The nodes of `order` on which the leaders may stay: those that can lead, and are not slow compared with the others that can. */
   hosts(mayLead: (node: string) => boolean): readonly string[] {
     const able = this.records().filter(({ nodeId }) => mayLead(nodeId))
     const isSlow = slowAmong(able)
@@ -106,13 +106,13 @@ export class Gathering extends Component<GatheringOptions> implements Part {
     const share = isMeasured ? Math.min(1, Math.max(node.busyShare?.() ?? 0, loadMeter.threadShare)) : 0
     this.busyShares = [...this.busyShares, share].slice(-busySamples)
     if (host.syncMs === 0) return
-    // Samples from a calmer time would make a busy node seem to have the best disk.
+    // A busy node drops its old samples, because those from a calmer time would make it seem to have the best disk.
     this.syncsMs =
       share > calmShareMax ? this.syncsMs.slice(1) : [...this.syncsMs, host.syncMs].slice(-syncSamples)
   }
 }
 
-/** Only a node that balances by load reports its start. A record without a heartbeat has no details yet. */
+/** Whether the node does not balance by load, and so reports no `startedMs`. A record without a heartbeat has no details yet. */
 function spreadsLeaders(record: MemberRecord | undefined): boolean {
   return record !== undefined && record.heartbeat > 0 && record.startedMs === undefined
 }

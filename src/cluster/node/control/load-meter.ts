@@ -1,9 +1,9 @@
 /**
- * Estimates this node's *load*: the microseconds per second that calls cost its main thread and its script threads. For the main
- * thread it prices counters instead of reading a clock, so a shard has the same load on every node, and the simulator stays
+ * Estimates this node's *load*: the microseconds per second that calls cost its main thread and its script threads. For the main thread, it
+ * multiplies counters by fixed prices instead of reading a clock. A shard thus has the same load on every node, and the simulator stays
  * deterministic.
  *
- * Only a shard's leader measures it. The reports of all nodes therefore add up to the shard's load even if the leadership has
+ * Only a shard's leader measures the shard's load. The reports of all nodes therefore add up to that load even if the leadership has
  * changed in between, and a follower that catches up does not distort it.
  */
 
@@ -39,7 +39,7 @@ export interface LoadMeterOptions {
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'isLeader' | 'work'>>
   /** The requests that the node has forwarded since its start. */
   readonly forwarded: () => number
-  /** The price of its other work that belongs to no shard, such as deliveries, since its start. */
+  /** The price of the node's other work that belongs to no shard, such as deliveries, since its start. */
   readonly otherUs: () => number
   /** The node's CPU quota. */
   readonly limitPercent?: number | undefined
@@ -179,7 +179,7 @@ export class LoadMeter extends Component<LoadMeterOptions> implements Part {
     return this.samples.reduce((sum, each) => sum + each.nodeUs, 0) / this.seconds
   }
 
-  /** A node that has just started had no load before. */
+  /** The length of the window. On a node that has just started, the missing samples count as time without load. */
   private get seconds(): number {
     const missingMs = (windowSamples - this.samples.length) * LoadMeter.sampleMs
     return Math.max(1, this.samples.reduce((sum, { ms }) => sum + ms, missingMs) / 1_000)

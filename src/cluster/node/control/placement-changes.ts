@@ -128,7 +128,7 @@ export class PlacementChanges extends Component<PlacementChangesOptions> {
     })
   }
 
-  /** Resolves once this node's copy of the metadata has the change, with whether an earlier copy of the call has made it. */
+  /** Resolves once this node's copy of the metadata has the change. The result is true if an earlier attempt of the call made it. */
   private async change<Response extends Epoch>(
     session: Session | null,
     plan: () => Promise<MetaPlan<Response>>,

@@ -1,8 +1,8 @@
 import { Component } from '../part.ts'
 
 /**
- * Whether this node can reach a peer now, from its own connections. Gossip takes seconds to suspect a node, and keeps one alive
- * that only others can reach. The status, the controller and the router all get their answer here.
+ * Whether this node can reach a peer now, according to its own connections. Gossip takes seconds to suspect a node, and considers a node
+ * alive even if only others can reach it. The status, the controller and the router therefore all use this class.
  *
  * Time is counted in the host's ticks, so a pause of this process is not held against its peers.
  */
@@ -12,26 +12,26 @@ export interface ReachabilityOptions {
 }
 
 interface Peer {
-  /** When its last frame or heartbeat arrived. */
+  /** When the peer's last frame or heartbeat arrived. */
   heardTick: number
-  /** When the first heartbeat since then was sent to it, or null if none was. */
+  /** When the first heartbeat after `heardTick` was sent to the peer, or null if none was. */
   calledTick: number | null
-  /** Whether it has refused a connection since then. */
+  /** Whether the peer has refused a connection since `heardTick`. */
   hasRefused: boolean
   /** The heartbeats that have failed since its last response. */
   misses: number
-  /** Whether it was heard from after the first of them had failed. */
+  /** Whether anything has arrived from the peer after the first of those heartbeats failed. */
   isHeardSinceMiss: boolean
-  /** Whether a heartbeat that was sent after that has failed too. A peer that was merely down or cut off responds to it. */
+  /** Whether a heartbeat sent after that arrival has failed too. A peer that was merely down or cut off would have responded to it. */
   isDeaf: boolean
 }
 
 /**
- * A deaf peer is one-way once this many heartbeats have failed. It need not be heard between them: a peer without shared traffic
- * is heard only when its gossip draws this node.
+ * A deaf peer counts as one-way once this many heartbeats have failed. Nothing more need arrive from it meanwhile: a peer that shares no
+ * traffic with this node sends something only when its gossip chooses this node.
  */
 const oneWayMisses = 5
-/** This node is unreached once peers have only responded to it for this many election timeouts. */
+/** This node counts as unreached once peers have responded to it for this many election timeouts without ever calling it. */
 const unreachedTimeouts = 5
 
 export class Reachability extends Component<ReachabilityOptions> {
@@ -84,7 +84,7 @@ export class Reachability extends Component<ReachabilityOptions> {
     return (this.peers.get(node)?.misses ?? 0) > 0
   }
 
-  /** A heartbeat is being sent. Returns the function to call if it fails, which returns whether the peer has just turned out deaf. */
+  /** Records that a heartbeat is being sent. If it fails, call the returned function, which says whether the peer is newly deaf. */
   called(node: string): () => boolean {
     const peer = this.peerOf(node)
     peer.calledTick ??= this.options.ticks()
@@ -114,8 +114,8 @@ export class Reachability extends Component<ReachabilityOptions> {
   }
 
   /**
-   * Whether it has been unreachable for so long that calls should stop waiting for it. Beyond a partition, the longest election
-   * timeout has passed by then. A peer that was not called may just have had nothing to send.
+   * Whether the peer has been unreachable for so long that calls should stop waiting for it. On the other side of a partition, the longest
+   * election timeout has passed by then. A peer that was not called may just have had nothing to send.
    */
   isTimedOut(node: string): boolean {
     const { electionTicks } = this.options
@@ -125,25 +125,25 @@ export class Reachability extends Component<ReachabilityOptions> {
     return ticks >= peer.calledTick + electionTicks && ticks >= peer.heardTick + 2 * electionTicks
   }
 
-  /** Whether it has been silent for half an election timeout since it was called. */
+  /** Whether the peer has been silent for half an election timeout since it was called. */
   isLate(node: string): boolean {
     const calledTick = this.peers.get(node)?.calledTick ?? null
     return calledTick !== null && this.options.ticks() >= calledTick + this.options.electionTicks / 2
   }
 
-  /** Whether it is late, and has been silent for the shortest election timeout, after which its followers may replace it. */
+  /** Whether the peer is late, and has been silent for the shortest election timeout, after which its followers may replace it. */
   isOverdue(node: string): boolean {
     const { ticks, electionTicks } = this.options
     return this.isLate(node) && ticks() >= this.peerOf(node).heardTick + electionTicks
   }
 
-  /** Whether it has been called or has refused a connection since it was last heard from. */
+  /** Whether the peer has been called or has refused a connection since anything last arrived from it. */
   isInDoubt(node: string): boolean {
     const peer = this.peers.get(node)
     return peer !== undefined && (peer.hasRefused || peer.calledTick !== null)
   }
 
-  /** Whether only a heartbeat can tell that it is still there. */
+  /** Whether the peer has been silent for half an election timeout without being called, so that only a heartbeat can show its state. */
   isQuiet(node: string): boolean {
     const { ticks, electionTicks } = this.options
     return !this.isInDoubt(node) && ticks() >= this.peerOf(node).heardTick + electionTicks / 2

@@ -60,7 +60,7 @@ export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
 
   /**
    * The number and size of the local replicas, for gossip. A replica keeps its previous size while a measurement is in progress.
-   * One whose members have changed is measured at once, because a small shard moves in much less than `storedBytesAgeMsMax`.
+   * A replica whose members have changed is measured at once, because a small shard moves in much less than `storedBytesAgeMsMax`.
    */
   stored(): Pick<Load, 'replicas' | 'storedBytes'> {
     const { clock, host } = this.options
@@ -116,7 +116,7 @@ export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
     return metadata()?.sizes !== undefined || fullestBytes >= (node.sizedBytesMin ?? never)
   }
 
-  /** The same for loads. If neither is needed, only an operator's request queries the nodes. */
+  /** Whether loads are recorded or may have to be. If sizes are not needed either, only an operator's request queries the nodes. */
   private get needsLoads(): boolean {
     const { metadata, detector, node } = this.options
     const busiestPercent = Math.max(...detector.view.records().map(({ work }) => work?.percent ?? 0))
@@ -145,7 +145,7 @@ export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
     return new Map(records.map(({ nodeId, busyPercent = 0 }) => [nodeId, busyPercent / 100]))
   }
 
-  /** Gathered leaders that saturate their node do not wait for the next survey. */
+  /** If gathered leaders saturate their node, starts a survey now instead of waiting for the next one. */
   private noticeSaturation(): void {
     const isGathered = this.options.gathering.isPossible && this.options.metadata()!.loads === undefined
     const isDue = isGathered && isLopsided([...this.busyShares().values()])

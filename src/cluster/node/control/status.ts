@@ -46,7 +46,7 @@ export class ClusterView extends Component<ClusterViewOptions> {
   private run: { readonly doneBefore: number; readonly estimate: MoveEstimate } | null = null
   private readonly doublingWait = new DoublingWait()
 
-  /** Called once per heartbeat, so that the status can tell an election from an outage, and a step from a stall. */
+  /** Called once per heartbeat, so that the status can distinguish an election from an outage, and a doubling's step from a stall. */
   checkLeaders(): void {
     for (const group of this.options.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
     const [plan, { metadata }] = [this.options.controller.plan(), this.options.controller]
@@ -112,9 +112,9 @@ export class ClusterView extends Component<ClusterViewOptions> {
   }
 
   /**
-   * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election
-   * timeout, so a short silence of the others is conclusive. So it is for any other node that seems to be cut off.
-   * Otherwise the gossip timeout applies. A voter whose messages only arrive does not count, even if it leads.
+   * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election timeout, so a
+   * short silence of the others is conclusive. The same applies to any other node that seems to be cut off. Otherwise the gossip timeout
+   * applies. A voter that can send to this node but not receive from it does not count, even if it leads.
    */
   hasQuorum(group: number): boolean {
     const replica = this.options.host.group(group)
@@ -186,12 +186,12 @@ export class ClusterView extends Component<ClusterViewOptions> {
   backupDuty(metadata: ClusterMetadata): BackupDuty {
     const members = presentNodes(metadata)
       .map(({ nodeId }) => this.options.detector.view.member(nodeId))
-      // This node has not heard of a member whose record is still the one that it was registered with.
+      // Incarnation 0 means that the record is still the one from the member's registration, so gossip has brought nothing yet.
       .map(member => (member?.incarnation === 0 ? undefined : member))
     return backupDutyOf({ metadata, members, metaLeader: this.leaderOf(metaGroup)?.nodeId ?? null })
   }
 
-  /** Reports by former leaders and on former members are outdated, and a node that is down cannot withdraw its own. */
+  /** Omits the reports by former leaders and on former members. They are outdated, and a node that is down cannot withdraw them. */
   private lagging(statusOf: (shard: number) => ShardStatus | undefined): ReplicaLag[] {
     const { view } = this.options.detector
     const lagging = view.records().flatMap(({ nodeId, lags = [] }) =>
@@ -382,8 +382,8 @@ export class ClusterView extends Component<ClusterViewOptions> {
 }
 
 /**
- * The group's own configuration lists new voters while it is still joint, and so still needs the old ones. The record lists them
- * only after the operation has closed. A removal shows in the configuration first, so the lower of the two counts.
+ * During a joint change, the group's own configuration already lists the new voters, but the group still needs the old ones. The record
+ * lists new voters only after the operation has closed. A removal shows in the configuration first, so the lower result counts.
  */
 function failuresTolerated(record: ShardRecord | undefined, voters: readonly string[]): number {
   if (record === undefined) return 0

@@ -2,7 +2,7 @@
  * Decides whether a node can stop without a shard losing its majority of in-sync voters (shard/catch-up/follower-lag.ts).
  *
  * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
- * therefore queries all live nodes. It reserves nothing, so two nodes that are checked at the same time can both pass. Only `claim` does.
+ * therefore queries all live nodes. `check` reserves nothing, so two nodes that are checked at once can both pass. `claim` prevents that.
  */
 
 import { nodesOf } from '../../shard/replica/configuration.ts'
@@ -39,7 +39,7 @@ export class StopCheck extends Component<StopCheckOptions> {
     const { nodeId, status } = this.options
     const known = status().nodes.map(each => each.nodeId)
     if (node !== nodeId) requireNode(node, known)
-    // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows what it follows.
+    // A node may check itself even in a minority, or no node of a broken cluster could be restarted. It knows which leaders it follows.
     const reports = await (node === nodeId ? this.reports() : this.reportsOfMajority())
     return stopBlockers(node, status(), reports)
   }
@@ -54,7 +54,7 @@ export class StopCheck extends Component<StopCheckOptions> {
     const { nodeId, clock } = this.options
     this.claimsInFlight++
     try {
-      // These queries were sent before the claim.
+      // A collection in progress sent its queries before the claim, so `check` must not share it.
       await this.collecting
       const blockers = worthWaiting(await this.check(nodeId))
       if (blockers.length === 0) this.grantedUntilMs = clock.now() + grantMs
@@ -64,7 +64,7 @@ export class StopCheck extends Component<StopCheckOptions> {
     }
   }
 
-  /** A node that still hears from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
+  /** A node that still receives messages from `node`, or null if a majority agrees that it is silent. Throws NO_MAJORITY. */
   async witnessOf(node: string): Promise<string | null> {
     for (const [reporter, report] of await this.reportsOfMajority())
       if (!report.silent.includes(node)) return reporter
@@ -85,7 +85,7 @@ export class StopCheck extends Component<StopCheckOptions> {
     return this.collecting
   }
 
-  /** This node's part. */
+  /** This node's response to the queries of a check. */
   report(): SyncReport {
     const { nodeId: self, host, isStopping, isSilent, metadata, clock } = this.options
     const replicas = [...host.all()]
@@ -152,7 +152,7 @@ export function stopBlockers(
       if (own !== undefined && !own.following.includes(shard)) return null
       return { shard, reason: 'out_of_reach', lagging: [] }
     }
-    // One or two voters can spare none, however long the caller waits.
+    // A group of one or two voters can spare none, however long the caller waits.
     if (quorums.every(quorum => quorum.length <= 2)) return { shard, reason: 'only_voter', lagging: [] }
     if (known === undefined) return { shard, reason: 'no_leader', lagging: [] }
     // A leader notices only after seconds that a follower has stopped, so each voter must also have responded here.
@@ -174,7 +174,7 @@ export function stopBlockers(
             isThrottled: false,
           },
       )
-    // Without lagging voters, one half of a joint configuration cannot spare the node, which ends by itself.
+    // If no voter lags, then one half of a joint configuration cannot spare the node. That state ends by itself.
     return { shard, reason: lagging.length === 0 ? 'changing_voters' : 'not_in_sync', lagging }
   }
   return [...shards, meta].flatMap(shard => blockerOf(shard) ?? [])

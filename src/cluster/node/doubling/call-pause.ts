@@ -19,7 +19,7 @@ export interface CallPauseOptions extends NodeContext {
   readonly splits: Pick<Splits, 'isSwitching' | 'children'>
 }
 
-/** A longer call makes the doubling try again later. */
+/** The longest wait for calls in flight. If a call takes longer, the doubling tries again later. */
 const drainMsMax = 0.6 * holdMsMax
 /** If the meta shard neither decides nor releases, or a child gets no leader, the node serves what it can after this long. */
 const pauseMsMax = 3 * holdMsMax
@@ -31,13 +31,13 @@ export class CallPause extends Component<CallPauseOptions> implements Part {
   /** The number of the latest hold. */
   private hold = 0
 
-  /** Waits for what would prolong a pause: buffered records, a checkpoint, behind which those of the children would queue, and long calls. */
+  /** Waits for what would prolong a pause: buffered records, long calls, and a checkpoint, which would delay those of the children. */
   async prepare(): Promise<LongCallsWait> {
     const { clock, host, longCalls, splits } = this.options
     // Another node may wait that long for its own checkpoint.
     host.checkpointer.postpone(checkpointMsMax + pauseMsMax)
     for (const each of splits.children) {
-      // A follower may have gathered entries with records.
+      // A follower may have deferred applying entries with records.
       host.applier.catchUp(each.parent)
       each.flushRecords()
     }
@@ -70,7 +70,7 @@ export class CallPause extends Component<CallPauseOptions> implements Part {
   private async catchUp(): Promise<void> {
     const { gate, clock, host } = this.options
     gate.catchUp()
-    // A timer also lets the last call reach its receiver.
+    // Sleeping first also lets the result of the last call reach its receiver.
     do await sleep(clock, pollMs)
     while (gate.isBehind && !host.isStopped)
     gate.endCatchUp()

@@ -43,7 +43,7 @@ const reportMsMax = 1_000
 const recordMs = 1_000
 /** Each attempt to hold the shards delays clients, so one that has failed is repeated after a growing delay. */
 const retryMs = { min: 1_000, max: 60_000 }
-/** How long the parents are retained for running nodes that have not split yet. Those then need snapshots. */
+/** How long the parents are retained for running nodes that have not split yet. After that, those nodes need snapshots. */
 const stragglersMsMax = 10_000
 /** The parents are always retained this long, so that their destruction does not delay the elections and the calls that have waited. */
 const settleMs = 1_000
@@ -89,7 +89,7 @@ export class Driver extends Component<DriverOptions> implements Part {
       case 'preparing':
         return await this.prepare(metadata, await this.survey(metadata))
       case 'holding':
-        // The round that has started this hold is over, here or at a former leader.
+        // The round that started this hold has ended without a decision, here or at a former leader.
         return await this.release(metadata.lastHold!, 'another attempt to pause the clients')
       case 'splitting':
         return await this.finish(metadata, await this.survey(metadata))
@@ -127,7 +127,8 @@ export class Driver extends Component<DriverOptions> implements Part {
       return await this.attempt(metadata, reports)
     const lacksIds = members.some(({ replica }) => metadata.children?.[replica] === undefined)
     const measured = Math.floor((100 * done) / Math.max(1, members.length))
-    // A late report or a replica that has just moved lowers the measure for a moment. Only these discard the copies.
+    // A late report or a replica that has just moved lowers the percentage for a moment. It really falls only in these cases, which discard
+    // the copies.
     const startsOver =
       metadata.isPaused ||
       metadata.restore !== undefined ||
@@ -143,7 +144,7 @@ export class Driver extends Component<DriverOptions> implements Part {
     if (metadata.restore !== undefined) return 'a restore to finish'
     const { fences, settings, doubling, level } = metadata
     const fence = reorderedFence(fences?.fences, settings.shardCount, 2 * settings.shardCount)
-    // The fence is newer than the request. Below that level, the metadata does not say whether the request was forced.
+    // Such a fence was created after the request. Below `fenceRanges`, the metadata does not say whether the request was forced.
     if (fence !== undefined && doubling!.isForced !== true && level >= featureLevels.fenceRanges)
       return `shard-count --force, because a fence would reorder its events`
     for (const [shard, record] of unsplit(metadata, reports)) {
@@ -166,13 +167,13 @@ export class Driver extends Component<DriverOptions> implements Part {
     const { clock, execute } = this.options
     const { doubling, doublings = 0 } = metadata
     const isNew = percent !== doubling!.percent || waitsFor !== doubling!.waitsFor
-    // Operations come and go during a rebalancing, so missing IDs can wait as long as progress does.
+    // Operations come and go during a rebalancing, so requests for missing IDs are limited to the same rate as records of progress.
     if (!(isNew || isDue) || clock.now() < this.recordedMs + recordMs) return
     this.recordedMs = clock.now()
     await execute('META.DOUBLING.REPORT', { doublings, percent, waitsFor })
   }
 
-  /** A pause beside a long call would fail, after all clients have waited for it. */
+  /** Waits for long calls before it holds the shards. A pause during a long call would fail, after all clients have waited for it. */
   private async attempt(metadata: ClusterMetadata, reports: Reports): Promise<void> {
     const { nodeId, pause } = this.options
     const nodes = this.running(metadata)
@@ -194,9 +195,9 @@ export class Driver extends Component<DriverOptions> implements Part {
     const untilMs = clock.now() + holdMsMax + extraMs
     const request = { doublings: metadata.doublings ?? 0, split: endedIn(metadata, reports) }
     const { hold } = await execute<HoldStep>('META.DOUBLING.HOLD', request)
-    // Each attempt postpones checkpoints and delays long calls, so even this one must not be repeated at once.
+    // Each attempt postpones checkpoints and delays long calls, so even an attempt that got no hold must not be repeated at once.
     if (hold === 0) return this.postpone('the meta shard to accept a pause')
-    // A record would prolong the pause, in which it is normal for a child to lack a quorum.
+    // Suppresses records of progress for now. One would prolong the pause, in which it is normal for a child to lack a quorum.
     this.recordedMs = clock.now()
     // The nodes come first, so that their transactions finish instead of meeting a closed shard.
     const why =
@@ -280,8 +281,8 @@ const longCallsAt = (node: string) => `long calls at ${node} to finish`
 const dataShards = ({ shards }: ClusterMetadata) => [...shards].filter(([group]) => group !== metaGroup)
 
 /**
- * A forced recovery can lose the decision after a shard has followed it. That shard serves nothing and accepts no piece, so it counts as
- * closed. The decision is then made again, and finds the shard's children.
+ * The shards that have split although the metadata has no decision, which a forced recovery can lose. Such a shard serves nothing and
+ * accepts no piece, so it counts as closed. The decision is then made again, and finds the shard's children.
  */
 function endedIn({ level }: ClusterMetadata, reports: Reports): number[] | undefined {
   const ended = new Set([...reports.values()].flatMap(each => each.ended ?? []))

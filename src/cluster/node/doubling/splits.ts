@@ -1,6 +1,6 @@
 /**
- * A node's part in a doubling (docs/internals/doubling.md): it has the children of its replicas built, proposes the entries of the shards
- * that it leads, and destroys the parents. Each round starts from the metadata and the replicas, so a crash loses only work.
+ * A node's part in a doubling (docs/internals/doubling.md): it builds the children of its replicas, proposes the entries of the shards that
+ * it leads, and destroys the parents. Each round starts from the metadata and the replicas, so a crash only causes work to be repeated.
  *
  * Invariant: a node destroys no descendant of a parent that it still has (control/controller.ts). A descendant that the node
  * lacks has therefore never existed, and can be started without the risk of a second vote.
@@ -55,7 +55,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
     )
   }
 
-  /** The pause of a doubling adds entries to every shard, and replaces the replicas. */
+  /** Whether a doubling is in its pause, which adds entries to every shard and replaces the replicas. */
   get isProposing(): boolean {
     const phase = this.options.metadata()?.doubling?.phase
     return phase === 'holding' || (phase === 'splitting' && this.isSwitching)
@@ -69,7 +69,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
     const { host, hasCopies, metadata, nodeId } = this.options
     const replicas = [...host.all()].filter(each => each.group !== metaGroup && each.halted === null)
     const all = this.children
-    // Another decision must give the children the IDs under which they already run.
+    // A repeated decision must give the children the IDs under which they already run.
     const hasEnded = ({ id, children }: Replica) =>
       children !== null && firstIdAt(children, nodeId) === (metadata()?.children?.[id] ?? null)
     return {
@@ -106,7 +106,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
   private propose(metadata: ClusterMetadata, replica: Replica): void {
     const { doublings = 0, doubling, lastHold = 0, settings, shards } = metadata
     const { closedBy } = replica
-    // A follower would otherwise gather its entries for a while.
+    // A follower would otherwise defer applying its entries for a while.
     if (doubling !== undefined && doubling.phase !== 'preparing') this.options.host.applier.catchUp(replica)
     if (!replica.isLeader || replica.children !== null) return
     if (doubling?.phase === 'splitting' && replica.shardEpoch === doublings - 1) {
@@ -123,7 +123,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
       }
       this.proposeOnce(replica, shardSplit.name, JSON.stringify(children))
     } else if (closedBy !== null && replica.shardEpoch === doublings) {
-      // The hold has ended, and this copy of the metadata would have another count if it had ended in a decision.
+      // If the hold has ended, it was released: after a decision, this copy of the metadata would have another shard count.
       const isReleased = closedBy < lastHold || (closedBy === lastHold && doubling?.phase !== 'holding')
       const isForgotten = closedBy > lastHold && closedBy < (shards.get(metaGroup)?.forcedAt ?? 0)
       if (isReleased || isForgotten) this.proposeOnce(replica, shardOpen.name, String(closedBy))
@@ -144,7 +144,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
 
   // --- Every replica ------------------------------------------------------------------------------------------------
 
-  /** The ID of the first child that the replica should have in the making, if any. */
+  /** The ID of the first child that should be built for the replica now, if any. */
   private firstChildOf(metadata: ClusterMetadata, replica: Replica): number | undefined {
     const { doublings = 0, doubling, children, restore } = metadata
     if (replica.shardEpoch < doublings - 1 || this.retiring.has(replica.id)) return undefined
@@ -169,7 +169,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
       neededBytes += doublingBytes(state.storedBytes - state.recordBytes, this.building.get(id)?.progress)
     this.lackingBytes =
       isPreparing && wanted.size > 0 ? Math.max(0, Math.floor(neededBytes - spareBytes()) + 1) : 0
-    // Shards never merge. Only an operator's request is checked beforehand, and the node may have gained replicas since.
+    // Shards never merge, so the children must fit. Only an operator's request is checked beforehand, and replicas may have arrived since.
     this.lacksMemory = isPreparing && 2 * wanted.size * memoryBytesPerReplica > memoryBytes()
     const mustWait = this.lackingBytes > 0 || this.lacksMemory
     for (const children of this.building.values()) {
@@ -217,7 +217,7 @@ export class Splits extends Component<SplitsOptions> implements Part {
     if (this.building.has(id) || this.retiring.has(id)) return
     const parent = host.replica(id)
     if (parent?.awaitsCopy === true || parent?.isDiverged === true) return
-    // It waits for its turn to split, unless the children do not fit beside it.
+    // A parent that is waiting for its turn to split stays, unless its children do not fit beside it.
     const isDue = parent?.halted === null && this.firstChildOf(metadata, parent) !== undefined
     if (isDue && clock.now() >= this.retryAtMs) return
     const isChild = (other: Parent) =>
@@ -230,8 +230,8 @@ export class Splits extends Component<SplitsOptions> implements Part {
         .filter(({ node, replica }) => node === nodeId && !record.unfit.includes(replica))
         .map(({ replica }) => ({ shard, replica }))
     })
-    // Each destruction takes syncs of the journal and of the state, for which writes would otherwise wait in a row.
-    // A parent must not outlast a child that is being destroyed too, because it would start that child again.
+    // Parents are destroyed one at a time, because each takes syncs of the journal and of the state, which would add up for writes. But a
+    // parent must not outlast a child that is being destroyed too, because it would start that child again.
     const mayWait = count > 0 && missing.every(({ replica }) => host.replicas.has(replica))
     if (mayWait && this.retiring.size > 0) return
     this.retiring.add(id)

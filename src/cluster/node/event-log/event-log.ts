@@ -22,7 +22,7 @@ export const backlogMax = 1_000
 const pauseMs = 200
 const retryMs = 1_000
 const confirmationMsMax = 1_000
-/** The longest time between the first and the last flush of one event. */
+/** Flushes that are at most this far apart can be merged into one event. */
 const mergedMsMax = 1_000
 
 export interface EventLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'log' | 'timeMs' | 'level'> {
@@ -43,7 +43,7 @@ export class EventLog extends Component<EventLogOptions> {
   private droppedCount = 0
   /** The events that are timed by the wall clock, because the cluster time was not known yet. */
   private readonly byWallClock = new WeakSet<EventReport>()
-  /** The flushes that later ones can be merged into. */
+  /** The unsent flush events, into which later flushes can be merged. */
   private readonly unsent = new WeakMap<EventReport, { readonly message: string; readonly count: number }>()
   private emptied: Deferred<void> | null = null
   private ending: string | undefined
@@ -77,7 +77,7 @@ export class EventLog extends Component<EventLogOptions> {
     const report = bounded({
       atMs,
       ...event,
-      // A replica of an earlier release would store the event without them.
+      // A replica of an earlier release would store the event without its shards, and so differ from the others.
       shards: this.options.level() < featureLevels.eventShards ? undefined : event.shards,
       key: event.key ?? `${this.keyPrefix} ${++this.keyCount}`,
     })
@@ -174,7 +174,7 @@ export class EventLog extends Component<EventLogOptions> {
       return false
     }
     if (!this.isSending) return true
-    // These were dropped while they were in flight.
+    // Events that were dropped from the backlog while in flight have been recorded after all.
     this.droppedCount -= batch.filter(report => !this.backlog.includes(report)).length
     this.backlog = this.backlog.filter(report => !batch.includes(report))
     this.save()

@@ -114,7 +114,7 @@ export class Observer extends Component<ObserverOptions> implements Part {
     return this.down.get(node)?.cause
   }
 
-  /** Only a node itself can tell its pause from a failure of its network. One below the election timeout moves no leader. */
+  /** Only a node itself can distinguish its pause from a failure of its network. A pause below the election timeout moves no leader. */
   paused(ms: number): void {
     const { nodeId, raft, tickMs, clock } = this.options.node
     if (ms < raft.electionTicks * tickMs) return
@@ -235,7 +235,7 @@ export class Observer extends Component<ObserverOptions> implements Part {
       this.unavailable.clear()
       return
     }
-    // Each shard notices the loss after its own timeout, so they are counted by their voters, as the verdict counts them.
+    // Each shard notices the loss after its own timeout, so the shards are counted by their failed voters, as the health verdict does.
     const hasFailed = (node: string) => !detector.isResponsive(node) || isUnreachable(node)
     const failedVoters = (shard: number) => votersOf(metadata, shard).filter(hasFailed)
     const shards = all.filter(shard => lacksMajority(metadata, shard, hasFailed))

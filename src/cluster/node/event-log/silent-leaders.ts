@@ -6,8 +6,8 @@
  * keeps the first report. It recognizes the others by their key, or by their time if the winners had different records
  * (metadata/event-log/append.ts).
  *
- * That event has the time of the silence. An election that had to wait for a majority is not part of it: each winner reports those
- * that it has won, with their own time.
+ * The event has the time at which the silence started. It omits the elections that had to wait for a majority: each winner reports such
+ * elections separately, with the time at which it won them.
  */
 import { electionMsMax } from '../../../base/api/health/availability.ts'
 

@@ -1,4 +1,4 @@
-/** Connects the databases that have a limit to the node: its metadata, replicas, calls and peers. Without one, it does nothing. */
+/** Connects the databases that have a limit to the node's metadata, replicas, calls and peers. If no database has one, it does nothing. */
 
 import { evicts, shardOfDatabase, shardOfKey } from '../../../base/api/databases.ts'
 import { descendantsOf, oneShard } from '../../../base/api/slot.ts'
@@ -22,7 +22,7 @@ export interface EvictorOptions extends NodeContext, Pick<LimitedDatabaseOptions
   readonly recencyBytesMax: number | undefined
 }
 
-/** As in Redis, inspecting or watching a key does not use it. */
+/** As in Redis, inspecting or watching a key does not count as a use of it. */
 const inspections = [
   'EXISTS',
   'TYPE',
@@ -166,7 +166,8 @@ export class Evictor extends Component<EvictorOptions> implements Part {
   }
 
   private work(): boolean {
-    // Committed sweeps and evictions need the same budget, and writes wait behind them.
+    // Yields every other turn while the applier is behind: committed sweeps and evictions need the same budget, and writes wait behind
+    // them.
     this.hasYielded = this.options.host.applier.isBehind && !this.hasYielded
     if (this.hasYielded) return true
     let hasMore = false

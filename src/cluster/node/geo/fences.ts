@@ -80,7 +80,7 @@ export class Fences extends Component<FencesOptions> implements Part {
     const { decide, isDecided, streamInAllShards } = this.options
     const { isSpread, ...wanted } = readFenceRequest(args)
     await decide<unknown>(session, async () => {
-      // A late copy must not create the stream again.
+      // A late copy of the request must not create the stream again.
       if (await isDecided(session)) return { response: null }
       const { id: streamId } = await streamInAllShards(wanted.stream, isSpread)
       return { command: 'META.FENCE.CREATE', request: { ...wanted, streamId } satisfies CreateFenceRequest }
@@ -91,7 +91,7 @@ export class Fences extends Component<FencesOptions> implements Part {
 
   private async delete([namespace, name]: readonly Bytes[], session: Session | null): Promise<Reply> {
     const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
-    // Another node may have sent the fence.
+    // Another node may have sent the fence to the shards, so its ID may be missing from `sentIds`.
     const known = this.options.metadata()?.fences?.fences.map(({ id }) => id) ?? []
     const plan = () => ({ command: 'META.FENCE.DELETE', request: wanted })
     const { response: existed } = await this.options.decide<boolean>(session, plan)
@@ -113,7 +113,7 @@ export class Fences extends Component<FencesOptions> implements Part {
   /** Resolves when every shard has the current fences. Throws NOT_EVERYWHERE, which lists the shards that do not. */
   private async sendToAllShards(what: string, knownIds: readonly number[] = []): Promise<void> {
     const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {}).catch((error: Error) => {
-      // The change is committed, which an error such as NO_META_LEADER would deny.
+      // The change is committed, but an error such as NO_META_LEADER would suggest that it is not.
       const why = `${what} may not have reached the shards yet (${error.message})`
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why, advice: 'repeat the call to wait for that' })
     })

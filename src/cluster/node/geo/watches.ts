@@ -94,7 +94,7 @@ export class GeoWatches extends Component<GeoWatchesOptions> implements GeoWatch
         return { given: [...given], cursor: cursor && { after: cursor.after, view: 0 } }
       })
       const isWanted = () => signal?.aborted !== true && sharding === this.options.sharding()
-      // No page may still be on its way when the children take over.
+      // No page may still be in flight when the children take over.
       await inParallel([...all.entries()], shardsAtOnce, async ([shard, delivery]) => {
         while (delivery.cursor !== null && isWanted()) await deliverPage(shard, delivery)
       })

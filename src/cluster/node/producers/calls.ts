@@ -33,8 +33,8 @@ export class ProducerCalls extends Component<CallOptions> {
   }
 
   /**
-   * Each round gets the time of a whole call, and so does the wait for an earlier attempt. In an overloaded cluster, the producers
-   * would otherwise keep repeating transactions that run out of time after PREPARE.
+   * Runs the operations as one transaction. Each round of the commit gets the time of a whole call, and so does the wait for an earlier
+   * attempt. In an overloaded cluster, producers would otherwise keep repeating transactions that run out of time after PREPARE.
    */
   atomically(key: Bytes, operationsFor: (shardCount: number) => readonly Operation[]): Promise<CallResult> {
     const extraMs = 2 * this.options.timeoutMsMax

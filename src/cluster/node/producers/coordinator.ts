@@ -2,8 +2,8 @@
  * The coordinator of Kafka's transactions. It keeps nothing between calls, so any node serves any transactional ID. The states
  * are in keyspace/producers/transactional-ids.ts.
  *
- * Batches and offsets go straight to their shards, with the number of the transaction that was open when the ID was read. The end
- * records that number at every participant, which then rejects whatever arrives late (KIP-890).
+ * Batches and offsets go straight to their shards, with the number of the transaction that was open when the ID was read. Ending the
+ * transaction records that number at every participant, which then rejects whatever arrives late (KIP-890).
  */
 import { descendantsOf, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, notReady, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
@@ -66,7 +66,8 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
     const key = fromUtf8(id)
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const seen = await this.describe(id, user)
-      // A repeated request gets a further epoch. Sharing one would be unsafe if it came from another producer after all.
+      // A repeated request gets a further epoch. Reusing the first request's epoch would be unsafe if the two came from different
+      // producers.
       if (seen && previous && !isSameEpoch(previous, seen) && !isSameEpoch(previous, seen.previous))
         throw fenced(key)
       const next = await this.nextEpoch(seen)
@@ -91,7 +92,7 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
     { id, producerId, epoch, user }: Producer,
     { partitions = [], groups = [] }: Participants,
   ): Promise<number | null> {
-    // The command that ends the transaction would be rejected.
+    // An invalid group name would later make the command that ends the transaction fail.
     for (const group of groups) checkGroup(addToTransaction.command, fromUtf8(group))
     const added = partitions.map(each => [each.id, each.partition, slotOf(each.key)] as const)
     return this.calls.run(addToTransaction, fromUtf8(id), {
@@ -149,7 +150,7 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
     }
   }
 
-  /** Aborts the open transaction for an operator, and fences its producer. Returns false if there is none, or another than `only`. */
+  /** Aborts the open transaction for an operator, and fences its producer. Returns false if none is open, or if it is not `only`. */
   async abort(id: string, only?: Pick<TransactionRef, 'producer' | 'number'>): Promise<boolean> {
     const row = await this.describe(id)
     if (row === null || !isUnfinished(row)) return false
@@ -222,11 +223,11 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
         if (state === (isCommit ? 'CompleteCommit' : 'CompleteAbort')) return transaction
         if (state !== 'Ongoing') throw invalidState(producer, `its state is ${state}`)
         if (isCommit) await this.abortIfRestoredOver(producer, transaction)
-        // Any attempt can be the first whose read has succeeded, and what it has read may be the producer's next transaction.
+        // Every attempt confirms, because it may be the first whose read succeeded, and may have read the producer's next transaction.
         await confirm?.(transaction)
         if (await tryEnd(this.calls, key, row, isCommit)) return transaction
       } catch (error) {
-        // One more attempt hides an election. Its errors must not suggest that the first had no effect.
+        // One more attempt rides out an election. If that fails too, its error must not suggest that the first attempt had no effect.
         if (unknown !== null || !hasCode(error) || error.kind !== 'outcome_unknown') throw unknown ?? error
         unknown = error
       }
@@ -234,8 +235,8 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
   }
 
   /**
-   * A deleted topic is skipped, as in Kafka. A restore, however, discards only what the transaction has written so far, and the rest
-   * must not commit. Throws TRANSACTION_FENCED, NOT_READY.
+   * Aborts the transaction if a restore has replaced one of its topics. A deleted topic is skipped, as in Kafka. A restore, however,
+   * discards only what the transaction has written so far, and the rest must not commit. Throws TRANSACTION_FENCED, NOT_READY.
    */
   private async abortIfRestoredOver(
     { id }: Producer,
@@ -249,7 +250,7 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
     ])
     const isReplacement = ({ replacedId, createdMs }: StreamRecord) =>
       replacedId !== undefined && createdMs > transaction.startedMs
-    // If this node is behind and they are all replaced, nothing of the transaction remains.
+    // Stale metadata is safe here: if it misses that all of these streams were replaced, nothing of the transaction remains.
     if ([...used].map(stream => streams.known(stream)).every(each => each && !isReplacement(each))) return
     if (!(await streams.catchUp())) throw notReady('it cannot read the current list of streams')
     const isRestoredOver = streams

@@ -27,7 +27,7 @@ export class ProducerTimeouts extends Component<Options> implements Part {
   /** When each shard was last searched for orphans. */
   private readonly searchedMs = new Map<number, number>()
 
-  /** Must be called every `checkMs`. Whatever fails stays due, so the next round or the next leader repeats it. */
+  /** Runs periodically. Whatever fails stays due, so the next round or the next leader repeats it. */
   check(): void {
     for (const replica of this.options.host.all()) {
       const { group, isLeader, isInstalling, halted } = replica
@@ -57,7 +57,7 @@ export class ProducerTimeouts extends Component<Options> implements Part {
     const { group, state } = replica
     const { calls } = this.options
     const { unfinished, idle, endedByDeadline } = producerKeys
-    // A round takes all of them, so that those that need an unavailable shard cannot keep the others waiting forever.
+    // A round takes all overdue transactions, so that those that need an unavailable shard cannot keep the others waiting forever.
     const overdue = dueIn(state, unfinished, nowMs, transactionalLimits.idsMax)
     const hasExpired = [idle, endedByDeadline].some(index => dueIn(state, index, nowMs, 1).length > 0)
     // A round removes one page of what has expired, so the search stays due until nothing is left.

@@ -28,8 +28,8 @@ export interface ChannelsOptions extends PeerOutboxOptions {
   /** Overrides the limit of the messages that wait for a node that does not respond. */
   readonly backlogBytesMax?: number | undefined
   /**
-   * The memory of all connections. A message counts toward it until it is delivered, which slows its publisher down. Only the messages
-   * of clients that have gone can make a backlog exceed it.
+   * The memory limit of all connections, and the backlog at which messages are rejected. A message counts toward that memory until it is
+   * delivered, which slows its publisher down. A backlog can thus exceed the limit only through messages of clients that have gone.
    */
   readonly overloadBytes?: number | undefined
 }
@@ -60,8 +60,8 @@ export class Channels extends Component<ChannelsOptions> implements Part {
   private rejectsPublishers = false
 
   /**
-   * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER
-   * when this node has been cut off. The subscriber must then unsubscribe. Throws NO_LEADER while that lasts.
+   * Subscribing twice has no further effect. `onEnd` runs if the subscriber loses its right to a subscription, and with NO_LEADER when this
+   * node has been cut off. The subscriber must then unsubscribe. Throws NO_LEADER while the node is cut off.
    */
   subscribe(kind: ChannelKind, name: string, subscriber: Subscriber, onEnd?: (error: Error) => void): void {
     if (this.rejectsSubscribers) throw new RoundhouseError('NO_LEADER', {})
@@ -76,8 +76,8 @@ export class Channels extends Component<ChannelsOptions> implements Part {
   }
 
   /**
-   * Called with each round of gossip. To a subscriber, a node that is cut off would look like a channel without messages, and to a
-   * publisher like one without subscribers. `reachesOthers`: the node is cut off only in that no peer can connect to it.
+   * Called with each round of gossip. A node that stays cut off rejects subscribers, who would see a channel without messages, and
+   * publishers, who would see one without subscribers. `reachesOthers` means that only incoming connections fail, so publishing works.
    */
   review(isCutOff: boolean, reachesOthers = false): void {
     const nowMs = this.options.clock.now()
@@ -108,7 +108,7 @@ export class Channels extends Component<ChannelsOptions> implements Part {
     return this.subscribers.spentUs
   }
 
-  /** Resolves when scripts on other nodes count the subscribers so far, or soon. Null if there is nothing to wait for. */
+  /** Resolves when the other nodes know of the current subscribers, or after a short time. Null if there is nothing to wait for. */
   announced(): Promise<void> | null {
     return this.options.directory?.announced() ?? null
   }
@@ -212,7 +212,7 @@ export class Channels extends Component<ChannelsOptions> implements Part {
     const { backlog } = this.subscribers
     if (args.length === 0)
       return { reply: { kind: 'count', count: backlog.added - backlog.settled }, revision: 0, lagMs: 0 }
-    // A sender that has stopped waiting does not slow down.
+    // A sender that has stopped waiting for this node is no longer slowed by it, so the backlog needs a limit here.
     this.checkSpace(backlog)
     const messages: Message[] = []
     for (let i = 0; i + 2 < args.length; i += 3) {

@@ -1,7 +1,7 @@
 /**
  * The clients that wait on this node for an element of a list, sorted set or stream. Waiting is not replicated. Each key has a queue
- * of waiters and one watch, and costs nothing while it stays unchanged. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
- * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
+ * of waiters and one watch, and costs nothing while it stays unchanged. When the key changes, the queue counts the elements and lets that
+ * many waiters run an ordinary pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
  */
 
 import type { CollectionType } from '../../../base/api/pubsub/blocking-pops.ts'
@@ -29,7 +29,7 @@ export interface WaitingPopsOptions {
 export const lengthCommands: Readonly<Record<CollectionType, string>> = { list: 'LLEN', zset: 'ZCARD' }
 
 const waitersMax = 50_000
-/** The distinct keys that they wait for. */
+/** The most distinct keys that all waiters together wait for. */
 const keysMax = 500_000
 /** An empty queue keeps its watch this long, because a client that took an element often returns for the next. */
 const idleMsMax = 5_000
@@ -77,7 +77,7 @@ export class WaitingPops extends Component<WaitingPopsOptions> implements PopSer
     // Another client was faster, but a later key may have had an element all along.
     if (found === null && ready !== null && isFirst && ready !== pop.keys.at(-1) && !signal.aborted)
       found = await pop.pop()
-    // Earlier waiters may leave an element, or wait for other keys. Only the queues can tell.
+    // Earlier waiters go first, but they may leave an element, or wait for other keys. Only the queues can decide that.
     const isUndecided = ready !== null && !isFirst
     if (found === null && !isUndecided) pop.onWait?.()
     if (found !== null || signal.aborted) return found
@@ -189,7 +189,7 @@ class KeyQueue {
     return this.waiters.size > 0
   }
 
-  /** Resolves once the waiter has had its turn at the elements that are there now. The key had none for it after `emptyVersion`. */
+  /** Resolves once the waiter has had its turn at the present elements. It found the key empty at `emptyVersion`, if that is given. */
   join(waiter: Waiter, emptyVersion: number | undefined): Promise<void> | null {
     this.cancelEnd?.()
     this.cancelEnd = null
@@ -268,7 +268,7 @@ class KeyQueue {
   private async wakeAll(ready: readonly Waiter[]): Promise<void> {
     const pops: Promise<void>[] = []
     for (const [i, waiter] of ready.entries()) {
-      // A pop does most of its work after it has returned, so the budget cannot tell how many fit.
+      // A pop does most of its work after it has returned, so the turn budget cannot measure how many pops fit into a turn.
       if (i > 0 && i % fanOutLimits.incrementReceivers === 0)
         await turnBudgetOf(this.options.clock).pause(waking)
       if (this.waiters.has(waiter)) pops.push(this.wake(waiter))
@@ -292,7 +292,7 @@ class KeyQueue {
     if (!this.hasWaiters) return []
     const { key, type, waiters, claims } = this
     const { execute, timeoutMs, clock, hold } = this.options
-    // This key's shard may be released before that of the pop's destination.
+    // Waits for the end of a pause, because this key's shard may be released before the shard of the pop's destination.
     if (hold?.isOn === true) await hold.released()
     const budget = turnBudgetOf(clock)
     if (budget.isSpent) await budget.pause(waking)

@@ -2,11 +2,11 @@
  * Whether new data of a shard would reach this node. To a listener, a shard that is cut off looks like one without writes, so
  * everything that waits for data checks here: watches and what is built on them, and the readers at the end of a partition.
  *
- * A replica is *current* if it has lately held all that a leader reported as committed. Heartbeats prove that, so it costs nothing.
- * Without a current replica of its own, this node queries the others. Listeners are then served through a node that has one, and if
- * there is none for longer than an election takes, they fail with NO_LEADER.
+ * A replica is *current* if it has recently held all that a leader reported as committed. Heartbeats prove that, so it costs nothing.
+ * Without a current replica of its own, this node queries the other nodes. Listeners are then served through a node that has one. If no
+ * node has one for longer than an election takes, the listeners fail with NO_LEADER.
  *
- * Only the shards that were checked lately are observed. Time counts in ticks, so a pause of this process ends nothing.
+ * Only the shards that were checked recently are observed. Time counts in ticks, so a pause of this process fails no listener.
  */
 
 import { RoundhouseError } from '../../../base/errors.ts'
@@ -33,7 +33,7 @@ const ticks = {
   current: 2,
   /** For how long a node's response counts, and for how long the local replica may stall before such a node replaces it. */
   confirmed: 4,
-  /** With `current`, this exceeds two of the longest election timeouts, as an election with a split vote takes. */
+  /** Listeners fail after this long. With `current`, it exceeds two of the longest election timeouts, which a split vote can take. */
   lost: 8,
   /** For how long a shard is observed after its last check. */
   observed: 20,
@@ -44,7 +44,7 @@ interface Observed {
   checkedTick: number
   /** The local replica was current or made progress. */
   localTick: number
-  /** The same, or another node had a current replica. */
+  /** Like `localTick`, or another node had a current replica. */
   anyTick: number
   readonly confirmedTicks: Map<string, number>
   appliedIndex: number

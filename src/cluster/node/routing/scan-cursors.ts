@@ -27,7 +27,7 @@ export class ScanCursors extends Component<ScanCursorsOptions> {
     return this.options.cache.issue(scan, requireSharding(this.options), position)
   }
 
-  /** Returns the cursor's position if that takes no request, and otherwise null. */
+  /** Returns the cursor's position if that needs no request, and otherwise null. */
   known(scan: Scan, cursor: number): Bytes | null {
     const sharding = this.options.sharding()
     const found = sharding.shardCount === 0 ? null : this.options.cache.resolve(scan, sharding, cursor)

@@ -59,9 +59,9 @@ export interface ScriptsOptions
   /** See `Router.submit`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
-  /** Tells the calls that have waited in a shard that their line is moving (routing/busy-shards.ts). */
+  /** Notifies the calls that wait in a shard that their queue is making progress (routing/busy-shards.ts). */
   readonly noteBusy: (shard: number) => void
-  /** A script's request states the shard count, and its attempts share a position in their shard. */
+  /** Keeps the shard count fixed during a call, because a script's request states the count, and its attempts share a position. */
   readonly gate: Pick<CallGate, 'keepCount'>
   readonly recallPosition: RecallPosition
   /** Runs SCRIPT KILL. */
@@ -75,11 +75,11 @@ export interface ScriptsOptions
 /** The attempts of one call, besides those for cursors. Only a custom access model needs more than three. */
 const attemptsMax = 64
 
-/** A call's place among those of its client: in its shard, and for its messages. */
+/** A call's position among those of its client: in its shard, and for its messages. */
 interface Position {
   readonly kept: KeptTicket
   readonly publishing: PublishTicket | undefined
-  /** The call gives up its place in any queue when this returns 0. Null if its caller has no deadline. */
+  /** The call leaves any queue when this returns 0. Null if its caller has no deadline. */
   readonly startLeftMs: (() => number) | null
 }
 
@@ -231,7 +231,7 @@ export class Scripts extends Component<ScriptsOptions> {
     return mode === 'across' || mode === 'alone'
   }
 
-  /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
+  /** The first attempt starts synchronously, or else reserves the call's position, so that a connection's calls keep their order. */
   private async run(scriptCall: ScriptCall, position: Position, call: Call): Promise<CallResult> {
     const { scripts, keys } = scriptCall
     const { clock, random } = this.options
@@ -289,7 +289,7 @@ export class Scripts extends Component<ScriptsOptions> {
     let mayMove = keys.length === 0 && statements.length === 1
     let next = first.order === undefined ? first : changedCall(first, { kept: state.position.kept })
     for (let attempt = 0; attempt < attemptsMax + state.positions.size; attempt++) {
-      // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
+      // A later attempt may follow one that is still in flight, and a client with its own session may retry at any time.
       const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
       const running = this.attempt(scriptCall, state, next, isOnlyCopy)
       const result = await (mayMove ? this.orEarlierResult(scriptCall, state, running) : running)
@@ -459,7 +459,8 @@ export class Scripts extends Component<ScriptsOptions> {
   }
 
   /**
-   * Stores a script that was new to its shard in its owner shard, so that EVALSHA finds it for any key. A read stored nothing.
+   * Stores a script that was new to its shard in its owner shard, so that EVALSHA finds it for any key. After a read, which stores nothing,
+   * it also stores the script in the shard that ran it.
    */
   private async spread(
     { sha, body: given }: Evaluation,
@@ -494,7 +495,7 @@ export class Scripts extends Component<ScriptsOptions> {
     const { call, scripts, transaction, isGuarded } = scriptCall
     const keys = scriptCall.keys.length > 0 ? scriptCall.keys : [state.routingKey]
     const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
-    // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
+    // A delayed copy of a single-shard attempt may still arrive. Only the session can show that shard that the script has run.
     const isSessionOwn = this.modes.spansShards(scriptCall.keys, call.database ?? 0)
       ? call.isSessionOwn
       : undefined

@@ -110,7 +110,8 @@ export class CatalogChanges extends Component<Options> {
       const { id, partitions } = stream
       const taken = new Set(slotsOfStream(stream))
       const slots = starts.filter(slot => !taken.has(slot))
-      // A restore needs this for a compacted stream too. The keys of fence events do not choose their partition.
+      // `force` permits this for a compacted stream too, which a restore needs. It is safe, because fence events are not partitioned by
+      // key.
       await meta('META.STREAM.EXTEND', {
         name,
         id,
@@ -149,7 +150,7 @@ export class CatalogChanges extends Component<Options> {
     if (partitions !== undefined) checkPartitions(partitions)
     const name = named(given)
     const { response } = await this.options.decide<StreamRecord>(session, async () => {
-      // This creates `default`. The local record may be that of an earlier stream of the same name.
+      // `find` creates `default`. `lookUp` must follow, because the local record may be that of an earlier stream of the same name.
       await this.options.names.find(name)
       const stream = await this.options.names.lookUp(name)
       if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
@@ -164,7 +165,7 @@ export class CatalogChanges extends Component<Options> {
       const request: ChangeStreamRequest = { name, id: stream.id, ...compressed, ...settings }
       return { command: 'META.STREAM.CHANGE', request }
     })
-    // Any copy of the call may finish it: these steps name the stream by its ID, and only ever raise a number.
+    // A retry of the call may run the remaining steps too: they name the stream by its ID, and only ever raise a number.
     const changed = this.options.names.note(response)
     const { retentionMs, retentionBytes, compactAfterMs, configs } = settings
     if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
@@ -193,7 +194,7 @@ export class CatalogChanges extends Component<Options> {
     }
   }
 
-  /** A value that the stream already has must not block other changes. */
+  /** Checks the number of in-sync replicas only if it changes, so that the stream's present value does not block other changes. */
   private checkReplicas(
     name: string,
     configs: TopicConfigs | undefined,

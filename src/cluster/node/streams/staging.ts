@@ -69,8 +69,8 @@ export class StreamStaging extends Component<Options> {
   }
 
   private revisions({ shardCount }: Sharding): Promise<number[]> {
-    // The offsets of the streams' groups can be in any shard.
-    // The read waits for no transaction, and a shard serves it during a rewind.
+    // Reads the revision of every shard, because the offsets of the streams' groups can be in any of them. STREAM.GONE waits for no
+    // transaction, and a shard serves it during a rewind.
     const read = async (shard: number) =>
       (await runCommand(this.options, 'STREAM.GONE', [], { shard })).revision
     return inParallel([...Array(shardCount).keys()], positionReadsMax, read)

@@ -172,7 +172,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
 
-  /** With the client's session, each of the four changes of a stream acts once. */
+  /** With the client's session, a retry acts only once. The same holds for `change`, `delete` and `truncate`. */
   create(options: StreamOptions, session: Session | null = null): Promise<StreamRecord> {
     return this.changes.create(options, session)
   }
@@ -202,7 +202,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
       return { command: 'META.STREAM.DELETE', request }
     })
     onApplied?.(response.stampMs)
-    // `stream` may then be a new one of the same name, which must keep its records. The sweeps remove those of the old one.
+    // In a retry, `stream` may be a new stream of the same name, which must keep its records. The sweeps remove those of the old one.
     if (isRepeated) return void (await this.catchUp())
     const { id, partitions } = stream
     this.names.forget(named(name))
@@ -417,7 +417,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
     return { offset, start, timestampMs }
   }
 
-  /** The compression that `produceEncoded` would do in one piece, or null if the stream needs none. */
+  /** The compression that `produceEncoded` would do without pauses, as pausable work. Null if the stream needs none. */
   compressing(stream: string, records: Packed): Pausable<Packed> | null {
     const known = this.names.known(stream)
     const codec = known === undefined ? null : this.codecOf(this.locationOf(known, 0))
@@ -549,7 +549,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
   /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
   async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.counters.reads++
-    // A consumer reads many times in one request, so its protocol cannot make it wait.
+    // A consumer reads many times in one request, so it must wait here instead of in its protocol.
     if (this.options.hold.isOn) await this.options.hold.released(options.signal)
     rejectWhileRestoring(this.options.metadata(), 'CONSUME')
     this.checkStreamExists(location)
@@ -691,7 +691,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
 
   /**
    * The partition of a deleted stream looks empty, and its shard may drop it before this node learns of the deletion. A reader must not
-   * take that for a wrong offset, so the metadata shard decides.
+   * mistake that for a wrong offset, so this checks with the meta shard whether the stream still exists.
    */
   private async unlessDeleted(
     error: unknown,

@@ -11,9 +11,9 @@ import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import { peek } from '../routing/own-reads.ts'
 
 /**
- * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, and reports
- * which partitions it has changed, so an idle reader costs one map entry and no time. Without a local replica, all readers of the partition share one long poll to a node that has
- * one. That node responds when its replica applies a record or the poll times out.
+ * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, and reports which partitions
+ * it has changed, so an idle reader costs one map entry and no time. Without a local replica, all readers of the partition share one long
+ * poll to a node that has one. That node responds when its replica applies a record or the poll times out.
  */
 export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptions {
   readonly host: Pick<Host, 'readable'>
@@ -40,7 +40,7 @@ export interface TailListener {
   readonly offset?: number
   /** The partition has changed, and has reached at least this range. */
   reached(range: PartitionRange): void
-  /** The shards have doubled. It gets no further report unless it listens in the partition's new shard. */
+  /** The shards have doubled. The listener gets no further report unless it listens in the partition's new shard. */
   doubled(): void
   /** The stream is deleted, its shard has no leader, or the node is stopping. */
   failed(error: RoundhouseError): void
@@ -125,7 +125,7 @@ export class StreamTails extends Component<TailsOptions> implements Part {
     })
   }
 
-  /** Reports each later change until `unlisten`, which it returns. Throws OVERLOADED, SHUTTING_DOWN. */
+  /** Reports each later change until the returned function is called. Throws OVERLOADED, SHUTTING_DOWN. */
   listen(location: TailLocation, listener: TailListener): () => void {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (this.counts.listeners >= tailLimits.listenersMax)
@@ -157,7 +157,7 @@ export class StreamTails extends Component<TailsOptions> implements Part {
     return visibleEnd === end ? { end } : { visibleEnd, stable, end }
   }
 
-  /** Called when a local replica has applied entries. Returns false if it cannot be read, and reports them later then. */
+  /** Called when a local replica has applied entries. Returns false if the replica cannot be read. Its changes are then reported later. */
   progressed(replica: Replica): boolean {
     const tails = this.tails.get(replica.group)
     if (tails === undefined) return true

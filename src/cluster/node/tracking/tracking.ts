@@ -34,7 +34,7 @@ export const trackingLimits = {
   itemBytes: 320,
   /** The items that are evicted at once. Each may cost a write to another connection. */
   evictedItems: 64,
-  /** The listeners that one increment sorts changes to. */
+  /** The work of one increment, counted in changes and in the listeners that they are passed to. */
   incrementSteps: 4_096,
   /** The interval at which the watch is compared with the shards' leaders. */
   checkMs: 2_000,
@@ -152,7 +152,7 @@ export class Tracking extends Component<TrackingOptions> implements TrackingServ
   /** Frees several items at once, so that the messages of a client share a write. */
   private evict(): void {
     const { bytesMax = trackingLimits.bytesMax } = this.options
-    // Dropped keys go first, so the index has only tracked keys below.
+    // Dropped keys are removed first, so that the loop below finds only tracked keys in the index.
     while (this.bytes > bytesMax && this.removeDropped());
     if (this.bytes <= bytesMax) return
     const { itemBytes, evictedItems } = trackingLimits
@@ -193,7 +193,7 @@ export class Tracking extends Component<TrackingOptions> implements TrackingServ
   }
 
   /**
-   * A watch ends if its node is cut off, but it may lag for long, and a cache must not. So this asks the leaders for their
+   * A watch ends if its node is cut off, but it may lag for a long time, and a cache must not. This therefore queries the leaders for their
    * positions, and expects the watch to have reached them one interval later.
    */
   private async check(watch: OpenWatch): Promise<void> {
@@ -211,7 +211,7 @@ export class Tracking extends Component<TrackingOptions> implements TrackingServ
     }
   }
 
-  /** A key that is tracked during a pause is read after these changes, so it is safe to leave them out for it. */
+  /** A key that starts to be tracked during a pause is read after these changes, so its tracker can safely miss them. */
   private *report(changes: readonly Change[]): Pausable<void> {
     const inboxes = new Inboxes<TrackingListener, Change>()
     const give = (listener: TrackingListener, its: readonly Change[]) => {

@@ -5,9 +5,9 @@ import type { PeerRequest } from '../peer-methods.ts'
 import type { OtherNodes } from '../routing/context.ts'
 
 /**
- * Some changes are put off unless somebody waits for them: the sweep that reports an expiry, and the pieces of a committed
- * transaction (transactions/finisher.ts). A node with watches therefore renews a short lease on all others. Blocking pops, key
- * notifications and client tracking use watches too.
+ * Some changes are deferred unless a listener waits for them: the sweep that reports an expiry, and the pieces of a committed transaction
+ * (transactions/finisher.ts). A node with watches therefore renews a short lease on all other nodes. Blocking pops, key notifications and
+ * client tracking use watches too.
  */
 export interface ListenersOptions extends OtherNodes {
   readonly clock: Clock
@@ -25,7 +25,7 @@ export class Listeners extends Component<ListenersOptions> implements Part {
   readonly onStop = { handedOver: () => this.stop() }
   private isRunning = false
   private isStopped = false
-  /** Some node is assumed to wait for expiries until this time, and for the changes of each shard until its own. */
+  /** Until when some node is assumed to wait for expiries, and for the changes of each shard. */
   private expiriesUntilMs = Number.NEGATIVE_INFINITY
   private readonly shardsUntilMs = new Map<number, number>()
   /** What the other nodes were told in the current interval. */
