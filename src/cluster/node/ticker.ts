@@ -31,7 +31,7 @@ export class Ticker extends Component<TickerOptions> implements TickSource {
   readonly pauses = new Pauses(this.options.clock, () => this.dueMs)
   /** The time of the last tick, whether it ran or was skipped. */
   private tickedMs = Number.POSITIVE_INFINITY
-  /** The ticks of the current rest that the host has not been told about. */
+  /** The ticks of the current rest that have not been passed to the host yet. */
   private ticksToSkip = 0
 
   start(): void {
@@ -55,7 +55,7 @@ export class Ticker extends Component<TickerOptions> implements TickSource {
     return this.tickedMs + (this.ticksToSkip + 1) * this.options.tickMs
   }
 
-  /** A tick that is overdue shows that the process has not run its timers since, because it was busy or stopped. Returns for how long. */
+  /** Returns for how long the process has not run its timers because it was busy or stopped, which an overdue tick shows. Otherwise 0. */
   notePause(): number {
     const { clock, host } = this.options
     const { delays } = host()

@@ -64,7 +64,7 @@ export class Membership extends Component<MembershipOptions> {
 
   async enter(): Promise<void> {
     const { log } = this.node
-    // Only a directory without a cluster can be given an ID that it has used before.
+    // A directory without a cluster may be given a replica ID that it has used before, so the unfinished deletions must end first.
     if (this.clusterId === null) await Promise.all(this.host.recovery.erasures)
     if (this.clusterId === null && this.node.isBootstrap && (await this.mayBootstrap())) {
       const awaitsRestore = this.node.awaitsRestore === true || (await this.hasBackups())
@@ -97,8 +97,9 @@ export class Membership extends Component<MembershipOptions> {
   }
 
   /**
-   * A node that has lost its directory no longer knows its members' addresses, and may have lost the peer secret too. Since the caller
-   * has proved nothing, it only keeps this process from creating a cluster, and nothing is stored.
+   * Called if a caller that was not admitted lists this node as a member. A node that has lost its directory no longer knows its members'
+   * addresses, and may have lost the peer secret too. The caller has proved nothing, so nothing is stored: it only keeps this process from
+   * creating a cluster.
    */
   observeDenied(caller: string): void {
     const { isBootstrap, startsEmpty, log } = this.node
@@ -110,7 +111,7 @@ export class Membership extends Component<MembershipOptions> {
     )
   }
 
-  /** Throws if an earlier process was stopped by such a heartbeat. */
+  /** Throws if a heartbeat of the node's former cluster has stopped an earlier process. */
   rejectFormerMember(): void {
     const { error } = this.former
     if (this.clusterId !== null && error !== null) throw error
@@ -319,7 +320,6 @@ export class Membership extends Component<MembershipOptions> {
     for (let round = 0; !this.options.phase.isStopping; round++) {
       await this.resolveName(round)
       for (const seed of this.contacts()) {
-        // The receiver knows the cluster's level.
         const request = this.joinRequest()
         try {
           const { clusterId, node, nodes } = await callPeer(peers, seed, 'join', request, requestTimeoutMs)
@@ -361,8 +361,8 @@ export class Membership extends Component<MembershipOptions> {
   }
 
   /**
-   * The level that this node registers. The cluster rises to the lowest registered level, so a lower one holds it back
-   * even under a metadata leader whose release does not know the setting. A hold cannot lower the cluster's level.
+   * The level that this node registers. The cluster rises to the lowest registered level, so registering a lower one *holds* the cluster
+   * back, even under a meta leader whose release does not know `feature_level_max`. A hold cannot lower the cluster's level.
    */
   private get allowedLevel(): number {
     const reached = Math.max(this.levelReached, levelIn(this.controller.metadata))
@@ -485,7 +485,7 @@ export class Membership extends Component<MembershipOptions> {
     return null
   }
 
-  /** A leave can finish before the first poll returns. Current metadata confirms the membership too, but stale metadata does not. */
+  /** Current metadata confirms the membership, but stale metadata does not. A leave can finish before `checkRemoval` has confirmed it. */
   confirm({ nodes }: ClusterMetadata): void {
     const own = nodes.find(node => node.nodeId === this.node.nodeId)
     if (own !== undefined && own.state !== 'left' && this.host.group(metaGroup)?.isFresh === true)

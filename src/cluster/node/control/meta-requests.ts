@@ -28,7 +28,7 @@ export interface MetaRequestsOptions {
 /** An attempt fails only if a conflicting change has succeeded. */
 const attemptsMax = 1_024
 const retryPauseMs = 100
-/** A leader accepts an attempt for this long, so that one which its sender has given up cannot arrive much later. */
+/** A leader accepts an attempt only for this long, so that an attempt which its sender has abandoned cannot take effect much later. */
 const validMs = 5_000
 
 export class MetaRequests extends Component<MetaRequestsOptions> {
@@ -53,8 +53,8 @@ export class MetaRequests extends Component<MetaRequestsOptions> {
   }
 
   /**
-   * Runs an administrative call. `plan` reads and checks, and must change nothing. If the decision `isRepeated`, another copy
-   * of the call has made it, and whatever this `plan` has read may be about something else.
+   * Runs an administrative call. `plan` reads and checks, and must change nothing. If the decision `isRepeated`, another copy of the call
+   * has made it, and the state that this `plan` has read may differ from the state that the decision was about.
    */
   async decide<Response>(
     session: Session | null,
@@ -84,7 +84,7 @@ export class MetaRequests extends Component<MetaRequestsOptions> {
     throw outcomeUnknown('other requests keep conflicting with this one')
   }
 
-  /** Whether another copy of the call has decided it. For a plan that must change something after all. */
+  /** Whether another copy of the call has already been decided. A plan that has to change something itself must check this first. */
   async isDecided(session: Session | null): Promise<boolean> {
     if (session === null) return false
     return (await this.sendOnce(session, 'META.SETTLE', { isProbe: true } satisfies Settlement)).isRepeated

@@ -8,7 +8,7 @@ import type { RebalancePlan } from './rebalancer.ts'
 
 /** A node that serves no more than this has only probes and idle consumers as clients. */
 const quietOperationsPerSecondMax = 10
-/** A higher share is not worth naming as the limit. */
+/** If the share is higher than this, the status does not name clients as the limit. */
 const limitingPercentMax = 75
 
 export interface MovePaceOptions {
@@ -59,7 +59,7 @@ export class MovePace extends Component<MovePaceOptions> {
     return { sharePercent, waitsForDisk: this.own.waitsForDisk, stage }
   }
 
-  /** Only a few replicas move to a node at a time, so they gather in front of the slowest stage. */
+  /** Only a few replicas move to a node at a time, so most of them wait at the slowest stage. */
   private fullestStage(): PullStage | null {
     const { plan, view, downloads } = this.options
     const open =
@@ -79,7 +79,7 @@ export class MovePace extends Component<MovePaceOptions> {
         pace == null || isGone(state) ? [] : [{ nodeId, isSending: (moves?.leftBytes ?? 0) > 0, ...pace }],
       )
       .sort((a, b) => a.sharePercent - b.sharePercent || a.nodeId.localeCompare(b.nodeId))
-    // That limit is lower than any other, and no other remedy lifts it.
+    // A bandwidth limit that is reached is lower than any other limit, and no other remedy lifts it.
     const capped = reports.find(({ stage }) => stage === 'bandwidth')
     if (capped !== undefined) return stageTexts.bandwidth(capped.nodeId)
     const busiest = reports.find(({ isSending, stage }) => isSending || stage !== null)

@@ -38,7 +38,7 @@ export class ProcessGuard extends Component<ProcessGuardOptions> {
   private hasLost = false
   private duplicate: { readonly address: string; readonly atMs: number } | null = null
 
-  /** Whether this process may tell other nodes where it is. */
+  /** Whether this process may announce its address to other nodes. */
   get mayAnnounce(): boolean {
     if (this.hasLost) return false
     if (this.isAdmitted) return true

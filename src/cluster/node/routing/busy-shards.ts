@@ -39,7 +39,7 @@ export class BusyShards extends Component<
     return (this.respondedMs.get(shard) ?? -1) >= sinceMs
   }
 
-  /** At its last report, the node held no forwarded call that had arrived before this time. */
+  /** Returns a time such that, at its last report, the node held no forwarded call that had arrived before it. */
   heldSinceMs(shard: number, node: string): number {
     const held = this.held.get(shard)
     return held?.node === node ? held.sinceMs : Number.NEGATIVE_INFINITY

@@ -15,7 +15,7 @@ export const emptyRead = read({
   isInternal: true,
   run: () => done,
 })
-/** A held shard serves this one (commands/machine/hold-gate.ts). */
+/** The same read under a name that a held shard serves (commands/machine/hold-gate.ts). */
 const command = { ...emptyRead, name: 'SHARD.CONFIRM' }
 
 /**

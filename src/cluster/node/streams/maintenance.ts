@@ -59,7 +59,10 @@ export const maintenanceLimits = {
   retainMs: 10_000,
   /** The partitions that one round checks, for retention and for compaction. A node that leads more takes turns. */
   partitionsPerRoundMax: 1_000,
-  /** How long a tombstone outlasts the values that it deletes, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
+  /**
+   * How long a tombstone outlasts the values that it deletes, unless its stream sets a longer time. A consumer of a compacted stream must
+   * read the tombstone within this time.
+   */
   deletionMs: 24 * 3_600_000,
   /** Interval between searches for partitions of deleted streams; a deletion itself is reported at once. */
   sweepMs: 60_000,
@@ -229,7 +232,7 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
     return countOf(await this.call('STREAM.COMPACT.CHECKED', location, step)) === to
   }
 
-  /** Reports the deleted streams that they lack to the shards that this node leads, which then remove their partitions. */
+  /** Sends each shard that this node leads the deletions of streams that it has missed. The shard then removes their partitions. */
   sweep(): void {
     const metadata = this.options.metadata()
     if (metadata === null) return
@@ -239,7 +242,7 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
     for (const shard of this.options.led()) this.scheduleSweep(shard, 'unknown', () => gone)
   }
 
-  /** Like `sweep` for streams that have just been deleted, at a cost that does not depend on the others. */
+  /** Like `sweep` for streams that have just been deleted, at a cost that does not depend on the number of earlier deletions. */
   deleted(ids: readonly number[]): void {
     const metadata = this.options.metadata()
     if (metadata === null) return

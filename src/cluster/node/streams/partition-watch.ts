@@ -94,7 +94,7 @@ export class ShardedWatch extends Component<WatchOptions> implements PartitionWa
     this.options.checkExists(location)
     const watched = new Watched(location, this.shardOf(location), onChange)
     watched.doubled = () => {
-      // The first partition to move replaces all sets. A confirmation in flight keeps those of the parents.
+      // After a doubling, the first partition to move replaces all sets. A confirmation in flight keeps those of the parents.
       if (this.shards.get(watched.shard.number) === watched.shard) this.shards = new Map()
       watched.shard = this.shardOf(location)
       this.listen(watched)

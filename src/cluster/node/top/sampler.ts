@@ -16,11 +16,11 @@ import { Tally } from './tally.ts'
 
 /** The most different queries at once. */
 const queriesMax = 32
-/** In 3 s, a key with 2% of the calls is drawn 300 times. A fifth of that is 3.5 standard deviations. */
+/** A query of 3 s then draws a key with 2% of the calls 300 times. An error of a fifth would be 3.5 standard deviations. */
 const drawsPerMs = 5
 /** A call of this size is twice as likely to be drawn as an empty one. */
 const doublingBytes = 4_096
-/** So is a call that takes this long. */
+/** A call that takes this long is also twice as likely to be drawn. */
 const doublingUs = 1_000
 /** The time of a call that nothing has been charged for, such as PING. */
 const callUsMin = 5
@@ -59,7 +59,7 @@ export class Sampler extends Component<SamplerOptions> {
     const sample = sleep(clock, query.durationMs).then(() => {
       this.running.delete(id)
       this.isActive = this.running.size > 0
-      // The timer of an overloaded node is late.
+      // Measures the real duration, because the timer of an overloaded node is late.
       return tally.sample(clock.now() - fromMs)
     })
     this.running.set(id, { tally, sample })

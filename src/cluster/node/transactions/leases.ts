@@ -1,6 +1,6 @@
 /**
- * Tells the nodes that hold the pieces of slow attempts that their coordinator is still at work, so that they do not abort
- * them (resolver.ts). An attempt that ends within `renewalMs` costs no message. Only progress depends on a lease.
+ * Notifies the nodes that hold the pieces of a slow attempt that its coordinator is still working, so that they do not abort the attempt
+ * (resolver.ts). An attempt that ends within `renewalMs` costs no message. Only progress depends on a lease.
  *
  * A fixed age for abandoned locks would abort live transactions on an overloaded cluster, and the caller's timeout would
  * keep the locks of a crashed coordinator for too long.
@@ -39,7 +39,7 @@ export class Leases extends Component<Pick<ShardContext, 'clock' | 'peers' | 'ca
     const due = [...this.held]
       .filter(({ startedMs, deadline }) => nowMs - startedMs >= renewalMs() && nowMs < deadline)
       .slice(0, renewedIdsMax)
-    // Followers are told too, so that a new leader does not abort the attempt at once.
+    // Followers are notified too, so that a new leader does not abort the attempt at once.
     const idsByNode = new Map<string, string[]>()
     for (const { id, shards } of due)
       for (const node of new Set([...shards].flatMap(shard => candidates(shard)))) {
