@@ -2,14 +2,18 @@
 import assert from 'node:assert/strict'
 import { after, describe, it } from 'node:test'
 import { Prng } from '../../src/base/lib/prng.ts'
+import { scale } from '../support/scale.ts'
 import { families } from './families.ts'
-import { decodes, runFamily } from './family.ts'
+import { decodes, type Family, runFamily } from './family.ts'
 import { Mutator } from './mutate.ts'
 import { Heartbeat } from './watchdog.ts'
 
 const seed = 20_260_720
-/** The count for a decoder that takes microseconds. A whole recovery gets only its share. */
-const inputs = 4_000
+/**
+ * The count for a decoder that takes microseconds. A whole recovery gets only its share, of which a small run leaves enough that
+ * some inputs are taken and some are rejected.
+ */
+const inputsOf = ({ share }: Family) => scale(Math.min(4_000, Math.max(500, 30 / share)), 4_000)
 
 describe('bad input', () => {
   const heartbeat = new Heartbeat()
@@ -18,7 +22,7 @@ describe('bad input', () => {
   for (const family of families) {
     const known = family.awaits === undefined ? {} : { skip: family.awaits }
     it(`of the kind ${family.name} is decoded or rejected: ${family.rejects}`, known, async t => {
-      const stats = await runFamily(family, { seed, inputs, heartbeat })
+      const stats = await runFamily(family, { seed, inputs: inputsOf(family), heartbeat })
       assert.deepEqual(stats.findings, [])
       // Inputs that all fail the first check would prove nothing.
       assert.ok(stats.taken > 0 && stats.rejected > 0, JSON.stringify(stats))

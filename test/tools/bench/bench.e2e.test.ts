@@ -11,6 +11,7 @@ import { planOf } from '../../../src/tools/cli/bench/plan.ts'
 import { runCli } from '../../../src/tools/cli/core/cli.ts'
 import { Interrupted } from '../../../src/tools/cli/core/shell.ts'
 import { Cluster } from '../../support/cluster-harness.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 import { type FakeNode, fakeNode, fakeShell, nil, rejection, success } from '../cli/fake-cluster.ts'
 
 const shardCount = 4
@@ -187,7 +188,7 @@ describe('the bench', () => {
         const args = ['bench', 'set', '-d', '20s', '--warm-up', '0', '--keys', '300', '--rate', '200']
         assert.equal(await runCli([...args, '-o', 'json'], shell, [subcommand]), 130)
         const { duration_s: seconds } = JSON.parse(shell.stdout.text()).cases[0]
-        assert.ok(seconds < 19, 'it went on asking the old leader')
+        assertTimely(seconds < 19, `it called the old leader for ${seconds} s`)
       } finally {
         leaders = before
       }

@@ -7,6 +7,7 @@ import { RoundhouseError } from '../../../src/base/errors.ts'
 import { AtomicRequest, CommandRequest, CommandResponse } from '../../../src/base/gen/clusterpb/cluster.ts'
 import { encodeMessage } from '../../../src/base/net/grpc/proto-io.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
@@ -147,7 +148,8 @@ describe('a unary call over bare HTTP/2', () => {
     h.service.onExecute = async () => nothing
     responded(await call([framed(request)], { 'grpc-timeout': '700m' }))
     const { timeoutMs } = h.service.calls.at(-1)!
-    assert.ok(timeoutMs > 300 && timeoutMs <= 700, `${timeoutMs}`)
+    assert.ok(timeoutMs > 0 && timeoutMs <= 700, `${timeoutMs}`)
+    assertTimely(timeoutMs > 300, `${timeoutMs} ms are left`)
     assert.equal((await call([framed(request)], { 'grpc-timeout': 'soon' })).status, status.INTERNAL)
   })
 

@@ -12,9 +12,9 @@ import {
 import { connect } from '../../../src/client/entry.ts'
 import { commands } from '../../../src/core/commands/table.ts'
 import { userCommands } from '../../../src/core/commands/user-commands.ts'
-import { startCluster } from '../../../src/testing.ts'
 import { type ReplyField, replyFieldsOf } from '../../docs/reply-fields.ts'
 import { assertShown } from '../../docs/tables.ts'
+import { sharedCluster } from '../../support/shared-cluster.ts'
 
 const sha = createHash('sha1').update('return(1)').digest('hex')
 /** A call of each form that has a reply which is neither nil nor empty. `A|B` repeats the call with each command. */
@@ -80,13 +80,12 @@ describe('the reply fields in the command reference', () => {
   it('are up to date', () => assertShown('reply-fields'))
 
   it('are those in which a node responds to every form of every command', async t => {
-    const cluster = await startCluster({ nodes: 1, shardCount: 1 })
+    const cluster = await sharedCluster({ nodes: 1, shardCount: 1 })
     const client = await connect(cluster.addresses)
     const node = new ClusterNodeClient(cluster.addresses[0]!, credentials.createInsecure())
     t.after(async () => {
       node.close()
       await client.close()
-      await cluster.stop()
     })
     await client.streams.create('orders')
     const { id } = await client.streams.describe('orders')

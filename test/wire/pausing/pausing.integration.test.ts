@@ -19,7 +19,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { shareLimits } from '../../../src/wire/shared/fair-shares.ts'
 import { lookAheadLimits } from '../../../src/wire/shared/look-ahead.ts'
 import { freePort } from '../../support/cluster-node.ts'
-import { scale } from '../../support/scale.ts'
+import { isFull, scale } from '../../support/scale.ts'
 import { Secured } from '../../support/secured.ts'
 import { type Call, keyOf, Script, type Space, wordsOf } from './model.ts'
 import { longitudeOf, type Protocol, protocols } from './protocols.ts'
@@ -27,7 +27,7 @@ import { longitudeOf, type Protocol, protocols } from './protocols.ts'
 const firstSeed = Number(process.env.TEST_SEED || 1)
 const patienceMs = 60_000
 
-const defaults = [turnLimits, shareLimits, lookAheadLimits, shortRunLimits].map(
+const defaults = [turnLimits, shareLimits, lookAheadLimits, shortRunLimits, pauseLimits].map(
   each => [each, { ...each }] as const,
 )
 
@@ -56,9 +56,14 @@ interface Player {
   readonly readsSlowly: boolean
 }
 
-function playersOf(seed: number, prefix: string): Player[] {
+/** In a small run, the open and the secured nodes each get half of the endings of every protocol. */
+function playersOf(seed: number, prefix: string, isSecured: boolean): Player[] {
   const random = new Prng(seed)
-  const roles = protocols.flatMap(protocol => endings.map(ending => ({ protocol, ending })))
+  const roles = protocols.flatMap((protocol, i) =>
+    endings
+      .filter((_, j) => isFull || (i + j) % 2 === Number(isSecured))
+      .map(ending => ({ protocol, ending })),
+  )
   const spacesOf = (index: number) => [`${prefix}c${index}a`, `${prefix}c${index}b`]
   // Concurrent writes to a space would have no one order of prefixes.
   const observed = roles.flatMap(({ protocol }, i) =>
@@ -96,8 +101,6 @@ function suite(isSecured: boolean): void {
       loggerhead_write_port: `${loggerheadPort}`,
       message_timeout: '30s',
     }
-    // The nodes start under the usual limits, whichever budget the last test has left.
-    for (const [limits, values] of defaults) Object.assign(limits, values)
     secured = isSecured ? new Secured() : null
     cluster = await (secured?.startCluster({ nodes: 1, settings }) ?? startCluster({ nodes: 1, settings }))
     // Each shard of two nodes has one voter, so half of the calls are forwarded, and no election can fail one.
@@ -107,8 +110,12 @@ function suite(isSecured: boolean): void {
     client = await connect({ addresses: cluster.addresses, timeout: patienceMs, ...secured?.login })
   })
   after(async () => {
-    await client.close()
-    await cluster.stop()
+    try {
+      await client.close()
+      await cluster.stop()
+    } finally {
+      for (const [limits, values] of defaults) Object.assign(limits, values)
+    }
   })
 
   /** Returns what the client has seen that the model does not allow. */
@@ -213,7 +220,7 @@ function suite(isSecured: boolean): void {
   for (let seed = firstSeed; seed < firstSeed + scale(1, 20); seed++)
     for (const [name, apply] of Object.entries(budgets))
       it(`see what the model allows if the nodes ${name} pause (TEST_SEED=${seed})`, async () => {
-        const players = playersOf(seed, `${name}${seed}`)
+        const players = playersOf(seed, `${name}${seed}`, isSecured)
         const topics = players.flatMap(({ protocol, script }) =>
           protocol.store === 'records' ? [...script.spaces.keys()] : [],
         )

@@ -10,6 +10,7 @@ import { type Client, connect } from '../../../src/client/entry.ts'
 import { pauseLimits } from '../../../src/cluster/node/pauses.ts'
 import { type Cluster, type ClusterOptions, startCluster } from '../../../src/testing.ts'
 import { eventually } from '../../support/cluster-harness.ts'
+import { scale } from '../../support/scale.ts'
 
 const shardCount = 8
 const shardOf = (key: string) => shardOfSlot(slotOf(Buffer.from(key)), shardCount)
@@ -63,11 +64,11 @@ describe('a pipeline in database 0', () => {
 
   for (const [kind, write] of Object.entries(writers))
     it(`of ${kind} is seen in order by the pipeline of another node's client`, async () => {
-      const counters = keys(kind, 12)
+      const [counters, rounds] = [keys(kind, 12), scale(8, 30)]
       const [writer, reader] = [open(0), open(1)]
       let isWriting = true
       const writing = (async () => {
-        for (let round = 0; round < 30; round++) await pipelined(writer, counters.flatMap(write))
+        for (let round = 0; round < rounds; round++) await pipelined(writer, counters.flatMap(write))
       })().finally(() => (isWriting = false))
       while (isWriting) {
         // Each counter is incremented after the one before it, and is read first.
@@ -83,7 +84,7 @@ describe('a pipeline in database 0', () => {
         )
       }
       await writing
-      assert.deepEqual(new Set(await reader.mget(counters)), new Set(['30']))
+      assert.deepEqual(new Set(await reader.mget(counters)), new Set([`${rounds}`]))
     })
 
   it('shares a transaction among what arrives together, and none for one shard', async () => {
@@ -167,7 +168,7 @@ describe('a pipeline in database 0', () => {
   }
 
   it('shows a watch every change while the scripts of another client run in its shard', async () => {
-    const [others, rounds] = [[open(0), open(1), open(2)], 60]
+    const [others, rounds] = [[open(0), open(1), open(2)], scale(15, 60)]
     const changes = await changesOf('{busy}:', async () => {
       let isSending = true
       const scripts = others.map(async redis => {

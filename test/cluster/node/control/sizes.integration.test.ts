@@ -6,6 +6,7 @@ import { previewChange } from '../../../../src/cluster/node/control/preview.ts'
 import { planRebalance } from '../../../../src/cluster/node/control/rebalancer.ts'
 import { membersOf, metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { zipfianBytes } from '../../../core/ring/cluster.ts'
+import { scale } from '../../../support/scale.ts'
 import { PlannedCluster, zoneOf } from './planned-cluster.ts'
 
 const sum = (values: readonly number[]) => values.reduce((all, value) => all + value, 0)
@@ -68,7 +69,7 @@ describe('recorded sizes', () => {
   })
 
   it('come to rest while every shard swings by a tenth', () => {
-    for (let seed = 1; seed <= 8; seed++) {
+    for (let seed = 1; seed <= scale(3, 8); seed++) {
       const cluster = balanced(seed)
       const [random, usual] = [new Prng(seed), cluster.shardBytes]
       let records = 0
@@ -151,7 +152,7 @@ describe('a target by size', () => {
   })
 
   it('makes space on a node before it sends more than fits', () => {
-    for (let seed = 1; seed <= 20; seed++) {
+    for (let seed = 1; seed <= scale(6, 20); seed++) {
       const cluster = skewed(seed)
       const meanBytes = sum(cluster.shardBytes) / 2
       const nodes = cluster.meta.metadata.nodes.map(({ nodeId }) => nodeId)

@@ -5,26 +5,25 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { type Client, connect } from '../../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { Interrupted } from '../../../../src/tools/cli/core/shell.ts'
 import { delSubcommand } from '../../../../src/tools/cli/keys/del.ts'
 import { lockSubcommand } from '../../../../src/tools/cli/locks/lock.ts'
 import { programPath } from '../../../support/cluster-program.ts'
+import { type SharedCluster, sharedCluster } from '../../../support/shared-cluster.ts'
 import { until } from '../../../wire/grpc/harness.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 describe('lock and del in the CLI', () => {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-lock-'))
-  let cluster: Cluster
+  let cluster: SharedCluster
   let client: Client
   before(async () => {
-    cluster = await startCluster({ nodes: 1, shardCount: 2 })
+    cluster = await sharedCluster({ nodes: 1, shardCount: 2 })
     client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
   })
   after(async () => {
     await client.destroy()
-    await cluster.stop()
     rmSync(directory, { recursive: true })
   })
 

@@ -2,24 +2,21 @@ import assert from 'node:assert/strict'
 import { PassThrough, Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { type Client, connect } from '../../../../src/client/entry.ts'
-import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { runCli } from '../../../../src/tools/cli/core/cli.ts'
 import { produceSubcommand } from '../../../../src/tools/cli/streams/produce.ts'
+import { type SharedCluster, sharedCluster } from '../../../support/shared-cluster.ts'
 import { until } from '../../../wire/grpc/harness.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 describe('a blank line that is produced with a key', () => {
-  let cluster: Cluster
+  let cluster: SharedCluster
   let client: Client
   let created = 0
   before(async () => {
-    cluster = await startCluster({ nodes: 1, shardCount: 1 })
+    cluster = await sharedCluster({ nodes: 1, shardCount: 1 })
     client = await connect({ addresses: cluster.addresses, timeout: '30s' })
   })
-  after(async () => {
-    await client.close()
-    await cluster.stop()
-  })
+  after(() => client.close())
 
   async function valuesOf(name: string): Promise<string[]> {
     const values = []
