@@ -1,4 +1,6 @@
-import type { Piece } from '../../../core/commands/transactions/piece.ts'
+import type { CommandTable } from '../../../core/commands/command.ts'
+import { addLocksOf, type Piece } from '../../../core/commands/transactions/piece.ts'
+import type { KeyLocks } from '../../../core/keyspace/transactions/rows.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 
 interface RecentWrite {
@@ -10,6 +12,8 @@ interface RecentWrite {
 
 interface Held extends RecentWrite {
   readonly bytes: number
+  /** Null until a trial needs them. */
+  keys: KeyLocks | null
 }
 
 const piecesPerShardMax = 16
@@ -50,15 +54,25 @@ export class RecentWrites {
     this.currentBytes += bytes
     const writes = this.current.get(shard) ?? []
     this.current.set(shard, writes)
-    if (writes.push({ id, revision, piece, bytes }) > piecesPerShardMax)
+    if (writes.push({ id, revision, piece, bytes, keys: null }) > piecesPerShardMax)
       this.currentBytes -= writes.shift()!.bytes
   }
 
   missingFrom({ group, revision, locks }: Replica): Piece[] {
-    const writes = [...(this.previous.get(group) ?? []), ...(this.current.get(group) ?? [])]
-    return writes
+    return this.of(group)
       .filter(each => revision < each.revision || locks.holders.has(each.id))
       .map(each => each.piece)
+  }
+
+  writesAny(shard: number, keys: readonly string[], table: CommandTable): boolean {
+    return this.of(shard).some(each => {
+      each.keys ??= addLocksOf(each.piece.operations, table)
+      return keys.some(key => each.keys!.has(key))
+    })
+  }
+
+  private of(shard: number): Held[] {
+    return [...(this.previous.get(shard) ?? []), ...(this.current.get(shard) ?? [])]
   }
 
   /** Discards what was added before the previous call. */

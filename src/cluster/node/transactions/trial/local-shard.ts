@@ -54,6 +54,8 @@ export class LocalShard {
   /** The sum of `weightOf` over the log. */
   private writeCount = 0
   private view: View | null = null
+  /** Most trials use none of the keys of the recent writes, and so need not replay them. */
+  private needsRecent = false
 
   constructor(header: PieceHeader, steps: Steps, recent: RecentWrites) {
     this.header = header
@@ -90,6 +92,7 @@ export class LocalShard {
   run(replica: Replica, { command, args, keys, pair }: ShardRequest, cost: Cost | null): Tried {
     const isWrite = isWriting(command)
     this.writeCount += weightOf(isWrite, args)
+    if (!this.needsRecent && this.mayNeedRecent(replica, keys)) [this.needsRecent, this.view] = [true, null]
     if (this.view === null || !this.isValid(this.view, replica, keys)) this.view = this.viewOf(replica)
     const call = { command: command.name, args, position: this.position++ }
     // The cost is that of the run alone, because the work of a sample depends on the replica.
@@ -113,6 +116,12 @@ export class LocalShard {
     return logged
   }
 
+  /** A lasting view always has them, because building it again would take long. */
+  private mayNeedRecent({ group }: Replica, keys: ShardRequest['keys']): boolean {
+    if (keys === null || this.writeCount > trialLimits.replayedWritesMax) return true
+    return this.recent.writesAny(group, keys, this.steps.options.commands)
+  }
+
   /** The buffered rows of a key fit only the version of the key that they were written on. */
   private isValid({ rows, revision, headers }: View, replica: Replica, keys: ShardRequest['keys']): boolean {
     if (rows !== replica.state) return false
@@ -133,7 +142,7 @@ export class LocalShard {
         if (isExclusive) headers.set(key, headerOf(rows, key))
       }
     const view = { rows, revision, runner, headers, drawnCount: 0 }
-    for (const earlier of this.recent.missingFrom(replica))
+    for (const earlier of this.needsRecent ? this.recent.missingFrom(replica) : [])
       for (const operation of earlier.operations) this.runIn(view, earlier, operation, null)
     for (const { operation, isWrite } of this.log) if (isWrite) this.runIn(view, this.header, operation, null)
     return view
