@@ -53,8 +53,8 @@ export class Log {
   }
 
   /** Appends a command of the meta shard. */
-  request(command: string, request: object): void {
-    this.call(command, JSON.stringify(request))
+  request(command: string, request: object, options: Options = {}): void {
+    this.write([{ command, args: [toBytes(JSON.stringify(request))] }], options)
   }
 
   /** Lets time pass, and appends the sweeps that are then due. */

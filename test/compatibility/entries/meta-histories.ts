@@ -59,11 +59,11 @@ export const metaHistories: Record<string, History> = {
     const streams = [{ name: 'orders', partitions: 1, slots: [7], isReplacing: false }]
     log.request('META.STREAM.STAGE', { restoreId: 'first', leastId: 100, streams })
     const stream = { name: 'orders', partitions: 1, retentionMs: null, retentionBytes: null }
-    const create = `META.STREAM.CREATE ${JSON.stringify({ ...stream, nonce: 1, ifMissing: false })}`
+    const create = { ...stream, nonce: 1, ifMissing: false }
     const session = sessionOf(log, 1)
-    log.run(create, session)
+    log.request('META.STREAM.CREATE', create, session)
     restore(log, null)
-    log.run(create, session)
+    log.request('META.STREAM.CREATE', create, session)
   }, 15),
   keysStay: inCluster(log => {
     createStream(log, 'table')
