@@ -28,11 +28,11 @@ export interface OrderHost extends CallTarget {
   readonly commands: CommandTable
   readonly clock: Clock
   sharding(): Sharding
-  /** It is on while the shard count may change (routing/call-gate.ts). */
+  /** This pause is on while the shard count may change (routing/call-gate.ts). */
   readonly pause: Pick<Paused, 'isOn' | 'wait'>
   /** Adds a call that has ended in a batch to the node's statistics. */
   count(command: Command, call: Call, outcome: CallResult | Error, tookMs: number): void
-  /** What a write waits for the disk and the network without any queue. */
+  /** How long a write waits for the disk and the network if there is no queue. */
   commitMs(): number
   /** Whether this node is committing transactions across shards, or gathering them for a commit. */
   hasTransactions(): boolean
@@ -52,7 +52,7 @@ export interface BatchForm {
   readonly isStepwise: boolean
   /** The step of each statement, unless each is a step of its own. */
   readonly steps?: readonly number[] | undefined
-  /** Committing it together with another batch hides no change from a watch. */
+  /** Whether the batch can be committed together with another without hiding a change from a watch. */
   readonly mayBeMerged: boolean
 }
 
@@ -63,9 +63,9 @@ export interface BatchReport extends BatchForm {
   readonly late: Set<number>
   readonly locked: Set<number>
   readonly oversized: Set<number>
-  /** After the commit: a later write can pass the batch in these shards until `placed` resolves (transactions/finisher.ts). */
+  /** After the commit, a later write can still overtake the batch in these shards until `placed` resolves (transactions/finisher.ts). */
   readonly placing: { readonly shards: readonly number[]; readonly placed: Promise<unknown> }[]
-  /** Null unless the transaction has reached the scheduler, which commits it. */
+  /** Whether the batch may have been applied. Null until the transaction has reached the scheduler, which commits it. */
   mayBeApplied: boolean | null
 }
 
@@ -114,9 +114,9 @@ export interface Call {
   readonly shards?: ReadonlySet<number> | undefined
   /** Calls that share this object keep their order. Absent if order does not matter. */
   readonly order?: CallOrder | undefined
-  /** With `order`: the call does not start once this is broken. */
+  /** With `order`: the call does not start once this chain is broken. */
   readonly chain?: CallChain | undefined
-  /** With `order`, which holds only within each shard: these calls also keep their order across shards. */
+  /** With `order`, which holds only within each shard: the calls that share this queue also keep their order across shards. */
   readonly totalOrder?: CallQueue | undefined
   /** The call is the transaction of a batch of such calls (total-order/batch.ts). */
   readonly batch?: BatchReport
@@ -130,7 +130,7 @@ export interface Call {
   readonly extraMs?: number
   /** The time left until the caller's own deadline, if it has one. Unlike `timeoutMs`, a busy shard does not extend it. */
   readonly callerTimeoutMs?: number | undefined
-  /** What is left of that time, on an attempt of a script. The attempt is dropped if it still waits in a queue after it. */
+  /** On an attempt of a script, what is left of `callerTimeoutMs`. The attempt is dropped if it still waits in a queue after that time. */
   readonly startWithinMs?: number | undefined
   readonly signal?: AbortSignal | undefined
   /** Called when a blocking pop or read has found nothing and starts to wait. */
@@ -204,7 +204,7 @@ export interface Heartbeat {
   /** The sender's wall clock in ms since 1970, or 0 from a third-party client. */
   readonly wallMs: number
   /**
-   * The sender's estimate of the cluster time (cluster/cluster-clock.ts) in ms since 1970, or 0 if it is unknown or the
+   * The sender's estimate of the cluster time (control/cluster-clock.ts) in ms since 1970, or 0 if it is unknown or the
    * sender's release does not report it.
    */
   readonly clusterMs: number
@@ -318,7 +318,7 @@ export interface Peers extends Outbox {
   sharding?: () => Sharding
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
-  /** Only `node` accepts it, or without `node`, any member of this cluster. */
+  /** Sends a heartbeat that only `node` accepts. Without `node`, any member of this cluster accepts it. */
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number, node?: string): Promise<Heartbeat>
   /** Forwards a call. UNREACHABLE means that it was definitely not executed. The outcome may arrive before this returns. */
   submit(address: string, outgoing: OutgoingCall): void

@@ -81,11 +81,11 @@ const catchUpMsMax = 20
 const pauseMsMax = 100
 /** The attempts of an interactive transaction before it locks its keys first. */
 const optimisticAttemptsMax = 2
-/** A larger one locks all its keys after its first attempt, because the next would probably fail too. */
+/** A transaction with more arguments locks all its keys after its first attempt, because the next would probably fail too. */
 const optimisticArgumentsMax = 16_384
-/** Its attempts that lock only its first key. */
+/** The attempts of an interactive transaction that lock only its first key. */
 const firstKeyAttemptsMax = 2
-/** The declared keys that it reads before its trial if it has locked its first key. */
+/** The most declared keys that such an attempt reads before its trial. */
 const readKeysMax = 32
 /** The attempts that commit in the shard of a hot key. They cannot wait for a lock there, and so could starve. */
 const hotKeyAttemptsMax = 3
@@ -101,7 +101,7 @@ export class Coordinator {
   readonly recent: RecentWrites
   /** An interactive transaction with such a first key locks it before its trial, so that nodes take turns instead of aborting each other. */
   readonly contention = new HotKeys()
-  /** The keys at which a parallel commit has met a lock. A transaction with one commits last in its shard, and so never locks it. */
+  /** The keys at which a parallel commit has met a lock. A transaction makes such a key's shard primary, so it never locks the key. */
   readonly hotKeys = new HotKeys()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   /** Lets a backup's barrier pause the attempts (backup/shard-copies.ts). */
@@ -157,7 +157,8 @@ export class Coordinator {
   runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
     const state = this.progressOf(run)
     const { split } = run
-    // A retry needs the same primary shard, whose session must store the others' replies. A read is here only if its keys keep changing.
+    // A transaction is free to choose its primary shard unless it may be retried: a retry needs the same one, whose session must store the
+    // other shards' replies. A read gets here only if its keys keep changing.
     const isFree = !run.isRetried && split.statements.some(({ command }) => isWriting(command))
     // Such a batch never sends COMMIT, which would keep its keys locked for as long as the primary shard is down.
     const staysParallel = isFree && run.batch !== undefined
@@ -208,8 +209,8 @@ export class Coordinator {
     const pieces = drawing === null ? planned : await drawing
     const others = pieces.filter(({ shard }) => shard !== attempt.primary)
     const frees = this.frees(pieces)
-    // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
-    // In a batch, they fail only their own command unless that is in a MULTI. A node-wide commit has no such batch.
+    // COMMIT cannot be undone, so if the replies of its piece can fail the transaction, they must be known beforehand. In a batch, a reply
+    // fails only its own command, unless that command is in a MULTI. A node-wide commit has no batch with such a MULTI.
     const hasMulti = run.steps !== undefined && run.isNodeWide !== true
     const mayFail = split.mayOverflow && (run.isRetried || run.batch === undefined || hasMulti)
     const isChecked = mayFail && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
@@ -351,7 +352,7 @@ export class Coordinator {
     await attempt.prepare(pieces.sort(byShard), options)
   }
 
-  /** Locks the first key, and then learns which revisions the trial must wait for to see what its predecessor wrote. */
+  /** Locks the first key, and then learns which revisions the trial must wait for to see what the previous holder of the lock wrote. */
   private async lockFirstKey(
     keys: readonly Bytes[],
     start: (shards: Iterable<number>) => Attempt,
@@ -424,7 +425,7 @@ export class Coordinator {
       retried === null &&
       !isReadOnly &&
       pieces.some(({ shard }) => shard === attempt.primary) &&
-      // The log has the expected replies of a parallel commit.
+      // The expected replies of a parallel commit are written to the log, so they must be small.
       pieces.every(({ shard }) => expectedOf(shard).length < transactionLimits.largePieceBytes)
     if (mayBeParallel && this.fitsParallel(state, pieces)) {
       const expecting = pieces.map(({ shard, piece }) => ({ shard, piece, expected: expectedOf(shard) }))
@@ -553,7 +554,7 @@ export class Coordinator {
     for (const { shard, piece } of pieces) {
       const operations = this.writesOf(piece)
       if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
-      // The next trial would run it again without a pause.
+      // A heavy write is not remembered, because the next trial would replay it without a pause.
       if (isHeavyWrite(operations, this.steps.options.commands)) continue
       const revision = shard === primary ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
