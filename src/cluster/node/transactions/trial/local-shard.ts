@@ -33,7 +33,7 @@ interface View {
   readonly rows: Replica['state']
   readonly revision: number
   readonly runner: PieceRunner
-  /** Only in a view that outlasts entries: the replica's header of each written key, as it was before the write. */
+  /** Only in a *lasting* view, which stays valid as the replica applies entries: the header of each written key before the write. */
   readonly headers: Map<string, string> | null
   /** See `trialLimits.localDrawnMax`. */
   drawnCount: number
@@ -116,7 +116,7 @@ export class LocalShard {
     return logged
   }
 
-  /** A lasting view always has them, because building it again would take long. */
+  /** Whether the view must include the recent writes. A lasting view always does, because building it again would take long. */
   private mayNeedRecent({ group }: Replica, keys: ShardRequest['keys']): boolean {
     if (keys === null || this.writeCount > trialLimits.replayedWritesMax) return true
     return this.recent.writesAny(group, keys, this.steps.options.commands)
