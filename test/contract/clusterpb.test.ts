@@ -55,8 +55,9 @@ describe('clusterpb.ClusterNode, as its original clients use it,', () => {
   ]
   for (const [description, reply, hex] of replies) {
     it(`returns ${description}`, async () => {
-      h.service.onExecute = async () => ({ reply, revision: 0, lagMs: 0 })
-      assert.equal(await send('RunCommand', request), hex.replaceAll(' ', ''))
+      h.service.onExecute = async () => ({ reply, revision: 7, lagMs: 0 })
+      // revision (21) is unknown to those clients.
+      assert.equal(await send('RunCommand', request), `${hex.replaceAll(' ', '')}a80107`)
     })
   }
 

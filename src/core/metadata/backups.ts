@@ -117,7 +117,6 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'GEO.LIST',
   'SCAN',
   'GEO.SAVE',
-  'GEO.LIST',
   'GEO.FENCE.CREATE',
   'GEO.FENCE.DELETE',
   'GEO.FENCE.LIST',

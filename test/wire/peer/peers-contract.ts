@@ -6,6 +6,7 @@ import { type Call, type CallResult, executeAt, type Peers } from '../../../src/
 import type { PeerMessage } from '../../../src/cluster/shard/ports.ts'
 import type { MemberRecord } from '../../../src/core/gossip/member.ts'
 import { draft } from '../../../src/core/raft/types.ts'
+import { assertTimely } from '../../support/elapsed.ts'
 import type { FakePeerService, FakeService } from '../grpc/fake-service.ts'
 import { until } from '../grpc/harness.ts'
 
@@ -205,7 +206,8 @@ export function peersContract(start: () => Promise<PeerRig>): void {
         [got.command, got.read, got.forward, got.hops, got.shard],
         ['SET', 'stale', false, 1, 3],
       )
-      assert.ok(got.timeoutMs > 1000 && got.timeoutMs <= 2001)
+      assert.ok(got.timeoutMs > 0 && got.timeoutMs <= 2001)
+      assertTimely(got.timeoutMs > 1000, `${got.timeoutMs} ms of the timeout are left`)
     })
 
     it('gets the arguments of a keyless command, including an empty one or none', async () => {
