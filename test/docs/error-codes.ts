@@ -59,7 +59,7 @@ const descriptions: Record<ErrorCode, string | null> = {
   NOT_A_NUMBER: null,
   NOT_A_PEER: 'The call is reserved for authenticated nodes.',
   NOT_COMPACTED:
-    'A copied record would leave a gap in the offsets, which needs the earlier records compacted.',
+    'A copied record would leave a gap in the offsets, but the records before it are not compacted yet.',
   NOT_EVERYWHERE: 'The change is committed but has not reached every shard. Repeat the call to wait for it.',
   NOT_FLOAT: null,
   NOT_INTEGER: null,

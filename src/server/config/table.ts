@@ -172,7 +172,7 @@ export const table = {
     'redis_unordered_pipelines',
     boolean,
     false,
-    'Let the commands of a Redis connection pass each other if their keys are in different shards. Pipelines in database 0 are then faster.',
+    'Let the commands of a Redis connection take effect out of order if their keys are in different shards. Pipelines in database 0 then need no transaction, which is not always faster.',
   ),
   loggerheadReadPort: extraPort(
     'loggerhead_read_port',
