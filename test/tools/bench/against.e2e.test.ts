@@ -3,16 +3,9 @@ import { existsSync, readdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { describe, it } from 'node:test'
 import { BinaryWriter } from '@bufbuild/protobuf/wire'
-import { grpcFrame } from '../../../src/base/net/grpc/frame.ts'
 import { runAgainst } from '../../../src/tools/bench/against/against.ts'
-import {
-  putRequest,
-  rangeRequest,
-  rangeValue,
-  statusOf,
-} from '../../../src/tools/bench/against/etcd-messages.ts'
+import { putRequest, rangeRequest, statusOf } from '../../../src/tools/bench/against/etcd-messages.ts'
 import { etcdBinary, metricsIn } from '../../../src/tools/bench/against/etcd-side.ts'
-import { h2loadArguments, parseH2loadOutput } from '../../../src/tools/bench/against/h2load.ts'
 import type { AgainstPlan, AgainstResult } from '../../../src/tools/bench/against/ports.ts'
 import { inTurn, median, ratioOf } from '../../../src/tools/bench/against/ratio.ts'
 import { cpuIn, cpuOf, inPath, OwnProcess } from '../../../src/tools/bench/own-process.ts'
@@ -37,15 +30,6 @@ describe("etcd's messages", () => {
     assert.equal(request.length, 306)
   })
 
-  it('hold the value of the first key, if there is one', () => {
-    const header = new BinaryWriter().uint32(16).uint64(7n).finish()
-    const pair = new BinaryWriter().uint32(10).bytes(text('k')).uint32(16).uint64(3n)
-    const found = pair.uint32(42).bytes(text('value')).finish()
-    const response = new BinaryWriter().uint32(10).bytes(header).uint32(18).bytes(found).uint32(32).int64(1n)
-    assert.equal(new TextDecoder().decode(rangeValue(response.finish())!), 'value')
-    assert.equal(rangeValue(new BinaryWriter().uint32(10).bytes(header).finish()), null)
-  })
-
   it('identify the responding member, its version and its leader', () => {
     const member = 0xf000_0000_0000_0001n
     const header = new BinaryWriter().uint32(8).uint64(1n).uint32(16).uint64(member).finish()
@@ -64,52 +48,10 @@ describe("etcd's messages", () => {
         '# TYPE etcd_disk_wal_fsync_duration_seconds histogram',
         'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.001"} 5',
         'etcd_disk_wal_fsync_duration_seconds_count 3324',
-        'grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1.2e+06',
-        'grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 4',
       ].join('\n'),
     )
     assert.equal(metrics.get('etcd_disk_wal_fsync_duration_seconds_count'), 3_324)
-    assert.equal(metrics.get('grpc_server_handled_total Put'), 1_200_000)
-    assert.equal(metrics.size, 2)
-  })
-})
-
-describe('h2load', () => {
-  const printed = `finished in 1.98s, 3089.50 req/s, 230.53KB/s
-requests: 3089 total, 3093 started, 3089 done, 3087 succeeded, 2 failed, 1 errored, 1 timeout
-                     min         max         mean         sd        +/- sd
-time for request:      242us     69.45ms      1.28ms      2.87ms    94.98%
-req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
-`
-
-  it('prints output that the bench can parse', () => {
-    assert.deepEqual(parseH2loadOutput(printed), {
-      requestsPerSecond: 3_089.5,
-      succeeded: 3_087,
-      failed: 2,
-      meanMs: 1.28,
-    })
-    assert.equal(parseH2loadOutput(printed.replace('1.28ms', '640us'))?.meanMs, 0.64)
-    assert.equal(parseH2loadOutput('--warm-up-time: value error'), null)
-  })
-
-  it('is given a gRPC frame and the duration of the window', () => {
-    assert.equal(hex(grpcFrame(text('abc'))), '0000000003616263')
-    const args = h2loadArguments(
-      {
-        binary: 'h2load',
-        address: '127.0.0.1:9',
-        path: '/a.B/C',
-        message: text(''),
-        directory: '',
-        inFlight: 64,
-        warmUpMs: 500,
-        durationMs: 3_000,
-      },
-      'body',
-    )
-    assert.equal(args.at(-1), 'http://127.0.0.1:9/a.B/C')
-    assert.match(args.join(' '), /-D 3000ms --warm-up-time 500ms -c 1 -t 1 -m 64 -d body/)
+    assert.equal(metrics.size, 1)
   })
 })
 
@@ -211,7 +153,7 @@ describe('bench --against', () => {
       round,
       operationsPerSecond,
       meanMs: 2,
-      latencyMs: null,
+      latencyMs: { mean: 2, p50: 2, p90: 3, p99: 3, p99_9: 4, max: 5 },
       clientCpuUsPerOperation: 12,
       failures: side === 'etcd' && round === 1 ? [{ what: 'UNAVAILABLE', count: 3 }] : [],
       nodes: [{ nodeId: 'n', cpuUsPerOperation: 40, fsyncsPerOperation: 0.5 }],
@@ -226,7 +168,7 @@ describe('bench --against', () => {
       cases: [
         {
           call: 'set',
-          caller: 'h2load',
+          caller: 'raw',
           inFlight: 64,
           operationsRatio: ratio,
           latencyRatio: null,
@@ -272,7 +214,7 @@ describe('bench --against', () => {
       keyBytes: 16,
       valueBytes: 128,
       kills: 1,
-      mayUseH2load: true,
+      callers: ['own', 'raw'],
       nodes: 3,
       shardCount: 4,
     }
@@ -283,8 +225,7 @@ describe('bench --against', () => {
       onProgress: ({ text: line }) => output.push(line),
       signal: new AbortController().signal,
     })
-    const callers = inPath('h2load') === null ? 1 : 2
-    assert.equal(result.cases.length, 2 * callers)
+    assert.equal(result.cases.length, 4)
     for (const { runs, operationsRatio } of result.cases) {
       assert.deepEqual(
         runs.map(each => each.side),

@@ -11,7 +11,12 @@ export function requestBlock(
   isSecure: boolean,
   more: HeaderList = [],
 ): Buffer {
-  const fields = [
+  return encodeHeaders([...requestFields(path, address, isSecure).flat(), ...more])
+}
+
+/** The name and value of each header that every request has. */
+export function requestFields(path: string, address: string, isSecure: boolean): string[][] {
+  return [
     [':method', 'POST'],
     [':scheme', isSecure ? 'https' : 'http'],
     [':path', path],
@@ -19,7 +24,6 @@ export function requestBlock(
     ['content-type', 'application/grpc+proto'],
     ['te', 'trailers'],
   ]
-  return encodeHeaders([...fields.flat(), ...more])
 }
 
 /** Returns the name and text of the call's final status, or null if these headers carry no status. */

@@ -7,12 +7,10 @@ import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { partsOf } from '../../../base/lib/lists.ts'
 import { Prng } from '../../../base/lib/prng.ts'
 import { drive } from '../drive.ts'
-import { inPath, removeDirectory, temporaryDirectory } from '../own-process.ts'
 import { ValueBlock } from '../value-block.ts'
 import { keyPrefix } from '../workload.ts'
 import { EtcdSide, etcdBinary } from './etcd-side.ts'
 import { killLeader } from './failover.ts'
-import { h2load } from './h2load.ts'
 import type {
   AgainstCase,
   AgainstPlan,
@@ -28,6 +26,7 @@ import type {
 } from './ports.ts'
 import { pageKeys } from './ports.ts'
 import { inTurn, ratioOf } from './ratio.ts'
+import { RawConnection, rawMessageBytesMax } from './raw-connection.ts'
 import { RoundhouseSide } from './roundhouse-side.ts'
 import type { NodeReading, Side } from './side.ts'
 
@@ -38,7 +37,9 @@ const fillMax = { keys: 100, bytes: 256 * 1024 } as const
 const callMsMax = 10_000
 /** If the requests for all keys fit into this size, a run encodes each of them only once, which leaves more CPU time to the servers. */
 const encodedBytesMax = 16 * 2 ** 20
-const h2loadKey = `${keyPrefix}h2load`
+const rawConnectionsPerNode = 4
+/** More than a request adds to its key and value. */
+const requestOverheadBytes = 64
 
 interface Comparison {
   readonly plan: AgainstPlan
@@ -46,24 +47,21 @@ interface Comparison {
   readonly keys: readonly string[]
   readonly values: ValueBlock
   readonly random: Prng
-  /** Null if h2load is disabled or not in PATH. */
-  readonly h2load: { readonly binary: string; readonly directory: string } | null
   readonly signal: AbortSignal
 }
 
-export const runAgainst: RunAgainst = async (plan, setting) => {
+export const runAgainst: RunAgainst = async (wanted, setting) => {
   // Fail before starting any process if etcd is not installed.
   etcdBinary()
   const notes: string[] = []
   const { signal } = setting
+  const obstacle = wanted.callers.includes('raw') ? obstacleToRaw(wanted, setting) : null
+  const plan = { ...wanted, callers: wanted.callers.filter(each => each === 'own' || obstacle === null) }
+  if (obstacle !== null && plan.calls.length > 0) notes.push(`skipped the raw client: ${obstacle}`)
   const steps = new Steps(plan, setting)
-  const binary = plan.mayUseH2load ? inPath('h2load') : null
-  if (binary === null && plan.mayUseH2load && plan.calls.length > 0)
-    notes.push('skipped h2load: it is not in PATH (on Debian and Ubuntu, apt install nghttp2-client)')
   steps.report('starting the clusters')
   let ours: RoundhouseSide | null = null
   let etcd: EtcdSide | null = null
-  const directory = temporaryDirectory()
   const keys = keyNames(plan)
   try {
     const { program, running } = setting
@@ -81,7 +79,6 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
       signal,
       sides: { roundhouse: ours, etcd },
       values: new ValueBlock(plan.valueBytes, random),
-      h2load: binary === null ? null : { binary, directory },
     }
     if (plan.calls.length > 0)
       for (const side of [ours, etcd]) {
@@ -89,22 +86,18 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
         await fill(comparison, side)
       }
     // This run is not measured: a new server is still compiling code or growing its heap.
-    for (const call of plan.calls)
+    for (const { caller, call, inFlight } of casesOf({ ...plan, inFlight: [Math.max(...plan.inFlight)] }))
       for (const side of ['roundhouse', 'etcd'] as const) {
         steps.next(`${call}: warming up ${side}`)
-        await byOwnClient(comparison, side, call, Math.max(...plan.inFlight))
+        await measure(comparison, side, { caller, call, inFlight })
       }
     const cases: AgainstCase[] = []
-    for (const { caller, call, inFlight } of casesOf(plan, binary !== null)) {
+    for (const { caller, call, inFlight } of casesOf(plan)) {
       const runs: AgainstRun[] = []
       for (const { side, round } of inTurn(plan.rounds)) {
         signal.throwIfAborted()
-        steps.next(`${call}, ${inFlight} in flight, ${caller === 'own' ? 'own client' : caller}: ${side}`)
-        const result =
-          caller === 'own'
-            ? await byOwnClient(comparison, side, call, inFlight)
-            : await byH2load(comparison, side, call, inFlight)
-        runs.push({ side, round, ...result })
+        steps.next(`${call}, ${inFlight} in flight, ${caller} client: ${side}`)
+        runs.push({ side, round, ...(await measure(comparison, side, { caller, call, inFlight })) })
       }
       cases.push(caseOf(call, caller, inFlight, runs))
     }
@@ -112,7 +105,7 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
     if (plan.kills > 0 && running !== null)
       notes.push('skipped the failover test: it does not kill nodes of an existing cluster')
     else if (plan.kills > 0) failover = await failovers(comparison, steps)
-    if (running !== null) await ours.remove([...keys, h2loadKey])
+    if (running !== null) await ours.remove(keys)
     const sides = [ours, etcd].map((side: Side) => ({
       name: side.name,
       version: side.version,
@@ -121,16 +114,20 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
     return { sides, cases, failover, notes }
   } finally {
     await Promise.all([ours?.stop(), etcd?.stop()])
-    removeDirectory(directory)
   }
 }
 
-function casesOf({ calls, inFlight }: AgainstPlan, hasH2load: boolean) {
-  const callers: readonly Caller[] = hasH2load ? ['own', 'h2load'] : ['own']
+function obstacleToRaw({ keyBytes, valueBytes }: AgainstPlan, { running }: AgainstSetting): string | null {
+  if (keyBytes + valueBytes + requestOverheadBytes > rawMessageBytesMax)
+    return 'the values are too large for it'
+  const isOpen =
+    running === null || (running.security.authorization === null && !running.security.credentials._isSecure())
+  return isOpen ? null : 'it supports neither TLS nor passwords'
+}
+
+function casesOf({ callers, calls, inFlight }: AgainstPlan) {
   return callers.flatMap(caller =>
-    calls
-      .filter(call => caller === 'own' || call !== 'list')
-      .flatMap(call => inFlight.map(count => ({ caller, call, inFlight: count }))),
+    calls.flatMap(call => inFlight.map(count => ({ caller, call, inFlight: count }))),
   )
 }
 
@@ -166,13 +163,13 @@ function keyNames({ keys, keyBytes }: AgainstPlan): string[] {
   )
 }
 
-/** Writes every key, including the one that h2load uses. */
+/** Writes every key. */
 async function fill({ plan, keys, values, signal }: Comparison, side: Side): Promise<void> {
   await side.refreshLeaders()
   const count = Math.min(fillMax.keys, Math.ceil(fillMax.bytes / (plan.keyBytes + plan.valueBytes)))
   // A call within one shard needs no transaction.
   const byShard: string[][] = []
-  for (const key of [...keys, h2loadKey]) {
+  for (const key of keys) {
     const shard = side.shardOf(key)
     byShard[shard] ??= []
     byShard[shard].push(key)
@@ -220,11 +217,10 @@ async function momentOf({ sides }: Comparison, name: SideName): Promise<Moment> 
   return { atMs, clientCpuUs: cpu.user + cpu.system, nodes, others }
 }
 
-async function byOwnClient(
+async function measure(
   comparison: Comparison,
   name: SideName,
-  call: CallName,
-  inFlight: number,
+  { caller, call, inFlight }: Pick<AgainstCase, 'caller' | 'call' | 'inFlight'>,
 ): Promise<RunResult> {
   const { plan, keys, values, random, signal } = comparison
   const side = comparison.sides[name]
@@ -236,6 +232,10 @@ async function byOwnClient(
   const encode = (key: string) => side.message(call, key, values.next())
   const fits = keyCount * (plan.keyBytes + plan.valueBytes) <= encodedBytesMax
   const encoded = fits ? keys.slice(0, keyCount).map(key => Buffer.from(encode(key))) : []
+  const raw = Array.from(
+    { length: caller === 'raw' ? rawConnectionsPerNode * side.nodes.length : 0 },
+    (_, i) => new RawConnection(side.nodes[i % side.nodes.length]!.address, path),
+  )
   let first: Promise<Moment> | null = null
   let last: Promise<Moment> | null = null
   try {
@@ -245,10 +245,14 @@ async function byOwnClient(
       signal,
       warmUpMs: plan.warmUpMs,
       durationMs: plan.durationMs,
-      start: (_slot, done) => {
+      start: (slot, done) => {
         const number = random.below(keyCount)
         const key = keys[number]!
-        clientOf(side, key).send(path, encoded[number] ?? encode(key), failure => done(failure, 0))
+        const message = encoded[number] ?? encode(key)
+        const respond = (failure: string | null) => done(failure, 0)
+        if (caller === 'own') clientOf(side, key).send(path, message, respond)
+        // A few slots would not reach every node.
+        else raw[(inFlight < raw.length ? number : slot) % raw.length]!.send(message, respond)
       },
       onOpen: () => {
         first = momentOf(comparison, name)
@@ -272,80 +276,8 @@ async function byOwnClient(
     }
   } finally {
     clearInterval(timer)
+    for (const connection of raw) connection.close()
   }
-}
-
-/**
- * Sends requests for one key to its leader. h2load ignores gRPC statuses, so the run is validated by reading the key
- * before and after it and by checking the server's counters.
- */
-async function byH2load(
-  comparison: Comparison,
-  name: SideName,
-  call: CallName,
-  inFlight: number,
-): Promise<RunResult> {
-  const { plan, values, signal } = comparison
-  const { binary, directory } = comparison.h2load!
-  const side = comparison.sides[name]
-  await side.refreshLeaders()
-  const leader = side.leaderOf(h2loadKey)
-  if (leader === null) throw new Error(`${name} has no leader`)
-  const value = values.next()
-  await clientOf(side, h2loadKey).call(side.path('set'), side.message('set', h2loadKey, value), callMsMax)
-  await assertReads(side, value)
-  const from = await momentOf(comparison, name)
-  const result = await h2load(
-    {
-      binary,
-      directory,
-      inFlight,
-      path: side.path(call),
-      address: side.nodes.find(({ id }) => id === leader)!.address,
-      message: side.message(call, h2loadKey, value),
-      warmUpMs: plan.warmUpMs,
-      durationMs: plan.durationMs,
-    },
-    signal,
-  )
-  const to = await momentOf(comparison, name)
-  await assertReads(side, value)
-  await side.refreshLeaders()
-  const servedAt = (moment: Moment) =>
-    moment.nodes.find(each => each?.nodeId === leader)?.served?.[call] ?? null
-  const [before, after] = [servedAt(from), servedAt(to)]
-  const served = before === null || after === null ? null : after - before
-  const failures = []
-  if (result.failed > 0) failures.push({ what: 'failed at the HTTP level', count: result.failed })
-  // The server's count includes the warm-up, so it must be at least h2load's.
-  if (served !== null && served < result.succeeded)
-    failures.push({ what: 'succeeded at the HTTP level but not served', count: result.succeeded - served })
-  if (side.leaderOf(h2loadKey) !== leader)
-    failures.push({ what: 'the leader changed during the run', count: 1 })
-  // This count includes the warm-up, as the CPU time does.
-  const operations = served ?? (result.requestsPerSecond * (to.atMs - from.atMs)) / 1_000
-  return {
-    operationsPerSecond: result.requestsPerSecond,
-    meanMs: result.meanMs,
-    latencyMs: null,
-    failures,
-    nodes: costsOf(from.nodes, to.nodes, operations),
-    clientCpuUsPerOperation:
-      result.cpuS === null || operations === 0 ? null : (result.cpuS * 1e6) / operations,
-    otherSideIdleCpuPercent: idlePercent(from, to),
-  }
-}
-
-async function assertReads(side: Side, value: Uint8Array): Promise<void> {
-  const path = side.path('get')
-  const response = await clientOf(side, h2loadKey).call(
-    path,
-    side.message('get', h2loadKey, value),
-    callMsMax,
-  )
-  const found = side.valueIn(response)
-  if (found === null || Buffer.compare(found, value) !== 0)
-    throw new Error(`${side.name}: the h2load key does not hold the value that was written`)
 }
 
 export function costsOf(
@@ -385,8 +317,8 @@ class Steps {
 
   constructor(plan: AgainstPlan, { onProgress }: AgainstSetting) {
     this.onProgress = onProgress
-    const cases = casesOf(plan, plan.mayUseH2load && inPath('h2load') !== null).length
-    this.total = Math.max(1, 2 * (plan.calls.length + cases * plan.rounds + plan.kills))
+    const warmUps = plan.calls.length * plan.callers.length
+    this.total = Math.max(1, 2 * (warmUps + casesOf(plan).length * plan.rounds + plan.kills))
   }
 
   report(text: string): void {

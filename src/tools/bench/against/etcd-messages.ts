@@ -36,11 +36,6 @@ export function rangeRequest(key: Uint8Array, limit = 0): Uint8Array {
 
 export const rangeLength = (response: Uint8Array): number => RangeResponse.decode(response).kvs.length
 
-/** The value of the first key found, or null. */
-export function rangeValue(response: Uint8Array): Uint8Array | null {
-  return RangeResponse.decode(response).kvs[0]?.value ?? null
-}
-
 export interface EtcdStatus {
   readonly memberId: bigint
   /** 0n if no leader is known. */

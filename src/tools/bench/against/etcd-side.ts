@@ -14,15 +14,7 @@ import {
   temporaryDirectory,
   untilReady,
 } from '../own-process.ts'
-import {
-  etcdPaths,
-  putRequest,
-  rangeLength,
-  rangeRequest,
-  rangeValue,
-  statusOf,
-  txnRequest,
-} from './etcd-messages.ts'
+import { etcdPaths, putRequest, rangeLength, rangeRequest, statusOf, txnRequest } from './etcd-messages.ts'
 import { type CallName, pageKeys } from './ports.ts'
 import type { NodeReading, Side } from './side.ts'
 
@@ -146,10 +138,6 @@ export class EtcdSide implements Side {
     return rangeLength(response)
   }
 
-  valueIn(response: Uint8Array): Uint8Array | null {
-    return rangeValue(response)
-  }
-
   client(nodeId: string): NodeConnection {
     return this.member(nodeId).client
   }
@@ -159,12 +147,10 @@ export class EtcdSide implements Side {
       this.members.map(async ({ id, address, process }) => {
         const metrics = await metricsOf(address)
         if (metrics === null) return null
-        const served = (method: string) => metrics.get(`grpc_server_handled_total ${method}`) ?? 0
         return {
           nodeId: id,
           cpuS: process.cpuS(),
           syncs: metrics.get('etcd_disk_wal_fsync_duration_seconds_count') ?? null,
-          served: { set: served('Put'), get: served('Range') },
         }
       }),
     )
@@ -219,17 +205,12 @@ async function metricsOf(address: string): Promise<ReadonlyMap<string, number> |
   }
 }
 
-/**
- * Parses Prometheus text. Returns the metrics without labels, and the successful calls per method under keys such as
- * `grpc_server_handled_total Put`.
- */
+/** Parses Prometheus text, and returns the metrics without labels. */
 export function metricsIn(text: string): Map<string, number> {
   const found = new Map<string, number>()
   for (const line of text.split('\n')) {
     const plain = /^([a-z_]+) ([\d.e+]+)$/.exec(line)
     if (plain !== null) found.set(plain[1]!, Number(plain[2]))
-    const call = /^grpc_server_handled_total\{grpc_code="OK",grpc_method="(\w+)".*\} ([\d.e+]+)$/.exec(line)
-    if (call !== null) found.set(`grpc_server_handled_total ${call[1]}`, Number(call[2]))
   }
   return found
 }

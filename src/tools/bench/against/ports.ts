@@ -9,27 +9,26 @@ export type CallName = 'set' | 'get' | 'list'
 export const pageKeys = 100
 
 /**
- * The load generator. `own` is the built-in client in this process. `h2load` is a separate C program, whose lower
- * overhead distorts the result less.
+ * The load generator. `own` is the client of the other benchmarks, and sends each call to the leader of its key. `raw` needs less CPU time
+ * (raw-connection.ts), and sends the calls to all nodes, as a gRPC channel with several addresses does.
  */
-export type Caller = 'own' | 'h2load'
+export type Caller = 'own' | 'raw'
 
 export interface AgainstPlan {
   /** Each combination of call, concurrency and caller is one case. Reads are linearizable on both sides. */
   readonly calls: readonly CallName[]
+  readonly callers: readonly Caller[]
   readonly inFlight: readonly number[]
   /** Number of runs per side. The sides alternate. */
   readonly rounds: number
   readonly warmUpMs: number
   readonly durationMs: number
-  /** Number of distinct keys. h2load uses only one. */
+  /** Number of distinct keys. */
   readonly keys: number
   readonly keyBytes: number
   readonly valueBytes: number
   /** Number of leader kills per side. 0 skips the failover test. */
   readonly kills: number
-  /** Allows h2load to be used if it is in PATH. */
-  readonly mayUseH2load: boolean
   /** The size of the clusters that the comparison starts. */
   readonly nodes: number
   readonly shardCount: number
@@ -78,11 +77,10 @@ export interface AgainstRun {
   readonly round: number
   readonly operationsPerSecond: number
   readonly meanMs: number
-  /** Null for h2load, which reports only the mean. */
-  readonly latencyMs: Latency | null
+  readonly latencyMs: Latency
   readonly failures: readonly Failure[]
   readonly nodes: readonly SideCost[]
-  /** CPU time per operation of this process or of h2load. Null if it is unknown. */
+  /** CPU time per operation of this process. Null if no operation succeeded. */
   readonly clientCpuUsPerOperation: number | null
   /** CPU use of the other side's idle nodes during the run, as a percentage of one core. Null if it is unknown. */
   readonly otherSideIdleCpuPercent: number | null

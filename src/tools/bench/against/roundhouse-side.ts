@@ -100,11 +100,6 @@ export class RoundhouseSide implements Side {
     return reply?.$case === 'list' ? reply.value.list.length : 0
   }
 
-  valueIn(response: Uint8Array): Uint8Array | null {
-    const { response: reply } = CommandResponse.decode(response)
-    return reply?.$case === 'value' ? reply.value : null
-  }
-
   client(nodeId: string): NodeConnection {
     const known = this.clients.get(nodeId)
     if (known !== undefined) return known
@@ -120,16 +115,7 @@ export class RoundhouseSide implements Side {
       this.nodes.map(async ({ id, address }) => {
         const stats = await this.cluster.stats(address)
         if (stats === null) return null
-        const { counters } = stats
-        // The counter covers all commands. That is enough, because no other client uses the cluster during a run.
-        const calls = counters.calls
-        const served = calls === undefined ? null : calls - (counters.calls_rejected ?? 0)
-        return {
-          nodeId: id,
-          cpuS: stats.cpuS,
-          syncs: counters.journal_fsyncs ?? null,
-          served: served === null ? null : { set: served, get: served },
-        }
+        return { nodeId: id, cpuS: stats.cpuS, syncs: stats.counters.journal_fsyncs ?? null }
       }),
     )
   }

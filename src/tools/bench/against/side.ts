@@ -22,8 +22,6 @@ export interface Side {
   ): readonly [path: string, message: Uint8Array]
   /** The number of keys in a list response. */
   keysIn(response: Uint8Array): number
-  /** Extracts the value from a get response, or returns null if there is none. */
-  valueIn(response: Uint8Array): Uint8Array | null
   client(nodeId: string): NodeConnection
   /** Reads the current counters of every node, with null for a node that did not respond. */
   read(): Promise<readonly (NodeReading | null)[]>
@@ -45,6 +43,4 @@ export interface NodeReading {
   /** CPU time in seconds, or null if it is unknown. */
   readonly cpuS: number | null
   readonly syncs: number | null
-  /** The node's own count of successful calls, or null if it does not report one. */
-  readonly served: Readonly<Partial<Record<CallName, number>>> | null
 }

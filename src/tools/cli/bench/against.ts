@@ -16,7 +16,6 @@ import { type Colors, colorsFor } from '../core/colors.ts'
 import { printJson } from '../core/print.ts'
 import { exitCodes, type Input, type OptionSpec, type Shell, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
-import { tlsOf } from '../core/tls.ts'
 import { BenchBar } from './bar.ts'
 import { BenchFlags } from './flags.ts'
 import { formatNumber, optional, whole } from './report.ts'
@@ -62,8 +61,8 @@ export const againstOptions: Readonly<Record<string, OptionSpec>> = {
 export const againstNotes =
   '--against etcd starts a three-node etcd cluster (from PATH) and, unless --node is given, a three-node Roundhouse cluster. ' +
   'Both use default settings, free ports and temporary directories, and are removed afterward. Durable writes (set) and ' +
-  'linearizable reads (get) are measured in alternating runs, as unary calls to the leader. If h2load is in PATH, they are ' +
-  'also measured with it, to reduce the effect of client overhead. The defaults are 1, 64 and 256 requests in flight, 10,000 ' +
+  'linearizable reads (get) are measured in alternating runs, as unary calls. The own client sends each call to the leader. The raw ' +
+  'client needs less CPU time, and sends the calls to all nodes. The defaults are 1, 64 and 256 requests in flight, 10,000 ' +
   'keys and 5 s per run. The list workload reads pages of 100 keys. The failover workload kills leaders on each side in turn and measures how long writes are unavailable.'
 
 /** Returns the exit status. */
@@ -75,22 +74,17 @@ export async function benchAgainst(
 ): Promise<number> {
   const plan = againstPlanOf(input)
   const isNamed = input.options.node !== undefined || (shell.env.ROUNDHOUSE_NODE ?? '') !== ''
-  // h2load would need the certificates as well.
-  const isPlain = !isNamed || tlsOf(input, shell) === null
   const running = isNamed ? clusterOf() : null
   const bar = new BenchBar(shell)
   try {
     const runBench = await loadBench()
-    const result = await runBench.against(
-      { ...plan, mayUseH2load: isPlain },
-      {
-        program: shell.program,
-        running,
-        onProgress: ({ text, done }) =>
-          bar.show({ phase: 'measure', label: text, done, operationsPerSecond: null }),
-        signal: shell.signal,
-      },
-    )
+    const result = await runBench.against(plan, {
+      program: shell.program,
+      running,
+      onProgress: ({ text, done }) =>
+        bar.show({ phase: 'measure', label: text, done, operationsPerSecond: null }),
+      signal: shell.signal,
+    })
     bar.stop()
     if (input.options.output === 'json') printJson(shell.stdout, againstJson(plan, result))
     else shell.stdout.write(againstText(colorsFor(shell.stdout, shell.env), plan, result))
@@ -109,7 +103,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   const textOf = (name: string, fallback: string) => String(options[name] ?? fallback)
   for (const name of foreign)
     if (options[name] !== undefined)
-      problems.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
+      problems.push(`--${name} cannot be used with --against, which sends unary calls`)
   if (options.verify === true) problems.push('--verify and --against cannot be used together')
   const unknown = positionals.filter(each => !['set', 'get', 'list', 'failover'].includes(each))
   if (unknown.length > 0)
@@ -129,7 +123,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
     keys,
     nodes,
     shardCount,
-    mayUseH2load: true,
+    callers: ['own', 'raw'],
     inFlight: [...new Set(textOf('in-flight', defaults.inFlight).split(','))].map(each =>
       flags.integer('in-flight', each.trim(), 1, 10_000),
     ),
@@ -149,7 +143,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
 export function againstText(colors: Colors, plan: AgainstPlan, result: AgainstResult): string {
   const parts = [
     `${sidesText(result)}; ${plan.keys} keys of ${bytesText(plan.keyBytes)}, values of ${bytesText(plan.valueBytes)}; ` +
-      `unary, to the leader; ${plan.durationMs / 1_000} s per run, ${plan.rounds} per system, alternating`,
+      `unary calls; ${plan.durationMs / 1_000} s per run, ${plan.rounds} per system, alternating`,
     ...(result.cases.length > 0
       ? [ratioTable(colors, result.cases), runTable(colors, result.cases), costTable(colors, result.cases)]
       : []),
@@ -165,7 +159,7 @@ function sidesText({ sides }: AgainstResult): string {
 }
 
 function nameOf({ call, caller }: AgainstCase): string[] {
-  return [call, caller === 'own' ? 'own client' : caller]
+  return [call, `${caller} client`]
 }
 
 function ratioText(ratio: Ratio | null): string {
@@ -207,7 +201,7 @@ function runTable(colors: Colors, cases: readonly AgainstCase[]): string {
       `${run.side} ${run.round + 1}`,
       whole(run.operationsPerSecond),
       formatNumber(run.meanMs),
-      ...[ms?.p50, ms?.p99, ms?.p99_9, ms?.max].map(each => optional(each ?? null)),
+      ...[ms.p50, ms.p99, ms.p99_9, ms.max].map(optional),
       failed === 0 ? '-' : colors.red(String(failed)),
     ]
   })

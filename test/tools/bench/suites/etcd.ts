@@ -24,7 +24,7 @@ function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPla
     keyBytes: 16,
     valueBytes: 128,
     kills: 0,
-    mayUseH2load: true,
+    callers: ['raw', 'own'],
     nodes: 3,
     shardCount: defaultShardCount,
     ...changed,
@@ -66,7 +66,7 @@ export const lists: Suite = {
     for (const keys of context.options.listKeys) {
       const result = await run(
         context,
-        planOf(context, { calls: ['list'], keys, inFlight: [1, 16], mayUseH2load: false }),
+        planOf(context, { calls: ['list'], keys, inFlight: [1, 16], callers: ['own'] }),
       )
       data.push(result)
       for (const { inFlight, operationsRatio, runs } of result.cases)
@@ -100,7 +100,7 @@ export const etcd: Suite = {
   spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { calls: ['set', 'get'] }))
-    const byName = (caller: string) => (caller === 'own' ? 'own client' : caller)
+    const byName = (caller: string) => (caller === 'own' ? 'the leader' : 'all nodes')
     const syncs = (runs: readonly AgainstRun[], side: string) =>
       mean(
         runs
@@ -108,15 +108,13 @@ export const etcd: Suite = {
           .map(({ nodes }) => sum(nodes.map(each => each.fsyncsPerOperation ?? 0))),
       )
     const nodeCpu = ({ nodes }: AgainstRun) => nodes.map(each => cellText(each.cpuUsPerOperation)).join(' + ')
-    const groups = result.cases.filter(
-      each => each.caller === (result.cases.some(({ caller }) => caller === 'h2load') ? 'h2load' : 'own'),
-    )
+    const groups = result.cases.filter(each => each.caller === 'raw')
     return {
       tables: [
         {
           caption: `Medians of ${context.options.rounds} runs of each side, A B A B; ratio of the medians, and of neighbouring runs in brackets; etcd ${result.sides[1]!.version}`,
           head: [
-            ...['call', 'by', 'in flight', 'ours/s', 'etcd/s', 'ratio', 'our mean ms', 'etcd', 'ratio'],
+            ...['call', 'to', 'in flight', 'ours/s', 'etcd/s', 'ratio', 'our mean ms', 'etcd', 'ratio'],
             ...['our nodes’ CPU µs/op', 'etcd’s', 'our fsyncs/op', 'etcd’s', 'failed'],
           ],
           rows: result.cases.map(each => [
@@ -131,7 +129,7 @@ export const etcd: Suite = {
           caption: 'Each run, in the order in which they were made',
           head: [
             'call',
-            'by',
+            'to',
             'in flight',
             'side',
             'ops/s',
@@ -147,11 +145,7 @@ export const etcd: Suite = {
             each.runs.map(created => [
               ...[each.call, byName(each.caller), each.inFlight, `${created.side} ${created.round + 1}`],
               ...[created.operationsPerSecond, created.meanMs],
-              ...[
-                created.latencyMs?.p50 ?? null,
-                created.latencyMs?.p99 ?? null,
-                created.latencyMs?.p99_9 ?? null,
-              ],
+              ...[created.latencyMs.p50, created.latencyMs.p99, created.latencyMs.p99_9],
               ...[nodeCpu(created), created.clientCpuUsPerOperation, created.otherSideIdleCpuPercent],
             ]),
           ),
@@ -161,7 +155,7 @@ export const etcd: Suite = {
         {
           name: 'etcd',
           chart: {
-            title: `Unary calls per second compared with etcd (by ${byName(groups[0]?.caller ?? 'own')})`,
+            title: 'Unary calls per second to all nodes, compared with etcd',
             x: { label: 'call, requests in flight' },
             y: { label: 'operations/s' },
             isBars: true,

@@ -100,13 +100,18 @@ async function measureOurs(
     runs.set(name, [])
     for (let round = 0; round < rounds; round++) {
       const { meta } = await cluster.status()
-      const victim = cluster.nodes.findLast(({ id }) => (id === meta?.leader) === isOfMetaLeader)!
+      const { leaders } = await cluster.bench.map()
+      // Where one node leads all shards, a fault of another node would go unnoticed.
+      const leader = isOfMetaLeader
+        ? meta?.leader
+        : (leaders.find(each => each !== meta?.leader) ?? leaders[0])
+      const victim = cluster.nodes.find(({ id }) => id === leader)!
       const { address } = cluster.nodes.find(each => each !== victim)!
       const loaded = hasPipelines ? cluster.nodes.map(each => each.address) : []
       const run = await withPipelines(loaded, () => observeAt(address, () => inflict(fault, victim.process)))
       context.print(`${name}: ${Math.round(run.worstMs)} ms, ${run.failed} failed`)
       runs.get(name)!.push(run)
-      // The other returns are not observed, so that their nodes warm up while they take their leaders back.
+      // The other returns are not observed, so that their nodes warm up meanwhile.
       if (name === 'crash') returns.push(await observeAt(address, () => restart(victim.id)))
       else if (fault !== 'freeze') cluster.restart(victim.id)
       await (fault === 'freeze' ? cluster.ready() : warmUp(cluster, warmUpMs.node))

@@ -123,8 +123,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
 The queues, follow, large, redis and neighbors suites need redis-server in PATH, and the last also
 needs redis-benchmark and kcat.
 The kafka-import suite needs kcat, java and KAFKA_BROKER_CLASSPATH (see .ci/release).
-The etcd and interruptions suites need etcd (Debian: etcd-server, etcd-client), and use h2load if it is installed
-(nghttp2-client).
+The etcd and interruptions suites need etcd (Debian: etcd-server, etcd-client).
 The cold suite needs Docker on Linux, and root to read the container's counters.
 Run benchmarks on an otherwise idle machine.
 `

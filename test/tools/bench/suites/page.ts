@@ -45,12 +45,12 @@ export const sections: readonly Section[] = [
     detail: etcdVersion,
     columns: {
       Operation: 'call',
+      'Sent to': 'to',
       'In flight': 'in flight',
       'Roundhouse ops/s': 'ours/s',
       'etcd ops/s': 'etcd/s',
       Ratio: 'ratio',
     },
-    keeps: row => row.by === 'own client',
   },
   {
     suite: 'redis',
