@@ -738,5 +738,5 @@ function currentConfiguration({ group, configuration }: Replica): Omit<CloseRequ
 
 /** Whether the node did not execute the request, so that another member may be tried. */
 function mayTryAnother(error: unknown): boolean {
-  return hasCode(error) && error.kind === 'unavailable'
+  return hasCode(error) && error.kind === 'unavailable' && error.code !== 'STORAGE_FAILED'
 }

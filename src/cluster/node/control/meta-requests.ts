@@ -8,10 +8,12 @@
 import { hasCode, isErrorCode, isTransient, outcomeUnknown, RemoteError } from '../../../base/errors.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Random } from '../../../base/lib/prng.ts'
+import { metaCommands } from '../../../core/metadata/commands.ts'
 import type { Settlement } from '../../../core/metadata/settlements.ts'
 import { Component } from '../part.ts'
 import type { Pauses } from '../pauses.ts'
 import type { Session } from '../ports.ts'
+import { afterUnknown, type Failure, failureOf, withDoubtShown } from '../routing/call-outcome.ts'
 import type { Decision, MetaPlan, Once } from './ports.ts'
 
 export interface MetaRequestsOptions {
@@ -34,7 +36,8 @@ const validMs = 5_000
 export class MetaRequests extends Component<MetaRequestsOptions> {
   /** For a read, or a write that does no harm however late it is repeated. */
   execute<Response>(command: string, request: unknown): Promise<Response> {
-    return this.retry(() => this.options.send<Response>(command, request))
+    const send = () => this.options.send<Response>(command, request)
+    return metaCommands.get(command)?.access === 'read' ? this.retry(send) : this.retryWrite(send, false)
   }
 
   /** Repeats `work` after transient errors, until the timeout. */
@@ -49,6 +52,21 @@ export class MetaRequests extends Component<MetaRequestsOptions> {
         await sleep(clock, retryPauseMs)
         if (clock.now() > untilMs + retryPauseMs) throw error
       }
+    }
+  }
+
+  /** An attempt whose outcome is unknown may still commit, so a later error such as NO_META_LEADER must not be reported in its place. */
+  private async retryWrite<Response>(send: () => Promise<Response>, hasSession: boolean): Promise<Response> {
+    let failure: Failure | undefined
+    const noteFailure = (error: Error): never => {
+      const later = failureOf(error)
+      failure = failure?.status === 'unknown' ? afterUnknown(failure, later, hasSession) : later
+      throw error
+    }
+    try {
+      return await this.retry(() => send().catch(noteFailure))
+    } catch (error) {
+      throw failure === undefined ? error : withDoubtShown(failure).error
     }
   }
 
@@ -110,11 +128,12 @@ export class MetaRequests extends Component<MetaRequestsOptions> {
   ): Promise<Decision<Response>> {
     const { send, timeMs } = this.options
     const session = Buffer.from(id).toString('hex')
-    return this.retry(async () => {
+    const attempt = async () => {
       if (isGivenUp()) return null
       const untilMs = timeMs() === 0 ? undefined : Math.ceil(timeMs() + validMs)
       return send<Decision<Response>>(command, request, { session, sequence, ackedBelow, untilMs })
-    }).then(decision => {
+    }
+    return this.retryWrite(attempt, true).then(decision => {
       if (decision !== null) return decision
       throw outcomeUnknown('this node was paused during the call')
     })
