@@ -6,6 +6,9 @@
  * The kinds of work that have something left over share the next turn by weight. Each kind always gets its first increment,
  * so none starves.
  *
+ * Input from sockets is handled outside of the quota, and on an overloaded thread it can take most of every turn. Other nodes commit
+ * entries however slowly this one applies them, so the shards then get as much time as the rest of a turn has exceeded the quota.
+ *
  * The budget decides only when work runs, never what it does, so replicas stay deterministic.
  */
 import type { Clock } from './clock.ts'
@@ -21,6 +24,8 @@ export const turnLimits = {
   relaxedMs: 10,
   /** Ends a turn if the clock stands still, as the simulator's does. */
   incrementsMax: 100_000,
+  /** The most that the shards get in return for overlong turns. */
+  owedMsMax: 40,
 } as const
 
 /** A shorter stretch of work is not worth remembering. */
@@ -81,6 +86,8 @@ export class TurnBudget {
   private idleMs = Number.NEGATIVE_INFINITY
   private increments = 0
   private isScheduled = false
+  /** When the shards last left work over, and for how long they had to wait before that. */
+  private readonly shardsWait = { sinceMs: 0, previousMs: 0 }
   private longest: (Stretch & { readonly endMs: number }) | null = null
 
   constructor(clock: Clock) {
@@ -142,12 +149,22 @@ export class TurnBudget {
     for (const other of kinds)
       if (this.shares[other].isWaiting && this.shares[other].turn !== this.turn) total += weights[other]
     const ms = Math.max(weights[kind] * turnLimits.ms, ((this.turnUntilMs - nowMs) * weights[kind]) / total)
-    return nowMs + ms
+    return nowMs + ms + (kind === 'shards' ? this.takeOwedMs(nowMs) : 0)
+  }
+
+  /** It takes two overlong turns in a row, so that a single pause is not followed by another. */
+  private takeOwedMs(nowMs: number): number {
+    const { shardsWait } = this
+    const waitedMs = this.shares.shards.isWaiting ? nowMs - shardsWait.sinceMs : 0
+    const excessMs = Math.min(waitedMs, shardsWait.previousMs) - turnLimits.ms
+    shardsWait.previousMs = waitedMs
+    return Math.min(turnLimits.owedMsMax, Math.max(0, excessMs))
   }
 
   /** Records whether a kind of work has something left to do. If so, the kinds that run before it in a turn leave its share unused. */
   setWaiting(kind: WorkKind, isWaiting: boolean): void {
     this.shares[kind].isWaiting = isWaiting
+    if (isWaiting && kind === 'shards') this.shardsWait.sinceMs = this.clock.now()
   }
 
   /** Records a stretch of work that ends now, so that a stall can be explained. */

@@ -69,6 +69,19 @@ describe('the budget of a turn', () => {
     assert.equal(Math.round(Math.max(...turns.slice(3))), turnLimits.ms)
   })
 
+  it('gives the shards as much time as input takes in overlong turns, but not after a single pause', () => {
+    const { clock, budget } = setUp()
+    const sharesMs = [1, 100, 1, 24, 24, 24, 100, 100, 1].map(inputMs => {
+      clock.work(inputMs)
+      const shareMs = budget.take('shards') - clock.now()
+      clock.work(shareMs)
+      budget.setWaiting('shards', true)
+      return Math.round(shareMs)
+    })
+    const { ms, owedMsMax } = turnLimits
+    assert.deepEqual(sharesMs, [ms, ms, ms, ms, 24, 24, 24, ms + owedMsMax, ms])
+  })
+
   it('starts a new turn when the thread has been idle', () => {
     const { clock, budget } = setUp()
     assert.equal(budget.isSpent, false)

@@ -33,7 +33,7 @@ const defaults = [turnLimits, shareLimits, lookAheadLimits, shortRunLimits, paus
 
 const budgets = {
   always() {
-    Object.assign(turnLimits, { ms: 0, relaxedMs: 0 })
+    Object.assign(turnLimits, { ms: 0, relaxedMs: 0, owedMsMax: 0 })
     Object.assign(shareLimits, { windowMsMin: 5, windowMsMax: 5 })
     Object.assign(lookAheadLimits, { requestsMin: 0 })
     Object.assign(shortRunLimits, { steps: 0 })
