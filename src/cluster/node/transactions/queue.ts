@@ -1,5 +1,6 @@
 import type { Clock } from '../../../base/lib/clock.ts'
 import { sum } from '../../../base/lib/lists.ts'
+import { addLock } from '../../../core/commands/transactions/piece.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
 import type { KeyLocks } from '../../../core/keyspace/transactions/rows.ts'
@@ -142,10 +143,12 @@ export class TransactionQueue<Job extends Queued> {
 
   /** Transactions that wait only behind a successor have moved up too. Otherwise they would time out in a long queue that is moving. */
   private noteProgress(successors: ReadonlySet<Job>): void {
-    const moved = new KeyClaims<Job>()
+    // One entry per key. With a claim for each transaction, every reader of a popular key would visit all the others.
+    const moved = new Map<string, boolean>()
     for (const job of this.waiting) {
-      if (!successors.has(job) && !moved.excludesAny(job.locks)) continue
-      if (successors.size < this.waiting.length) moved.add(job, job.locks)
+      if (!successors.has(job) && !excludes(moved, job.locks)) continue
+      if (successors.size < this.waiting.length)
+        job.locks.forEach((isExclusive, key) => void addLock(moved, key, isExclusive))
       this.owner.noteProgress(job)
     }
   }
@@ -186,6 +189,11 @@ export class TransactionQueue<Job extends Queued> {
     for (const job of passing) this.passed.add(job)
     for (const { jobs } of new Set(commitOf.values())) this.start(jobs)
   }
+}
+
+function excludes(held: KeyLocks, wanted: KeyLocks): boolean {
+  for (const key of wanted.keys()) if (held.has(key) && (held.get(key)! || wanted.get(key)!)) return true
+  return false
 }
 
 function mayShare(jobs: readonly Queued[]): boolean {

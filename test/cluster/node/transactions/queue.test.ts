@@ -126,6 +126,17 @@ describe('the queue of a coordinator', () => {
     assert.deepEqual(noted, ['AB', 'BC', 'CD'])
   })
 
+  it('reports no progress through a key that both transactions only read', async () => {
+    const noted: string[] = []
+    const queue = queueOf({
+      run: ([first]) => (first!.name === 'A' ? Promise.resolve(true) : new Promise(() => {})),
+      noteProgress: ({ name }) => noted.push(name),
+    })
+    for (const name of ['X', 'A', 'Abc', 'Xb', 'C', 'Ac', 'Xc']) queue.add(job(name, null))
+    await new Promise(setImmediate)
+    assert.deepEqual(noted, ['Abc', 'C', 'Ac', 'Xc'])
+  })
+
   it('holds transactions in order while too many keys are in use', async context => {
     const { runningKeysMax } = transactionLimits
     context.after(() => Object.assign(transactionLimits, { runningKeysMax }))
