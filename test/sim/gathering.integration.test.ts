@@ -182,6 +182,23 @@ describe('the leaders of three simulated nodes', () => {
     assert.equal(leadingNodes(cluster).length, 1)
   })
 
+  it('stay together if only a node that leads nothing is saturated', async () => {
+    const cluster = await boot()
+    cluster.machines[2]!.busyShare = 1
+    await write(cluster, 20_000)
+    assert.deepEqual(leadingNodes(cluster), ['node1'])
+  })
+
+  it('stay together if all nodes are saturated, even when a restarted one has not measured that yet', async () => {
+    const cluster = await boot()
+    for (const machine of cluster.machines) machine.busyShare = 1
+    await write(cluster, 12_000)
+    await finish(cluster, cluster.machines[2]!.stop())
+    void cluster.machines[2]!.start()
+    await write(cluster, 12_000)
+    assert.deepEqual(leadingNodes(cluster), ['node1'])
+  })
+
   it('stay together if one shard saturates their node, or if no node has time to spare', async () => {
     const cluster = await boot()
     cluster.machines[0]!.busyShare = 1

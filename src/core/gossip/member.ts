@@ -156,7 +156,7 @@ export interface MemberDetails {
   readonly work?: WorkReport | null
   /** When its process started, in ms since 1970 by its own clock. Absent if it does not balance by load. */
   readonly startedMs?: number
-  /** The node's measured CPU use over the last few seconds. It is reported only while leaders gather (node/control/gathering.ts). */
+  /** The node's measured CPU use over the last few seconds, if leaders can gather (node/control/gathering.ts). 0 or absent if unknown. */
   readonly busyPercent?: number
   /** The latency that the node's disk and network would add to a write that it leads. 0 or absent if that is unknown. */
   readonly writeDelayMs?: number

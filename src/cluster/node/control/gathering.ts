@@ -20,6 +20,8 @@ export interface GatheringOptions extends Pick<NodeContext, 'host' | 'metadata' 
 
 /** A node reports the lowest CPU share of this many samples, so that a burst does not count. */
 const busySamples = 4
+/** A node reports no CPU share until it has this many samples. The first ones precede its calls, so it would seem idle after a restart. */
+const startSamples = 2 * busySamples
 /** A node reports the shortest sync of this many samples. */
 const syncSamples = 8
 /** Above this CPU share, a sync seems longer than it is, because the main thread notices its end late. */
@@ -28,7 +30,7 @@ const calmShareMax = 0.7
 const slow = { factor: 2, marginMs: 4 }
 
 export class Gathering extends Component<GatheringOptions> implements Part {
-  private busyShares: number[] = [0]
+  private busyShares: number[] = []
   private syncsMs: number[] = []
   /** The shortest round trip to each peer, which is that of the network and not of a busy node. */
   private readonly tripsMs = new Map<string, number>()
@@ -94,8 +96,10 @@ export class Gathering extends Component<GatheringOptions> implements Part {
     // A leader waits for the nearest peers that complete its majority.
     const tripMs = tripsMs[Math.ceil(peers.length / 2) - 1] ?? 0
     const isKnown = this.syncsMs.length === syncSamples && tripsMs.length === peers.length
+    const hasShare = this.isPossible && this.busyShares.length === startSamples
+    const share = Math.min(...this.busyShares.slice(-busySamples))
     return {
-      busyPercent: Math.round(100 * Math.min(...this.busyShares)),
+      busyPercent: hasShare ? Math.max(1, Math.round(100 * share)) : 0,
       writeDelayMs: isKnown ? Math.ceil(tripMs + Math.min(...this.syncsMs)) : 0,
     }
   }
@@ -104,7 +108,7 @@ export class Gathering extends Component<GatheringOptions> implements Part {
     const { node, host, loadMeter } = this.options
     const isMeasured = this.isPossible && loadMeter.hasCalls
     const share = isMeasured ? Math.min(1, Math.max(node.busyShare?.() ?? 0, loadMeter.threadShare)) : 0
-    this.busyShares = [...this.busyShares, share].slice(-busySamples)
+    this.busyShares = [...this.busyShares, share].slice(-startSamples)
     if (host.syncMs === 0) return
     // A busy node drops its old samples, because those from a calmer time would make it seem to have the best disk.
     this.syncsMs =

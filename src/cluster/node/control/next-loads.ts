@@ -150,9 +150,12 @@ function peakLoad(sample: LoadSample, shards: readonly ShardPlacement[], nodes: 
   return Math.max(...nodeLoads(sample, shards, nodes)) + leadingCost(sum(sample.leader), leading.size)
 }
 
-/** Whether one node is saturated while another has time to spare. */
-export function isLopsided(shares: readonly number[]): boolean {
-  return Math.max(...shares) >= busyShares.saturated && Math.min(...shares) <= busyShares.calm
+/** Whether a leading node is saturated while another has time to spare. Spreading would only add work to a saturated follower. */
+export function isLopsided(shares: ReadonlyMap<string, number>, leaders: Survey['leaders']): boolean {
+  const isSaturated = [...shares].some(
+    ([node, share]) => share >= busyShares.saturated && leaders.includes(node),
+  )
+  return isSaturated && Math.min(...shares.values()) <= busyShares.calm
 }
 
 /** The record that spreads gathered leaders, if the cluster is lopsided and spreading is a relief. */
@@ -161,7 +164,8 @@ function spreadingLoads(
   nodes: readonly string[],
   sample: LoadSample,
 ): PlacementLoads | undefined {
-  if (!isLopsided(nodes.map(node => survey.gathering!.busyShares.get(node) ?? 0))) return undefined
+  const shares = new Map([...survey.gathering!.busyShares].filter(([node]) => nodes.includes(node)))
+  if (!isLopsided(shares, survey.leaders)) return undefined
   const today = currentPlacement(metadata, survey.leaders)
   const loads = recordOf(sample, today, false) ?? evenLoads
   const { shards } = targetPlacement(withLoads(metadata, loads), isLost, hash64, survey.leaders)
@@ -180,7 +184,7 @@ function needsSpread(
   // The leaders gather where most of them are, which may be any node.
   const after = Math.max(...nodes.map(node => peakLoad(sample, gatheredOn(node), nodes)))
   const before = peakLoad(sample, today, nodes)
-  const busiestShare = Math.max(...survey.gathering!.busyShares.values())
+  const busiestShare = Math.max(0, ...survey.gathering!.busyShares.values())
   return after > Math.max(survey.loadMin, before) && (busiestShare * after) / before > busyShares.calm
 }
 

@@ -23,7 +23,7 @@ export interface Survey {
   /** Present if the leaders gather whenever no loads are recorded (gathering.ts). */
   readonly gathering?: {
     readonly hosts: readonly string[]
-    /** By node: its measured CPU use, from 0 to 1. */
+    /** By node: its measured CPU use, from 0 to 1. A node that has just started is missing. */
     readonly busyShares: ReadonlyMap<string, number>
   }
 }

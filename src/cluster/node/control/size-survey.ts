@@ -124,7 +124,7 @@ export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
   }
 
   async collect(): Promise<Survey> {
-    const { metadata, leaderOf, node } = this.options
+    const { node } = this.options
     const own = this.report()
     const { responses: reports } = await queryNodes(this.options, 'sizes', {}, requestTimeoutMs, own)
     for (const [from, { doublings = 0 }] of reports)
@@ -133,22 +133,29 @@ export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
       reports,
       bytesMin: this.needsSizes ? (node.sizedBytesMin ?? never) : never,
       loadMin: node.busyLoadMin ?? never,
-      leaders: Array.from({ length: metadata()?.settings.shardCount ?? 0 }, (_, shard) => leaderOf(shard)),
+      leaders: this.leaders(),
       ...(this.options.gathering.isPossible && {
         gathering: { hosts: this.options.hosts(), busyShares: this.busyShares() },
       }),
     }
   }
 
+  private leaders(): Survey['leaders'] {
+    const { metadata, leaderOf } = this.options
+    return Array.from({ length: metadata()?.settings.shardCount ?? 0 }, (_, shard) => leaderOf(shard))
+  }
+
   private busyShares(): Map<string, number> {
     const records = this.options.detector.view.records().filter(({ state }) => !isGone(state))
-    return new Map(records.map(({ nodeId, busyPercent = 0 }) => [nodeId, busyPercent / 100]))
+    return new Map(
+      records.flatMap(({ nodeId, busyPercent }) => (busyPercent ? [[nodeId, busyPercent / 100]] : [])),
+    )
   }
 
   /** If gathered leaders saturate their node, starts a survey now instead of waiting for the next one. */
   private noticeSaturation(): void {
     const isGathered = this.options.gathering.isPossible && this.options.metadata()!.loads === undefined
-    const isDue = isGathered && isLopsided([...this.busyShares().values()])
+    const isDue = isGathered && isLopsided(this.busyShares(), this.leaders())
     if (isDue && !this.wasSpreadDue) this.tick()
     this.wasSpreadDue = isDue
   }
