@@ -102,6 +102,23 @@ export class BrokerView {
   }
 
   /**
+   * The broker that metadata names for the shard's partitions. If one node leads all shards while another is stopping or down, the
+   * shards are divided among the remaining voters, which forward. librdkafka counts a broker as down until it needs that broker again,
+   * so without this it would find all brokers down by the end of a rolling restart, and kcat would exit.
+   */
+  partitionLeaderOf(shard: number, isStopping: (nodeId: string) => boolean): Broker {
+    const { shards } = this.status
+    const voters = shards[shard]?.voters ?? []
+    const staying = voters.filter(name => this.liveByName.has(name) && !isStopping(name)).sort()
+    const isDivided =
+      this.beyond.length === 0 &&
+      staying.length > 0 &&
+      staying.length < voters.length &&
+      shards.every(({ leader }) => leader === shards[0]!.leader)
+    return isDivided ? this.liveByName.get(staying[shard % staying.length]!)! : this.leaderOf(shard)
+  }
+
+  /**
    * One broker for a client, by rendezvous hashing. Every node chooses the same one, and the choice changes only
    * when that broker goes or a preferred one comes.
    */

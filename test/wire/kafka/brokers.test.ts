@@ -61,6 +61,26 @@ describe('the brokers of a cluster', () => {
     }
   })
 
+  it('divide the partitions while one node leads all shards and another is stopping or down', () => {
+    const named = (leaders: readonly string[], state: NodeStatus['state'], stopping = '') => {
+      const voters = ['node3', 'node2', 'node1']
+      const nodes = voters.map(nodeId => ({
+        ...someStatus.nodes[0]!,
+        nodeId,
+        state: nodeId === 'node2' ? state : ('alive' as const),
+      }))
+      const shards = leaders.map(leader => ({ ...someStatus.shards[0]!, leader, voters }))
+      const status = { ...someStatus, nodes, shards, lagging: [] }
+      const view = new BrokerView(status, 'node1', node => splitAddress(node!.address))
+      return leaders.map((_, shard) => view.partitionLeaderOf(shard, name => name === stopping).nodeId)
+    }
+    const gathered = ['node3', 'node3', 'node3', 'node3']
+    assert.deepEqual(named(gathered, 'alive'), [3, 3, 3, 3])
+    assert.deepEqual(named(gathered, 'alive', 'node2'), [1, 3, 1, 3])
+    assert.deepEqual(named(gathered, 'dead'), [1, 3, 1, 3])
+    assert.deepEqual(named(['node3', 'node3', 'node1', 'node1'], 'dead'), [3, 3, 1, 1])
+  })
+
   it('send clients beyond a partition if this node is cut off', () => {
     const idsOf = ({ listed }: BrokerView) => listed.map(({ nodeId }) => nodeId)
     const view = viewWith({ isUnreachable: true }, null, [], true)

@@ -219,11 +219,12 @@ function placementsFor(brokers: BrokerView, context: RequestContext): (shard: nu
   // A client refreshes its metadata through any of its connections, so the choice must not depend on the connection.
   const single =
     context.version === singleLeaderVersion ? brokers.brokerOfClient(`${host} ${clientId}`) : null
+  const isStopping = context.options.sentinel?.isStopping ?? (() => false)
   const placements: Placement[] = []
   const placementOf = (shard: number): Placement => {
     const { all, live, inSync } = brokers.replicasOf(shard)
     return {
-      leaderId: (single ?? brokers.leaderOf(shard)).nodeId,
+      leaderId: (single ?? brokers.partitionLeaderOf(shard, isStopping)).nodeId,
       replicaNodes: all,
       isrNodes: inSync,
       offlineReplicas: all.filter(id => !live.includes(id)),
