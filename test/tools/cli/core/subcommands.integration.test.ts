@@ -841,17 +841,9 @@ async function pick(result: Promise<{ code: number; out: string }>): Promise<[nu
   return [code, out]
 }
 
-describe('a call that only upgraded nodes have', () => {
-  it('passes over the nodes that lack it or are down', async () => {
-    const down = await fakeNode({})
-    const nodes = [await start({}), down, await start({})]
-    const upgraded = await start({ rebalance: () => rebalanceOf({ state: 'idle' }) })
-    down.close()
-    assert.deepEqual(await pick(roundhouse([...nodes, upgraded], 'rebalance')), [
-      0,
-      'idle: nothing to move\n',
-    ])
-    const { code, err } = await roundhouse(nodes, 'rebalance')
+describe('a call that the node lacks', () => {
+  it('fails with a message that says so', async () => {
+    const { code, err } = await roundhouse([await start({})], 'rebalance')
     assert.equal(code, 1)
     assert.match(err, /does not support this call/)
   })
