@@ -54,7 +54,10 @@ export class LocalShard {
   /** The sum of `weightOf` over the log. */
   private writeCount = 0
   private view: View | null = null
-  /** Most trials use none of the keys of the recent writes, and so need not replay them. */
+  /**
+   * Most trials use none of the keys of the recent writes, and so need not replay them. A trial that missed a write would only have to
+   * run again, because its commit validates what it has read.
+   */
   private needsRecent = false
 
   constructor(header: PieceHeader, steps: Steps, recent: RecentWrites) {
