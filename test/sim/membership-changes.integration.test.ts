@@ -15,7 +15,7 @@ import {
   settleMs,
   wait,
 } from './by-hand.ts'
-import { SimCluster } from './sim-cluster.ts'
+import { SimCluster, type SimMachine } from './sim-cluster.ts'
 
 describe('nodes that leave together', () => {
   it('receive no replica, and all stay if the rules reject their removal', async () => {
@@ -342,5 +342,38 @@ describe('a quarantined replica whose configuration is lost', () => {
     assert.ok(replicas.has(unassigned))
     assert.ok(replicaOf(machine)!.id > id)
     await assertIntact(cluster, machine)
+  })
+})
+
+describe('an archive that reads nothing', () => {
+  /** Returns whether a follower's replica is gone ten seconds after `replace` has started its replacement. */
+  async function isRemovedSoon(
+    replace: (cluster: SimCluster, holder: SimMachine) => unknown,
+  ): Promise<boolean> {
+    const cluster = await boot(4, 3, false)
+    const { archives, controller } = cluster.machines[0]!.node!
+    await finish(cluster, archives.open({ id: 'stalled', location: 'memory', nonce: 1 }))
+    const holder = cluster.machines.findLast(each => replicaOf(each)?.isLeader === false)!
+    const { id } = replicaOf(holder)!
+    await finish(cluster, Promise.resolve(replace(cluster, holder)))
+    const isRemoved = () =>
+      !namedBy(controller.metadata!.shards.get(0)!).some(({ replica }) => replica === id)
+    const wasSoon = await wait(cluster, 10_000, isRemoved)
+    assert.ok(await wait(cluster, settleMs, isRemoved))
+    return wasSoon
+  }
+
+  it('delays the removal of a replica that has moved', async () => {
+    const isSoon = await isRemovedSoon((cluster, holder) =>
+      move(cluster, holder, cluster.machines.find(each => replicaOf(each) === undefined)!),
+    )
+    assert.equal(isSoon, false)
+  })
+
+  it('does not delay the removal of an unfit replica', async () => {
+    const isSoon = await isRemovedSoon((_, holder) =>
+      holder.node!.controller.execute('META.UNFIT', { group: 0, replica: replicaOf(holder)!.id }),
+    )
+    assert.equal(isSoon, true)
   })
 })

@@ -391,8 +391,10 @@ export class Controller extends Component<ControllerOptions> implements Part {
         return
       }
       case 'change': {
-        if (step.changes[0]!.kind === 'removeNode' && this.options.delaysRemoval(replica, operation.id))
-          return
+        const { kind, replica: id } = step.changes[0]!
+        // An unfit replica serves no entries, so an archive gains nothing by it.
+        const mayHaveEntries = kind === 'removeNode' && !record.unfit.includes(id)
+        if (mayHaveEntries && this.options.delaysRemoval(replica, operation.id)) return
         const context = encodeChange({
           operation: operation.id,
           expectedIndex: replica.configuration.index,
