@@ -166,7 +166,13 @@ export function addFeatureParts(cluster: ClusterParts, node: () => Pick<Service,
     memoryBytes: () => options.memoryBytes ?? Number.POSITIVE_INFINITY,
     hasCopies: () => copies.isInUse,
   })
-  const callPause = new CallPause({ ...context, gate: router.gate, longCalls: router.longCalls, splits })
+  const callPause = new CallPause({
+    ...context,
+    gate: router.gate,
+    longCalls: router.longCalls,
+    splits,
+    watches: [watches, movements],
+  })
   return {
     ...cluster,
     slowLog,

@@ -98,7 +98,8 @@ class Watching {
         }
         // After a doubling or a load, the cursor has shards that the client does not know. A progress message sends them at once, before
         // any change names one of them.
-        if (update.kind === 'idle' && watch.cursor.size > this.sentCursor.size) dueMs = 0
+        if (update.kind === 'idle' && (update.isCursorDue || watch.cursor.size > this.sentCursor.size))
+          dueMs = 0
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
         await this.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })

@@ -122,10 +122,11 @@ export class EventWriter {
   }
 
   /** The cursor must already point past these events. Resolves when more can be written. */
-  async send(events: readonly Event[]): Promise<void> {
+  async send(events: readonly Event[], isCursorDue = false): Promise<void> {
     const id = this.cursor()
     const nowMs = this.clock.now()
     const isDue =
+      isCursorDue ||
       id.length <= eventLimits.shortIdChars ||
       nowMs - this.cursorSentMs >= eventLimits.aliveMs ||
       events.some(({ name }) => name !== undefined)

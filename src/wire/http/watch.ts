@@ -60,7 +60,8 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
             if (events.signal.aborted) return
             if (update.kind === 'idle') {
               if (update.mark !== undefined) await events.send([{ name: update.mark, data: {} }])
-              else if (!hadCursor && watch.cursor.size > 0) await events.send([])
+              else if (update.isCursorDue || (!hadCursor && watch.cursor.size > 0))
+                await events.send([], true)
               hadCursor = watch.cursor.size > 0
               continue
             }

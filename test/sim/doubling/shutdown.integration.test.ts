@@ -39,3 +39,38 @@ it('a watch continues after the only node was shut down in the pause of a doubli
   }
   assert.deepEqual(failed, [])
 })
+
+it('a watch continues after all nodes have crashed in the pause of a doubling', async () => {
+  const cluster = await boot(3, 3)
+  const machine = cluster.machines[0]!
+  const { streams, watches } = machine.node!
+  const options = { key: null, prefix: emptyBytes, from: null }
+  const watch = await finish(cluster, watches.open(options))
+  // Like a client, the test learns a cursor only when the node sends one.
+  let sent = watch.cursor
+  const read = async () => {
+    for (;;) {
+      const result = await watch.next(1_000, Number.POSITIVE_INFINITY)
+      if (result.kind === 'changes' || result.isCursorDue) sent = watch.cursor
+    }
+  }
+  read().catch(() => watch.close())
+  // A record advances the shard without a change for the watch, and makes the doubling write a checkpoint.
+  const limits = { retentionMs: null, retentionBytes: null }
+  await finish(cluster, streams.create({ name: 'events', partitions: 1, ifMissing: false, ...limits }))
+  const records = [{ key: null, value: Uint8Array.of(1), headers: [], type: 0 }]
+  await finish(
+    cluster,
+    streams.produce({ stream: 'events', partition: 0, records, session: null, timeoutMs: 5_000 }),
+  )
+  await requestShards(cluster, 2)
+  assert.ok(
+    await wait(cluster, 5_000, () => machine.node!.controller.metadata!.doubling?.phase === 'holding'),
+  )
+  for (const each of cluster.machines) each.crash()
+  for (const each of cluster.machines) void each.start()
+  assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 2) && cluster.isSettled(3)))
+  await call(cluster, machine, 'SET', 'key', 'new')
+  const next = await finish(cluster, machine.node!.watches.open({ ...options, from: sent }))
+  assert.equal((await finish(cluster, next.next(1_000, 1_000))).kind, 'changes')
+})

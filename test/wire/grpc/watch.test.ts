@@ -118,6 +118,23 @@ describe('roundhouse.v1.Watch', () => {
     await isOpen(0)
   })
 
+  it('sends the cursor at once when it is due', async () => {
+    const { watches } = h.service
+    watches.onNext = () => {
+      if (watches.position === 9) return null
+      watches.position = 9
+      return { kind: 'idle', isCursorDue: true }
+    }
+    const got: WatchResponse[] = []
+    open({ progressMs: 600_000 })
+      .on('error', () => {})
+      .on('data', (message: WatchResponse) => got.push(message))
+    await until('it says where it stands', () => got.length >= 2)
+    const { news } = got[1]!
+    assert.ok(news?.$case === 'progress')
+    assert.deepEqual(Object.values(news.value.places), [9n])
+  })
+
   it('passes the request on and returns the cursor with the events', async () => {
     const update = [entry(9, 2), null] as (WatchResult | null)[]
     h.service.watches.onNext = () => update.shift() ?? null

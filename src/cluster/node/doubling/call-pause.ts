@@ -11,12 +11,14 @@ import type { CallGate } from '../routing/call-gate.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LongCalls, LongCallsWait } from '../routing/long-calls.ts'
 import { drain } from '../routing/pause.ts'
+import type { Watches } from '../watch/watches.ts'
 import type { Splits } from './splits.ts'
 
 export interface CallPauseOptions extends NodeContext {
   readonly gate: CallGate
   readonly longCalls: Pick<LongCalls, 'wait'>
   readonly splits: Pick<Splits, 'isSwitching' | 'children'>
+  readonly watches: readonly Pick<Watches, 'announceCursors'>[]
 }
 
 /** The longest wait for calls in flight. If a call takes longer, the doubling tries again later. */
@@ -33,7 +35,7 @@ export class CallPause extends Component<CallPauseOptions> implements Part {
 
   /** Waits for what would prolong a pause: buffered records, long calls, and a checkpoint, which would delay those of the children. */
   async prepare(): Promise<LongCallsWait> {
-    const { clock, host, longCalls, splits } = this.options
+    const { clock, host, longCalls, splits, watches } = this.options
     // Another node may wait that long for its own checkpoint.
     host.checkpointer.postpone(checkpointMsMax + pauseMsMax)
     for (const each of splits.children) {
@@ -43,6 +45,8 @@ export class CallPause extends Component<CallPauseOptions> implements Part {
     }
     const isQuiet = () => !host.checkpointer.isRunning && !splits.children.some(each => each.isFlushing)
     await pollUntil(clock, isQuiet, checkpointMsMax, pollMs)
+    // All shards may now have a checkpoint of the same moment, so a crash of the cluster would otherwise end most watches.
+    for (const each of watches) each.announceCursors()
     return await longCalls.wait()
   }
 

@@ -92,4 +92,6 @@ export type WatchResult =
       readonly kind: 'idle'
       /** Only with `initial`. `loading`: the existing keys follow, and replace all that the client has. `loaded`: they are complete. */
       readonly mark?: 'loading' | 'loaded'
+      /** The client should get the cursor now, because a restart would lose the history before it. */
+      readonly isCursorDue?: true
     }

@@ -50,6 +50,7 @@ export class Watch implements OpenWatch, Subscriber {
   private sampledMs = Number.NEGATIVE_INFINITY
   private failure: Error | null = null
   private isClosed = false
+  private isCursorDue = false
   private readonly pause = new Pause()
 
   constructor(
@@ -87,6 +88,17 @@ export class Watch implements OpenWatch, Subscriber {
     this.freeze()
   }
 
+  /** Makes `next` ask for the cursor to be sent, once it has returned all changes. */
+  announceCursor(): void {
+    this.isCursorDue = true
+    this.pause.wake()
+  }
+
+  private cursorDue(): WatchResult {
+    this.isCursorDue = false
+    return { kind: 'idle', isCursorDue: true }
+  }
+
   onBehind(subscription: Subscription): void {
     this.behind.add(subscription)
     this.pause.wake()
@@ -116,10 +128,11 @@ export class Watch implements OpenWatch, Subscriber {
         if (this.failure !== null) throw this.failure
         if (this.isDetached && !this.isClosed) {
           this.watches.reattach(this)
-          return { kind: 'idle' }
+          return this.cursorDue()
         }
         const [subscription] = this.behind
         if (subscription === undefined) {
+          if (this.isCursorDue) return this.cursorDue()
           const leftMs = untilMs - this.watches.clock.now()
           if (this.isClosed || leftMs <= 0) return { kind: 'idle' }
           await this.pause.wait(leftMs, this.watches.clock)

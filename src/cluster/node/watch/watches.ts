@@ -217,6 +217,11 @@ export class Watches implements WatchService, WatchOwner, Part {
     this.longPolls.abandonAll()
   }
 
+  /** Sends each client its cursor. The shards' histories start at their checkpoints after a crash, so an older cursor would be useless. */
+  announceCursors(): void {
+    for (const watch of this.watches) watch.announceCursor()
+  }
+
   reattach(watch: Watch): void {
     const { cursor, scope } = watch
     const positions = positionsUnder(cursor, scope.single?.slot ?? null, this.options.sharding().shardCount)
