@@ -103,19 +103,22 @@ export class BrokerView {
 
   /**
    * The broker that metadata names for the shard's partitions. If one node leads all shards while another is stopping or down, the
-   * shards are divided among the remaining voters, which forward. librdkafka counts a broker as down until it needs that broker again,
+   * shards are divided among the healthy voters, which forward. librdkafka counts a broker as down until it needs that broker again,
    * so without this it would find all brokers down by the end of a rolling restart, and kcat would exit.
    */
   partitionLeaderOf(shard: number, isStopping: (nodeId: string) => boolean): Broker {
-    const { shards } = this.status
+    const { shards, nodes } = this.status
     const voters = shards[shard]?.voters ?? []
-    const staying = voters.filter(name => this.liveByName.has(name) && !isStopping(name)).sort()
+    const staying = voters.filter(name => this.liveByName.has(name) && !isStopping(name))
+    const hasBadDisk = (name: string) =>
+      nodes.some(({ nodeId, disk }) => nodeId === name && (disk === 'full' || disk === 'hung'))
+    const fit = staying.filter(name => !this.lagging.has(`${shard} ${name}`) && !hasBadDisk(name)).sort()
     const isDivided =
       this.beyond.length === 0 &&
-      staying.length > 0 &&
+      fit.length > 0 &&
       staying.length < voters.length &&
       shards.every(({ leader }) => leader === shards[0]!.leader)
-    return isDivided ? this.liveByName.get(staying[shard % staying.length]!)! : this.leaderOf(shard)
+    return isDivided ? this.liveByName.get(fit[shard % fit.length]!)! : this.leaderOf(shard)
   }
 
   /**

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { emptyBytes } from '../../../src/base/lib/bytes.ts'
-import { boot, call, finish, settleMs, wait } from '../by-hand.ts'
+import { boot, call, finish, replicaOf, settleMs, wait } from '../by-hand.ts'
 import { hasShards, requestShards } from './double-shards.ts'
 
 /** Stops the only node this long after a doubling's hold has begun. Returns what its watch gets after the restart. */
@@ -40,37 +40,45 @@ it('a watch continues after the only node was shut down in the pause of a doubli
   assert.deepEqual(failed, [])
 })
 
-it('a watch continues after all nodes have crashed in the pause of a doubling', async () => {
-  const cluster = await boot(3, 3)
-  const machine = cluster.machines[0]!
-  const { streams, watches } = machine.node!
-  const options = { key: null, prefix: emptyBytes, from: null }
-  const watch = await finish(cluster, watches.open(options))
-  // Like a client, the test learns a cursor only when the node sends one.
-  let sent = watch.cursor
-  const read = async () => {
-    for (;;) {
-      const result = await watch.next(1_000, Number.POSITIVE_INFINITY)
-      if (result.kind === 'changes' || result.isCursorDue) sent = watch.cursor
+for (const hasReplica of [true, false])
+  it(`a watch at a node ${hasReplica ? 'with' : 'without'} the shard continues after all nodes have crashed in the pause of a doubling`, async () => {
+    const cluster = await boot(4, 3)
+    const machine = cluster.machines.find(each => (replicaOf(each) !== undefined) === hasReplica)!
+    const { streams, watches } = machine.node!
+    const options = { key: null, prefix: emptyBytes, from: null }
+    const watch = await finish(cluster, watches.open(options))
+    // Like a client, the test learns a cursor only when the node sends one.
+    let sent = watch.cursor
+    const read = async () => {
+      for (;;) {
+        const result = await watch.next(1_000, Number.POSITIVE_INFINITY)
+        if (result.kind === 'changes' || result.isCursorDue) sent = watch.cursor
+      }
     }
-  }
-  read().catch(() => watch.close())
-  // A record advances the shard without a change for the watch, and makes the doubling write a checkpoint.
-  const limits = { retentionMs: null, retentionBytes: null }
-  await finish(cluster, streams.create({ name: 'events', partitions: 1, ifMissing: false, ...limits }))
-  const records = [{ key: null, value: Uint8Array.of(1), headers: [], type: 0 }]
-  await finish(
-    cluster,
-    streams.produce({ stream: 'events', partition: 0, records, session: null, timeoutMs: 5_000 }),
-  )
-  await requestShards(cluster, 2)
-  assert.ok(
-    await wait(cluster, 5_000, () => machine.node!.controller.metadata!.doubling?.phase === 'holding'),
-  )
-  for (const each of cluster.machines) each.crash()
-  for (const each of cluster.machines) void each.start()
-  assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 2) && cluster.isSettled(3)))
-  await call(cluster, machine, 'SET', 'key', 'new')
-  const next = await finish(cluster, machine.node!.watches.open({ ...options, from: sent }))
-  assert.equal((await finish(cluster, next.next(1_000, 1_000))).kind, 'changes')
-})
+    read().catch(() => watch.close())
+    // A record advances the shard without a change for the watch, and makes the doubling write a checkpoint.
+    const limits = { retentionMs: null, retentionBytes: null }
+    await finish(cluster, streams.create({ name: 'events', partitions: 1, ifMissing: false, ...limits }))
+    // A node without the shard then waits in a long poll, which a record does not end.
+    await wait(cluster, 2_000)
+    const records = [{ key: null, value: Uint8Array.of(1), headers: [], type: 0 }]
+    await finish(
+      cluster,
+      streams.produce({ stream: 'events', partition: 0, records, session: null, timeoutMs: 5_000 }),
+    )
+    // The nodes with the shard are ready last, as if their checkpoints took a while.
+    for (const { node, clock } of cluster.machines.filter(each => replicaOf(each) !== undefined)) {
+      const announce = node!.watches.announceCursors.bind(node!.watches)
+      node!.watches.announceCursors = spreadMs => void clock.after(10, () => announce(spreadMs))
+    }
+    await requestShards(cluster, 2)
+    assert.ok(
+      await wait(cluster, 5_000, () => machine.node!.controller.metadata!.doubling?.phase === 'holding'),
+    )
+    for (const each of cluster.machines) each.crash()
+    for (const each of cluster.machines) void each.start()
+    assert.ok(await wait(cluster, settleMs, () => hasShards(cluster, 2) && cluster.isSettled(4)))
+    await call(cluster, machine, 'SET', 'key', 'new')
+    const next = await finish(cluster, machine.node!.watches.open({ ...options, from: sent }))
+    assert.equal((await finish(cluster, next.next(1_000, 1_000))).kind, 'changes')
+  })

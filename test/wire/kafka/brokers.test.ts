@@ -62,15 +62,22 @@ describe('the brokers of a cluster', () => {
   })
 
   it('divide the partitions while one node leads all shards and another is stopping or down', () => {
-    const named = (leaders: readonly string[], state: NodeStatus['state'], stopping = '') => {
+    const named = (
+      leaders: readonly string[],
+      state: NodeStatus['state'],
+      stopping = '',
+      first: Partial<NodeStatus> = {},
+      lagging: ClusterStatus['lagging'] = [],
+    ) => {
       const voters = ['node3', 'node2', 'node1']
       const nodes = voters.map(nodeId => ({
         ...someStatus.nodes[0]!,
         nodeId,
         state: nodeId === 'node2' ? state : ('alive' as const),
+        ...(nodeId === 'node1' ? first : {}),
       }))
       const shards = leaders.map(leader => ({ ...someStatus.shards[0]!, leader, voters }))
-      const status = { ...someStatus, nodes, shards, lagging: [] }
+      const status = { ...someStatus, nodes, shards, lagging }
       const view = new BrokerView(status, 'node1', node => splitAddress(node!.address))
       return leaders.map((_, shard) => view.partitionLeaderOf(shard, name => name === stopping).nodeId)
     }
@@ -78,6 +85,8 @@ describe('the brokers of a cluster', () => {
     assert.deepEqual(named(gathered, 'alive'), [3, 3, 3, 3])
     assert.deepEqual(named(gathered, 'alive', 'node2'), [1, 3, 1, 3])
     assert.deepEqual(named(gathered, 'dead'), [1, 3, 1, 3])
+    assert.deepEqual(named(gathered, 'dead', '', { disk: 'hung' }), [3, 3, 3, 3])
+    assert.deepEqual(named(gathered, 'dead', '', {}, [{ ...someLag, shard: 0, node: 'node1' }]), [3, 3, 1, 3])
     assert.deepEqual(named(['node3', 'node3', 'node1', 'node1'], 'dead'), [3, 3, 1, 1])
   })
 

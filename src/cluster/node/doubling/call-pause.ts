@@ -46,7 +46,7 @@ export class CallPause extends Component<CallPauseOptions> implements Part {
     const isQuiet = () => !host.checkpointer.isRunning && !splits.children.some(each => each.isFlushing)
     await pollUntil(clock, isQuiet, checkpointMsMax, pollMs)
     // All shards may now have a checkpoint of the same moment, so a crash of the cluster would otherwise end most watches.
-    for (const each of watches) each.announceCursors()
+    for (const each of watches) each.announceCursors(checkpointMsMax)
     return await longCalls.wait()
   }
 

@@ -24,6 +24,8 @@ export interface Subscriber {
   onBehind(subscription: Subscription): void
   /** Called while the shard has no leader that this node can reach. */
   onLeaderless(error: Error): void
+  /** Called when its client should get the cursor without waiting for a change. */
+  announceCursor(): void
   /** Whether its unread changes should be kept. */
   keepsUp(): boolean
 }

@@ -94,7 +94,9 @@ export class Watch implements OpenWatch, Subscriber {
     this.pause.wake()
   }
 
-  private cursorDue(): WatchResult {
+  /** All watches of a node get here at once, so they take turns. A change that arrives meanwhile holds the cursor back. */
+  private async cursorDue(): Promise<WatchResult> {
+    await turnOfReceiver(turnBudgetOf(this.watches.clock), 'sending cursors to watches')
     this.isCursorDue = false
     return { kind: 'idle', isCursorDue: true }
   }
@@ -128,11 +130,11 @@ export class Watch implements OpenWatch, Subscriber {
         if (this.failure !== null) throw this.failure
         if (this.isDetached && !this.isClosed) {
           this.watches.reattach(this)
-          return this.cursorDue()
+          return await this.cursorDue()
         }
         const [subscription] = this.behind
         if (subscription === undefined) {
-          if (this.isCursorDue) return this.cursorDue()
+          if (this.isCursorDue) return await this.cursorDue()
           const leftMs = untilMs - this.watches.clock.now()
           if (this.isClosed || leftMs <= 0) return { kind: 'idle' }
           await this.pause.wait(leftMs, this.watches.clock)

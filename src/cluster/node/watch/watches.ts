@@ -113,6 +113,7 @@ export class Watches implements WatchService, WatchOwner, Part {
   private readonly historyFetchQueue: (() => void)[] = []
   private cancelCheck: (() => void) | null = null
   private isStopped = false
+  private announcesUntilMs = Number.NEGATIVE_INFINITY
   private onEmpty: () => void = () => {}
 
   static readonly fitMs = 5_000
@@ -217,8 +218,12 @@ export class Watches implements WatchService, WatchOwner, Part {
     this.longPolls.abandonAll()
   }
 
-  /** Sends each client its cursor. The shards' histories start at their checkpoints after a crash, so an older cursor would be useless. */
-  announceCursors(): void {
+  /**
+   * Sends each client its cursor. The shards' histories start at their checkpoints after a crash, so an older cursor would be useless.
+   * This also ends the long polls of other nodes. They do the same within `spreadMs`, so a mirror's position may arrive that much later.
+   */
+  announceCursors(spreadMs: number): void {
+    this.announcesUntilMs = this.clock.now() + spreadMs
     for (const watch of this.watches) watch.announceCursor()
   }
 
@@ -539,6 +544,8 @@ export class Watches implements WatchService, WatchOwner, Part {
     mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
     this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
+    if (response.changes.length === 0 && this.clock.now() < this.announcesUntilMs)
+      for (const { watch } of shard.feed.all) watch.announceCursor()
   }
 
   /** Serves a node that has no replica of the shard. */
