@@ -4,6 +4,7 @@ import { sessionId } from '../../../src/base/api/sessions.ts'
 import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { type Call, execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import type { JournalWriter } from '../../../src/cluster/shard/loop/journal-writer.ts'
+import { nodeUncommittedBytesMax } from '../../../src/cluster/shard/writes/proposal.ts'
 import type { Reply } from '../../../src/core/commands/command.ts'
 import { atomicArgs, repliesOf } from '../../../src/core/commands/server/atomic.ts'
 import { encodeWhole } from '../../../src/core/keyspace/types/whole-value.ts'
@@ -41,6 +42,18 @@ describe('a doubling', () => {
       assert.ok(await wait(cluster, settleMs, () => cluster.isSettled(nodes)))
       await assertIntact(cluster, cluster.machines.at(-1)!)
     })
+
+  it('finishes although a parent holds proposals that it will never apply', async () => {
+    const cluster = await boot(1, 1, false)
+    const { host } = cluster.machines[0]!.node!
+    const parent = host.group(0)!
+    await requestShards(cluster, 4)
+    assert.ok(await wait(cluster, settleMs, () => parent.children !== null))
+    parent.raft.raft.uncommittedBytes = nodeUncommittedBytesMax
+    // A large write makes the node count the proposals of all replicas again.
+    await call(cluster, cluster.machines[0]!, 'SET', 'large', 'x'.repeat(nodeUncommittedBytesMax / 60))
+    assert.ok(await wait(cluster, 10_000, () => hasShards(cluster, 4)))
+  })
 
   it('gives snapshots to a node that has missed two of them', async () => {
     const cluster = await boot()
