@@ -21,6 +21,8 @@ import { ownEntryBytesMax } from './journal-rules.ts'
 
 /** A due checkpoint completes within this time on a healthy disk. */
 const checkpointMsMax = 4_000
+/** One attempt to hold the shards for a doubling postpones it by at most this long (doubling/call-pause.ts). */
+const postponedMsMax = 7_100
 
 /** The private counters of a replica. */
 interface ReplicaInside {
@@ -58,7 +60,10 @@ export class Bounds {
   private readonly violated: (text: string) => void
   private readonly nowMs: () => number
   /** Since when a replica's memtable has been over its limit, with a healthy disk and no checkpoint started. */
-  private readonly over = new WeakMap<Replica, { readonly sinceMs: number; readonly lastMs: number }>()
+  private readonly over = new WeakMap<
+    Replica,
+    { readonly sinceMs: number; readonly lastMs: number; readonly wasPostponed: boolean }
+  >()
   /** The size of the largest entry that any leader accepted. It starts at the size of the changes made during boot. */
   private largestProposal = 128
 
@@ -174,6 +179,8 @@ export class Bounds {
   checkMemtables(node: Node, isDiskWell: boolean): void {
     const { limits } = node.host as unknown as HostInside
     const nowMs = this.nowMs()
+    const { postponedUntilMs } = node.host.checkpointer as unknown as { readonly postponedUntilMs: number }
+    const isPostponed = node.context.clock.now() < postponedUntilMs
     for (const replica of node.host.all()) {
       const shares =
         limits.activeSharesMax * limits.amplificationMax + (replica.copiedAt === null ? 0 : copiedMemtables)
@@ -186,8 +193,9 @@ export class Bounds {
       const lastMs = replica.checkpointedAtMs
       const known = this.over.get(replica)
       const sinceMs = known?.lastMs === lastMs ? known.sinceMs : nowMs
-      this.over.set(replica, { sinceMs, lastMs })
-      if (nowMs - sinceMs > checkpointMsMax)
+      const wasPostponed = isPostponed || (known?.lastMs === lastMs && known.wasPostponed)
+      this.over.set(replica, { sinceMs, lastMs, wasPostponed })
+      if (nowMs - sinceMs > checkpointMsMax + (wasPostponed ? postponedMsMax : 0))
         this.violated(
           `${node.nodeId}: replica ${replica.id} keeps ${replica.state.memtableBytes} bytes for ${Math.round(nowMs - sinceMs)} ms, the limit is ${memtableBytesMax}`,
         )
