@@ -2,6 +2,8 @@
 import nodeCrypto from 'node:crypto'
 import dns from 'node:dns/promises'
 import fs from 'node:fs'
+import { ServerResponse } from 'node:http'
+import { createRequire } from 'node:module'
 import { isIP } from 'node:net'
 import os from 'node:os'
 import vm from 'node:vm'
@@ -63,11 +65,32 @@ function shiftCertificates(): void {
 /** Nodes gossip how busy they are, so the load of the real machine would change their messages and move their leaders. */
 function simulateIdleProcessors(): void {
   const { readFileSync } = fs
+  const files = new Map<unknown, string>([
+    ['/proc/stat', 'cpu 0 0 0 0 0 0 0 0'],
+    ['/proc/thread-self/stat', `1 (node) R${' 0'.repeat(14)}`],
+  ])
   Object.assign(fs, {
-    readFileSync: (...args: Parameters<typeof readFileSync>) =>
-      args[0] === '/proc/stat' ? 'cpu 0 0 0 0 0 0 0 0' : readFileSync(...args),
+    readFileSync: (...args: Parameters<typeof readFileSync>) => files.get(args[0]) ?? readFileSync(...args),
   })
   performance.eventLoopUtilization = () => ({ idle: nowMs(), active: 0, utilization: 0 })
+}
+
+/** `INFO` and `/metrics` would report the real process. */
+function omitProcessReports(): void {
+  const { resourceUsage } = process
+  process.resourceUsage = () => ({ ...resourceUsage(), maxRSS: memory.rss / 1024 })
+  Object.assign(createRequire(import.meta.url)('prom-client'), { collectDefaultMetrics() {} })
+}
+
+/** Node.js takes the header `Date` from the real clock. */
+function omitHttpDates(): void {
+  const { writeHead } = ServerResponse.prototype
+  Object.assign(ServerResponse.prototype, {
+    writeHead(this: ServerResponse, ...args: Parameters<typeof writeHead>) {
+      this.sendDate = false
+      return writeHead.apply(this, args)
+    },
+  })
 }
 
 /** Call it before the nodes' code is loaded. */
@@ -75,6 +98,8 @@ export function simulateMachine(): void {
   simulateRandom()
   shiftCertificates()
   simulateIdleProcessors()
+  omitProcessReports()
+  omitHttpDates()
   Object.assign(os, {
     hostname: () => 'simulated',
     availableParallelism: () => 2,
