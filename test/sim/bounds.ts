@@ -64,6 +64,8 @@ export class Bounds {
     Replica,
     { readonly sinceMs: number; readonly lastMs: number; readonly wasPostponed: boolean }
   >()
+  /** The revision of each replica when it was first checked. */
+  private readonly firstRevisions = new WeakMap<Replica, number>()
   /** The size of the largest entry that any leader accepted. It starts at the size of the changes made during boot. */
   private largestProposal = 128
 
@@ -147,11 +149,15 @@ export class Bounds {
   }
 
   /** Checks the change ring for watches, which always keeps the newest entry whole, and those that listeners have yet to read. */
-  private checkRing(node: string, { id, changes }: Replica): void {
+  private checkRing(node: string, replica: Replica): void {
+    const { id, changes, shardEpoch } = replica
+    if (!this.firstRevisions.has(replica)) this.firstRevisions.set(replica, replica.revision)
     const ring = changes as unknown as RingInside
     const { bytesMax, keptAfter } = ring
     if (changes.size === 0) return
     const newest = ring.indexAt(ring.next - 1)
+    // A child starts with the unread changes that its parent was allowed to keep, and trims them with its first change of its own.
+    if (shardEpoch > 0 && newest <= this.firstRevisions.get(replica)!) return
     const bytes = changes.byteSize - (keptAfter < newest ? ring.valueBytes : 0)
     if (changes.size <= changeLimits.changesMax && bytes <= bytesMax) return
     if (ring.indexAt(ring.first) >= Math.min(newest, keptAfter + 1)) return

@@ -414,7 +414,10 @@ async function run(
     archive?.poll()
   }
   if (faults.every(({ kind }) => kind === 'one-way' || kind === 'log-stuck')) {
-    const groups = 1 + (swarm.settings.shardCount ?? 0)
+    const shardCount = swarm.settings.shardCount ?? 0
+    const counts = cluster.machines.map(({ node }) => node?.context.sharding().shardCount ?? 0)
+    // The children of doublings are groups too.
+    const groups = 1 + 2 * Math.max(shardCount, ...counts) - shardCount
     const elections = cluster.invariants!.elections - electionsBefore
     const max = groups * (2 + (electionsAMinuteMax * swarm.chaosMs) / 60_000)
     if (elections > max) violations.push(`${elections} elections under one-way cuts: ${max} are bearable`)
