@@ -1026,7 +1026,7 @@ export const mutations: readonly Mutation[] = [
     name: 'node-uncommitted-unbounded',
     reason: 'Each group limits its uncommitted bytes, but the node has no overall limit.',
     file: 'src/cluster/shard/loop/host.ts',
-    find: 'bytesLeft -= replica.raft.uncommittedBytes',
+    find: 'bytesLeft -= raft.uncommittedBytes',
     replace: 'bytesLeft -= 0',
   },
   {
