@@ -544,6 +544,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
     this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
+    // This may be the position that another node's `announceCursors` has sent after this node's own.
     if (response.changes.length === 0 && this.clock.now() < this.announcesUntilMs)
       for (const { watch } of shard.feed.all) watch.announceCursor()
   }

@@ -514,7 +514,8 @@ export class Host implements Loop {
   private countUncommitted(): void {
     let bytesLeft = this.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
     if (this.uncommitted.bytesLeft > (bytesLeft * 63) / 64) return
-    // A parent or a halted replica applies nothing more. Its proposals would count until it is removed, which takes a write to the meta shard.
+    // A parent or a halted replica applies nothing more. Its proposals would count until it is removed, and that removal needs
+    // this budget for a write to the meta shard.
     for (const { raft, children, halted } of this.replicas.all())
       if (children === null && halted === null) bytesLeft -= raft.uncommittedBytes
     this.uncommitted.bytesLeft = bytesLeft
