@@ -191,8 +191,8 @@ export const archiveMutations: readonly Mutation[] = [
     name: 'gap-while-member-has-entries',
     reason: 'An archive records a gap as soon as one member lacks its next entry.',
     file: 'src/cluster/node/archive/archives.ts',
-    find: 'this.membersOf(excerpt.log, metadata).every(lacks)',
-    replace: 'this.membersOf(excerpt.log, metadata).some(lacks)',
+    find: 'membersOf(metadata.shards.get(group)!).every(lacks)',
+    replace: 'membersOf(metadata.shards.get(group)!).some(lacks)',
   },
   {
     name: 'image-deleted-before-archived',

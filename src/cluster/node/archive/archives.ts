@@ -8,7 +8,7 @@ import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../base/lib/byte
 import { sum } from '../../../base/lib/lists.ts'
 import { isCount } from '../../../base/lib/shape.ts'
 import type { ArchiveGapRequest, OpenArchiveRequest } from '../../../core/metadata/archives.ts'
-import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
+import { membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import {
   bytesOfExcerpts,
@@ -121,7 +121,9 @@ export class Archives extends Component<ArchiveOptions> {
       // The entries are lost only if every member reports them missing. One that is silent, or still applying its log, may have them.
       const lacks = ({ node }: Member) =>
         others.some(each => each.log === excerpt.log && each.node === node && each.state === 'missing')
-      if (excerpt.state === 'missing' && behind === 0 && this.membersOf(excerpt.log, metadata).every(lacks))
+      // A parent has the members of its first child. If its loss went unreported, the doubling would wait for this archive in vain.
+      const group = excerpt.log === request.positions.length - 1 ? metaGroup : excerpt.log << behind
+      if (excerpt.state === 'missing' && behind >= 0 && membersOf(metadata.shards.get(group)!).every(lacks))
         byLog.set(excerpt.log, { ...excerpt, state: 'lost' })
     }
     let bytes = 0
@@ -134,10 +136,6 @@ export class Archives extends Component<ArchiveOptions> {
       return isOver ? { ...excerpt, last, entries: emptyBytes, state: 'more', throughMs: 0 } : excerpt
     })
     return encodeExcerpts(fitting)
-  }
-
-  private membersOf(log: number, { shards, settings }: ClusterMetadata): readonly Member[] {
-    return membersOf(shards.get(log === settings.shardCount ? metaGroup : log)!)
   }
 
   private async readEverywhere(request: ReadLogsRequest, wanted?: readonly number[]) {

@@ -4,6 +4,7 @@ import { fromUtf8 } from '../../../../src/base/lib/bytes.ts'
 import { Archives, readLogsCommand } from '../../../../src/cluster/node/archive/archives.ts'
 import type { ArchiveOptions } from '../../../../src/cluster/node/archive/local-logs.ts'
 import { plainCall } from '../../../../src/cluster/node/ports.ts'
+import { decodeExcerpts } from '../../../../src/cluster/shard/archive/excerpts.ts'
 import type { Replica } from '../../../../src/cluster/shard/replica/replica.ts'
 import { metaGroup } from '../../../../src/core/metadata/metadata.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
@@ -67,4 +68,30 @@ it('a position in a parent frees nothing of the child with the same number', asy
   await report(7, 8, 3)
   assert.deepEqual(archived(), [Number.POSITIVE_INFINITY, 7, 3])
   await assert.rejects(report(1, 1, 1, 1), { code: 'INVALID_ARGUMENT' })
+})
+
+it('an archive learns during a doubling that every member of a parent lacks its next entry', async () => {
+  /** The state of the parent's log. Only the first member responds. */
+  const stateWith = async (...nodes: string[]) => {
+    const record = { voters: nodes.map((node, replica) => ({ node, replica })), learners: [] }
+    const metadata = () => ({
+      archives: [{ id: 'a', writer: 1 }],
+      epoch: 1,
+      settings: { shardCount: 2 },
+      doublings: 1,
+      doubling: { phase: 'splitting' },
+      nodes: nodes.map(nodeId => ({ nodeId })),
+      shards: new Map([[0, record]]),
+    })
+    const parent = { appliedIndex: 9, children: {}, halted: null, logClockMs: 0 }
+    const host = { group: () => undefined, replica: () => parent, replicas: { ofGroup: () => parent } }
+    const journal = { term: () => undefined }
+    const options = { clock: new ManualClock(), nodeId: 'a', isDown: () => true, metadata, host, journal }
+    const positions = [5, 1].map(index => ({ index, term: 1 }))
+    const archives = new Archives(options as unknown as ArchiveOptions)
+    const excerpts = await archives.read({ id: 'a', writer: 1, positions, throughMs: 0, error: '' })
+    return decodeExcerpts(excerpts)[0]!.state
+  }
+  assert.equal(await stateWith('a'), 'lost')
+  assert.equal(await stateWith('a', 'silent'), 'missing')
 })
