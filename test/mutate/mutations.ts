@@ -1119,8 +1119,8 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A call in flight to a partitioned leader waits until its deadline, although a new leader has been elected.',
     file: 'src/cluster/node/routing/forwarded-calls.ts',
-    find: 'isLost && sentMs <= beforeMs',
-    replace: 'sentMs <= beforeMs && isElsewhere && isPartitioned',
+    find: 'if (isLost && (',
+    replace: 'if (isElsewhere && isPartitioned && (',
   },
   {
     name: 'cut-off-and-silent',

@@ -2,6 +2,7 @@ import { hasCode, outcomeUnknown, RoundhouseError } from '../../../base/errors.t
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import { prices } from '../../../base/lib/prices.ts'
 import { type Outcome, reportIn } from '../../../core/commands/machine/call-codec.ts'
+import { finish } from '../../../core/commands/transactions/commands.ts'
 import { Backlog, backlogMsMin } from '../../shard/loop/backlog.ts'
 import { type Span, spanOf } from '../../shard/loop/delays.ts'
 import type { Call, OutgoingCall } from '../ports.ts'
@@ -229,7 +230,8 @@ export class ForwardedCalls {
         const isLost = this.options.isGone(node)
           ? leader !== node || isPartitioned
           : call.isRepeatable && (isElsewhere || isPartitioned)
-        if (isLost && sentMs <= beforeMs) {
+        // A new leader defers other writes for a FINISH, and for less than `responseMsMax` (transactions/inherited-pieces.ts).
+        if (isLost && (sentMs <= beforeMs || (isElsewhere && located.command === finish))) {
           waiting.delete(id)
           this.noteLost(call)
           call.isAbandoned = true
