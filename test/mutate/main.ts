@@ -1,17 +1,16 @@
 /**
  * `npm run mutate` tests the simulator. Each mutation of mutations.ts is compiled into its own simulator, which runs
- * seeds until one fails. A seed counts only if the unmodified source passes it. A survivor is a gap in the simulator.
+ * seeds until one fails. A failure counts only if the unmodified source passes the same run. A survivor is a gap in the simulator.
  */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { compile, root } from '../sim/compile.ts'
-import { isDoublingSeed, isListSeed } from '../sim/mix.ts'
-import { isTransactionSeed } from '../sim/swarm.ts'
 import { applyMutation } from './apply.ts'
 import { type Mutation, mutations } from './mutations.ts'
+import { type Run, runsFor, seedsFor } from './runs.ts'
 import { type Failure, firstFailure } from './search.ts'
-import { readSeeds, recordSeed, sample } from './seeds.ts'
+import { readSeeds, recordRun, sample } from './seeds.ts'
 import { mutationsTable } from './table.ts'
 
 const defaultSeeds = 1_000
@@ -19,18 +18,18 @@ const defaultSeeds = 1_000
  * A recorded seed may have caught its mutation by luck, and catches it no more once the simulated events change. So a sample runs
  * few seeds per mutation, and may replace a few that need more.
  */
-const sampleLimits = { runsMax: 30, sparesMax: 2 }
+const sampleLimits = { seedsMax: 30, sparesMax: 2 }
 const messageCharsMax = 140
 
 const help = `Usage: npm run mutate -- [options]
 
 Compiles each mutation into its own simulator and runs seeds until one fails, starting with the
-seed recorded in test/mutate/seeds.json.
+seed and the scenario that test/mutate/seeds.json records.
 
   --list               list the mutations and what each one breaks
   --only NAME[,NAME]   run only these mutations
   --sample N           run N of the mutations that are quick to catch, chosen by --key. Up to ${sampleLimits.sparesMax} that
-                       are not caught by ${sampleLimits.runsMax} seeds are reported and replaced.
+                       are not caught by ${sampleLimits.seedsMax} seeds are reported and replaced.
   --key TEXT           any text, such as a commit hash
   --seeds N            number of seeds after which a mutation has survived (${defaultSeeds})
   --from N             first seed (1)
@@ -45,7 +44,7 @@ interface Verdict {
   readonly name: string
   /** The violation that the simulator reported; null if the mutation survived. */
   readonly caughtBy: string | null
-  readonly seed: number | null
+  readonly run: Run | null
   readonly seconds: number
 }
 
@@ -76,26 +75,25 @@ for (const mutation of selected) applyMutation(mutation, readFileSync(join(root,
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130))
 const unmodified = await compileSimulator(null)
-/** The result of each seed that was run on the unmodified source. */
-const controls = new Map<number, Failure | null>()
+/** The result of each run of the unmodified source. */
+const controls = new Map<Run, Failure | null>()
 
 const verdicts: Verdict[] = []
-if (values.output === 'table') console.log('| mutation | caught by | seed | s |\n|---|---|---:|---:|')
+if (values.output === 'table') console.log('| mutation | caught by | run | s |\n|---|---|---|---:|')
 let caught = 0
 for (const mutation of selected) {
   if (caught === sampleSize) break
   const verdict = await verdictOf(mutation)
   verdicts.push(verdict)
-  if (verdict.seed !== null) caught++
-  if (values.record) recordSeed(verdict.name, verdict.seed)
+  if (verdict.run !== null) caught++
+  if (values.record) recordRun(verdict.name, verdict.run)
   if (values.output === 'table') console.log(row(verdict))
 }
 const failedControls = [...controls.values()].filter(failure => failure !== null)
 if (values.output === 'json') console.log(JSON.stringify({ mutations: verdicts, failedControls }, null, 2))
 else {
   console.log(`\n${caught} of ${verdicts.length} caught`)
-  for (const { seed, message } of failedControls)
-    console.log(`seed ${seed} fails without a mutation: ${message}`)
+  for (const { run, message } of failedControls) console.log(`${run} fails without a mutation: ${message}`)
 }
 process.exit(
   caught === Math.min(sampleSize ?? Infinity, selected.length) && failedControls.length === 0 ? 0 : 1,
@@ -126,41 +124,37 @@ function select(): readonly Mutation[] {
   return sampleSize === null ? wanted : sample(wanted, hints, sampleSize + sampleLimits.sparesMax, values.key)
 }
 
-/** Returns the first of the seeds that fails only with the mutation. */
-async function search(program: string, seeds: readonly number[]): Promise<Failure | null> {
-  const failure = await firstFailure(program, seeds)
+/** Returns the first of the runs that fails only with the mutation. */
+async function search(program: string, runs: readonly Run[]): Promise<Failure | null> {
+  const failure = await firstFailure(program, runs)
   if (failure === null) return null
-  const { seed } = failure
-  if (!controls.has(seed)) controls.set(seed, await firstFailure(unmodified, [seed]))
-  return controls.get(seed) === null ? failure : search(program, seeds.slice(seeds.indexOf(seed) + 1))
+  const { run } = failure
+  if (!controls.has(run)) controls.set(run, await firstFailure(unmodified, [run]))
+  return controls.get(run) === null ? failure : search(program, runs.slice(runs.indexOf(run) + 1))
 }
 
 async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const startMs = performance.now()
   const program = await compileSimulator(mutation)
-  const hint = hints[mutation.name]
-  const seeds = hint === undefined ? [] : [hint]
-  const isUseful = (seed: number) =>
-    (!mutation.needsTransactions || isTransactionSeed(seed)) &&
-    (!mutation.needsDoubling || isDoublingSeed(seed)) &&
-    (!mutation.needsLists || isListSeed(seed))
-  for (let seed = from; seed < end; seed++) if (seed !== hint && isUseful(seed)) seeds.push(seed)
-  if (sampleSize !== null) seeds.splice(sampleLimits.runsMax)
-  const failure = await search(program, seeds)
+  const seeds = seedsFor(mutation, from, end).slice(
+    0,
+    sampleSize === null ? undefined : sampleLimits.seedsMax,
+  )
+  const failure = await search(program, runsFor(hints[mutation.name], seeds))
   return {
     name: mutation.name,
     caughtBy: failure?.message ?? null,
-    seed: failure?.seed ?? null,
+    run: failure?.run ?? null,
     seconds: Math.round((performance.now() - startMs) / 1000),
   }
 }
 
-function row({ name, caughtBy, seed, seconds }: Verdict): string {
+function row({ name, caughtBy, run, seconds }: Verdict): string {
   const text =
     caughtBy ??
     (sampleSize === null
       ? `**survived** seeds ${from} to ${end - 1}`
-      : `**not caught** by ${sampleLimits.runsMax} seeds; search further with --only`)
+      : `**not caught** by ${sampleLimits.seedsMax} seeds; search further with --only`)
   const short = text.length > messageCharsMax ? `${text.slice(0, messageCharsMax - 1)}…` : text
-  return `| ${name} | ${short.replaceAll('|', '\\|')} | ${seed ?? ''} | ${seconds} |`
+  return `| ${name} | ${short.replaceAll('|', '\\|')} | ${run ?? ''} | ${seconds} |`
 }

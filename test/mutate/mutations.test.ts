@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { applyMutation } from './apply.ts'
 import { mutations } from './mutations.ts'
-import { readSeeds, runsUntilCaught, sample } from './seeds.ts'
+import { readSeeds, sample, seedsUntilCaught } from './seeds.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -29,7 +29,7 @@ describe('the mutations', () => {
     assert.deepEqual(chosen('a'), chosen('a'))
     assert.notDeepEqual(chosen('a'), chosen('b'))
     for (const each of sample(mutations, seeds, 3, 'a'))
-      assert.ok(runsUntilCaught(each, seeds) <= 5, each.name)
+      assert.ok(seedsUntilCaught(each, seeds) <= 5, each.name)
   })
 
   for (const mutation of mutations) {

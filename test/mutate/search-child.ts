@@ -1,22 +1,24 @@
 /**
- * The program that search.ts runs: the seeds in its arguments, until one fails. For each seed it prints `{"begin":7}` and then
- * `{"seed":7,"failure":null}`, or the first line of the violation. A process that dies between the two has failed too.
+ * The program that search.ts starts: it executes the runs in its arguments, until one fails. For each it prints `{"start":"stall 3"}` and
+ * then `{"run":"stall 3","failure":null}`, or the first line of the violation. A process that dies between the two has failed too.
  */
 import { writeSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
-import { runSeed } from '../sim/campaign.ts'
+import { runFaults } from '../sim/campaign.ts'
+import { scenarios } from '../sim/scenarios.ts'
+import { partsOf, type Run } from './runs.ts'
 
-const seeds = process.argv.slice(2).map(Number)
+const runs = process.argv.slice(2) as Run[]
 
-/** A seed that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. */
-const seedCpuSecondsMax = 120
+/** A run that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. */
+const runCpuSecondsMax = 120
 const watchdog = new Worker(
   `const cpuSeconds = () => process.cpuUsage().user / 1e6
   let start = cpuSeconds()
   require('node:worker_threads').parentPort.on('message', () => (start = cpuSeconds()))
   setInterval(() => {
-    if (cpuSeconds() - start < ${seedCpuSecondsMax}) return
-    require('node:fs').writeSync(2, 'Error: still running after ${seedCpuSecondsMax} s of CPU time\\n')
+    if (cpuSeconds() - start < ${runCpuSecondsMax}) return
+    require('node:fs').writeSync(2, 'Error: still running after ${runCpuSecondsMax} s of CPU time\\n')
     process.kill(process.pid, 'SIGKILL')
   }, 1000)`,
   { eval: true, execArgv: [] },
@@ -36,25 +38,25 @@ function summarize(error: unknown): string {
   return `${error.name}: ${error.message.split('\n')[0]}${at}`
 }
 
-let seed = 0
+async function violationOf(run: Run): Promise<string | null> {
+  const { part, seed } = partsOf(run)
+  if (part !== 'faults') return scenarios[part].run(seed, new Map())
+  return (await runFaults({ seed })).violations[0] ?? null
+}
+
+let run: Run | null = null
 const fail = (error: unknown) => {
-  print({ seed, failure: summarize(error) })
+  print({ run, failure: summarize(error) })
   process.exit(0)
 }
 process.on('uncaughtException', fail)
 process.on('unhandledRejection', fail)
 
-for (seed of seeds) {
-  print({ start: seed })
-  watchdog.postMessage(seed)
-  let failure: string | null = null
-  try {
-    const { violations } = await runSeed({ seed })
-    failure = violations[0]?.split('\n')[0] ?? null
-  } catch (error) {
-    failure = summarize(error)
-  }
-  print({ seed, failure })
+for (run of runs) {
+  print({ start: run })
+  watchdog.postMessage(run)
+  const failure = await violationOf(run).then(text => text?.split('\n')[0] ?? null, summarize)
+  print({ run, failure })
   if (failure !== null) break
 }
 process.exit(0)

@@ -10,42 +10,33 @@ import { packedLimitsOf, setPackedLimits } from '../core/keyspace/packed-limits.
 import { drawLimits, type LimitValues, setLimits } from '../support/limits/shrink.ts'
 import { AbortedTransfers } from './aborted-transfers.ts'
 import { runAccident } from './accidents.ts'
-import { runAddresses } from './addresses.ts'
 import { SimArchive } from './archive/archive.ts'
 import { leaveBehind } from './behind.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
-import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { DoublingOperator, waitsForBackups, waitsForLongCalls } from './doubling/operator.ts'
-import { runStagedDoubling, stagedDoublingNames } from './doubling/staged.ts'
 import { checkMixedBundles } from './effects/mixed-bundles.ts'
 import { checkEffects } from './effects/races.ts'
 import { missFlush } from './erasures/unswept-flush.ts'
 import { wrongEventLog } from './event-log.ts'
-import { runEviction } from './eviction/eviction.ts'
-import { runExactlyOnce } from './exactly-once/exactly-once.ts'
-import { runFailover } from './failover.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
-import { runFullDisks } from './full-disks.ts'
-import { runImages } from './images.ts'
 import { InstallFaults, wrongOffers } from './installs.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { LateCopies } from './late-copies.ts'
 import { unsettledLeaders } from './leaders.ts'
-import { drawMix, isDoublingSeed, type Mix, noMix, seedsPerDoubling, withMix } from './mix.ts'
+import { drawMix, type Mix, noMix, withMix } from './mix.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { PlacementOperator } from './placement-changes.ts'
 import { probeReads } from './probes.ts'
-import { rareStateNames, runRareState } from './rare-states.ts'
 import { nextRelease, previousRelease } from './releases.ts'
 import { checkRetries } from './retries.ts'
 import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
+import { scenarios, scenariosOf } from './scenarios.ts'
 import { SimCluster, type SimMachine, type SimSettings } from './sim-cluster.ts'
 import { slicedWriteLimits } from './sliced-writes.ts'
 import type { Sometimes } from './sometimes.ts'
-import { runStall } from './stall/stall.ts'
 import {
   drawSwarm,
   type Fault,
@@ -61,8 +52,6 @@ import {
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
-import { runOutage } from './transactions/outage.ts'
-import { runPipelineRules } from './transactions/pipeline-rules.ts'
 import { checkRaces } from './transactions/races.ts'
 import { retryGuarded } from './transactions/retried-guard.ts'
 import { timeLimits } from './transactions/transactions.ts'
@@ -141,43 +130,28 @@ const pollMs = 250
 const skewMsMax = 150
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
-/** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
-const seedsPerOutage = 32
-const firstOutageSeed = 9
-/** One seed in this many also fills all disks of a cluster (full-disks.ts). */
-const seedsPerFullDisks = 24
-const firstFullDisksSeed = 5
-/** One seed in this many also stalls a shard of a cluster without faults (stall/stall.ts). */
-const seedsPerStall = 8
-const firstStallSeed = 3
-/** One seed in this many also measures what a single fault costs the other shards (failover.ts). */
-const seedsPerFailover = 4
-const firstFailoverSeed = 1
-/** One seed in this many also returns a node to large shards (catch-up.ts). */
-const seedsPerCatchUp = 8
-const firstCatchUpSeed = 2
-/** One seed in this many also restores a new cluster from images (images.ts). */
-const seedsPerRestore = 8
-const firstRestoreSeed = 6
-/** One seed in this many also runs a cache at its limit (eviction/eviction.ts). */
-const seedsPerCache = 7
-const firstCacheSeed = 4
-/** One seed in this many also runs an application with Kafka transactions (exactly-once/exactly-once.ts). */
-const seedsPerExactlyOnce = 32
-const firstExactlyOnceSeed = 7
-/** One seed in this many also builds one of the rare states (rare-states.ts). */
-const seedsPerRareState = 8
-const firstRareStateSeed = 6
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
  */
 const electionsAMinuteMax = 60
 
-/**
- * Runs one seed: a cluster, clients, and faults whose kinds and rates the seed draws. Then everything heals, and all
- * acknowledged data must be present.
- */
+/** Runs one seed: its random faults, and then its scenarios. */
 export async function runSeed(options: RunOptions): Promise<RunResult> {
+  const result = await runFaults(options)
+  if (!isPlain(options, result)) return result
+  const seen = new Map(result.seen)
+  for (const name of scenariosOf(options.seed)) {
+    const wrong = await scenarios[name].run(options.seed, seen)
+    if (wrong !== null) return { ...result, seen, violations: [wrong] }
+  }
+  return { ...result, seen }
+}
+
+/**
+ * Runs a cluster, clients, and faults whose kinds and rates the seed draws. Then everything heals, and all acknowledged data must
+ * be present.
+ */
+export async function runFaults(options: RunOptions): Promise<RunResult> {
   const { seed, logs } = options
   const random = new Prng(seed)
   const drawn = drawSwarm(random, { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
@@ -215,71 +189,17 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (variant === 1) transactionLimits.inFlightArgumentsMax = 1
   const { shardCount: usualUnscaledCount } = unscaled
   unscaled.shardCount = mix.doubles ? 2 * (swarm.settings.shardCount ?? 1) : 1
-  let result: RunResult
   try {
-    result = await run(seed, swarm, mix, faults, logs)
+    const result = await run(seed, swarm, mix, faults, logs)
     const wrong =
       isPlain(options, result) && seed % seedsPerAccident === 0
         ? await runAccident(seed / seedsPerAccident)
         : null
-    if (wrong !== null) return { ...result, violations: [wrong] }
+    return wrong === null ? result : { ...result, violations: [wrong] }
   } finally {
     restoreLimits()
     unscaled.shardCount = usualUnscaledCount
   }
-  if (isPlain(options, result) && seed % seedsPerCatchUp === firstCatchUpSeed) {
-    const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))
-    if (wrong !== null) return { ...result, violations: [wrong] }
-  }
-  if (isPlain(options, result) && seed % seedsPerExactlyOnce === firstExactlyOnceSeed) {
-    const { wrong, seen } = await runExactlyOnce(seed)
-    result = {
-      ...result,
-      seen: new Map([...seen, ...result.seen]),
-      violations: wrong === null ? [] : [wrong],
-    }
-  }
-  const wrong = isPlain(options, result) ? await runWithUsualLimits(seed) : null
-  return wrong === null ? result : { ...result, violations: [wrong] }
-}
-
-const seedsPerAddresses = 16
-const seedsPerPipelineRules = 8
-const firstPipelineRulesSeed = 1
-
-/** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
-async function runWithUsualLimits(seed: number): Promise<string | null> {
-  if (isDoublingSeed(seed)) {
-    const name = stagedDoublingNames[Math.floor(seed / seedsPerDoubling) % stagedDoublingNames.length]!
-    const wrong = await runStagedDoubling(name, seed)
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerFailover === firstFailoverSeed) {
-    const wrong = await runFailover(Math.floor(seed / seedsPerFailover))
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerAddresses === seedsPerAddresses - 1) {
-    const wrong = await runAddresses(Math.floor(seed / seedsPerAddresses))
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerPipelineRules === firstPipelineRulesSeed) {
-    const wrong = await runPipelineRules(Math.floor(seed / seedsPerPipelineRules))
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerCache === firstCacheSeed) {
-    const wrong = await runEviction(seed)
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
-  if (seed % seedsPerFullDisks === firstFullDisksSeed)
-    return runFullDisks(Math.floor(seed / seedsPerFullDisks))
-  if (seed % seedsPerRareState === firstRareStateSeed) {
-    const name = rareStateNames[Math.floor(seed / seedsPerRareState) % rareStateNames.length]!
-    const wrong = await runRareState(name, seed)
-    if (wrong !== null) return wrong
-  }
-  if (seed % seedsPerRestore === firstRestoreSeed) return runImages(seed)
-  return seed % seedsPerStall === firstStallSeed ? runStall(seed) : null
 }
 
 /** Whether a seed has passed with its own faults, limits and duration, so that its separate scenarios run too. */
