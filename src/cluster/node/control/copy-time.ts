@@ -8,10 +8,7 @@ const typicalBytesPerSecond = 32 * 1024 * 1024
 const overheadSeconds = 2
 
 /** What a node receives without and with clients. */
-export function copySpeeds(bytesPerSecondMax: number): {
-  readonly bytesPerSecond: number
-  readonly busyBytesPerSecond: number
-} {
+export function copySpeeds(bytesPerSecondMax: number) {
   return {
     bytesPerSecond: Math.min(bytesPerSecondMax, typicalBytesPerSecond),
     busyBytesPerSecond: Math.round(Math.min(bytesPerSecondMax, shareMin * typicalBytesPerSecond)),

@@ -26,6 +26,12 @@ export interface LoadsInput extends Pick<RebalanceInput, 'metadata' | 'isDown' |
   readonly bytesPerSecondMax: number
 }
 
+interface Situation extends LoadsInput {
+  /** The members that are not lost. */
+  readonly nodes: readonly string[]
+  readonly today: readonly ShardPlacement[]
+}
+
 /** A node with less load, about 7 % of a core, is never overloaded. */
 export const busyLoadMin = 7_000
 /** Above this multiple of the mean, a node is overloaded. */
@@ -94,17 +100,17 @@ export class LoadHistory {
     if (!isComplete || metadata.isPaused || isUnsettled(input)) return metadata.loads
     const sample = sampleOf(metadata.settings.shardCount, survey.reports)
     const renewed = this.add(sample)
+    const situation = { ...input, nodes, today: currentPlacement(metadata, survey.leaders) }
     if (isGathered) {
-      const loads = spreadingLoads(input, nodes, sample)
+      const loads = spreadingLoads(situation, sample)
       return loads && this.plan(loads)
     }
-    this.calmCount =
-      survey.gathering === undefined || needsSpread(input, nodes, sample) ? 0 : this.calmCount + 1
+    this.calmCount = survey.gathering === undefined || needsSpread(situation, sample) ? 0 : this.calmCount + 1
     if (this.calmCount >= calmWindows * quarters * 2 ** Math.max(1, this.shortest)) return undefined
     for (let i = renewed - 1; i >= this.shortest; i--) {
       const window = this.windows[i]!
       if (window.length < quarters) continue
-      const past = quartersOf(input, nodes, window)
+      const past = quartersOf(situation, window)
       const isOverloaded = nodes.some((_, node) =>
         past.every(({ before, ceiling }) => before[node]! > ceiling),
       )
@@ -112,7 +118,7 @@ export class LoadHistory {
       this.overloads[i] = count
       // A search blocks the event loop, so after repeated failures, as for a hot key, the next search waits for a whole new window.
       if (!isOverloaded || (count > quarters && count % quarters !== 0)) continue
-      const loads = relievingLoads(input, nodes, past, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
+      const loads = relievingLoads(situation, past, (quarters * 2 ** i * surveyIntervalMs) / 1_000)
       if (loads !== metadata.loads) return this.plan(loads)
     }
     return metadata.loads
@@ -159,14 +165,10 @@ export function isLopsided(shares: ReadonlyMap<string, number>, leaders: Survey[
 }
 
 /** The record that spreads gathered leaders, if the cluster is lopsided and spreading is a relief. */
-function spreadingLoads(
-  { metadata, survey, isLost, hash64 }: LoadsInput,
-  nodes: readonly string[],
-  sample: LoadSample,
-): PlacementLoads | undefined {
+function spreadingLoads(situation: Situation, sample: LoadSample): PlacementLoads | undefined {
+  const { metadata, survey, nodes, today, isLost, hash64 } = situation
   const shares = new Map([...survey.gathering!.busyShares].filter(([node]) => nodes.includes(node)))
   if (!isLopsided(shares, survey.leaders)) return undefined
-  const today = currentPlacement(metadata, survey.leaders)
   const loads = recordOf(sample, today, false) ?? evenLoads
   const { shards } = targetPlacement(withLoads(metadata, loads), isLost, hash64, survey.leaders)
   const before = peakLoad(sample, today, nodes)
@@ -174,12 +176,7 @@ function spreadingLoads(
 }
 
 /** Whether one node that led all shards would be busy, and busier than any node is now. */
-function needsSpread(
-  { metadata, survey }: LoadsInput,
-  nodes: readonly string[],
-  sample: LoadSample,
-): boolean {
-  const today = currentPlacement(metadata, survey.leaders)
+function needsSpread({ survey, nodes, today }: Situation, sample: LoadSample): boolean {
   const gatheredOn = (leader: string) => today.map(({ replicas }) => ({ replicas, leader }))
   // The leaders gather where most of them are, which may be any node.
   const after = Math.max(...nodes.map(node => peakLoad(sample, gatheredOn(node), nodes)))
@@ -195,12 +192,7 @@ interface Quarter {
   readonly ceiling: number
 }
 
-function quartersOf(
-  { metadata, survey }: LoadsInput,
-  nodes: readonly string[],
-  window: readonly LoadSample[],
-): Quarter[] {
-  const today = currentPlacement(metadata, survey.leaders)
+function quartersOf({ survey, nodes, today }: Situation, window: readonly LoadSample[]): Quarter[] {
   return window.map(sample => {
     const before = nodeLoads(sample, today, nodes)
     return { sample, before, ceiling: Math.max(survey.loadMin, ceilingOf(before, tolerated)) }
@@ -209,13 +201,11 @@ function quartersOf(
 
 /** Returns the current record unless another one is a relief throughout the window. */
 function relievingLoads(
-  input: LoadsInput,
-  nodes: readonly string[],
+  situation: Situation,
   past: readonly Quarter[],
   seconds: number,
 ): PlacementLoads | undefined {
-  const { metadata, survey, isLost, hash64 } = input
-  const today = currentPlacement(metadata, survey.leaders)
+  const { metadata, survey, nodes, today, isLost, hash64 } = situation
   const window = past.map(({ sample }) => sample)
   const mean = meanOf(window)
   // A node's fixed load alone can overload it throughout the window. A burst of the shards in some quarters must then not decide the plan.
@@ -227,17 +217,13 @@ function relievingLoads(
     const helps = past.every(({ sample, before, ceiling }) =>
       isRelief(before, nodeLoads(sample, shards, nodes), ceiling, gainMin),
     )
-    if (helps && copyPayback * secondsToCopy(input, today, shards) <= seconds) return loads
+    if (helps && copyPayback * secondsToCopy(situation, shards) <= seconds) return loads
   }
   return metadata.loads
 }
 
 /** How long the copies take under load. They include those that even out the counts afterward. */
-function secondsToCopy(
-  { survey, bytesPerSecondMax }: LoadsInput,
-  today: readonly ShardPlacement[],
-  target: readonly ShardPlacement[],
-): number {
+function secondsToCopy({ survey, today, bytesPerSecondMax }: Situation, target: Situation['today']): number {
   const sizes = shardSizes(survey)
   const copies = target.flatMap(({ replicas }, shard) =>
     replicas

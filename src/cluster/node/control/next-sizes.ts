@@ -52,14 +52,12 @@ export function nextSizes(
   const { metadata, isLost } = input
   const recorded = metadata.sizes
   if (bytesMin === Number.POSITIVE_INFINITY) return undefined
+  const measured = measuredSizes(metadata, reports)
   // A move that waits for space must notice soon when an operator has freed some, even during an outage.
-  if (!isMoving(metadata) && recorded !== undefined && waitsForSpace(metadata)) {
-    const measured = measuredSizes(metadata, reports)
-    if (hasDrifted(recorded, measured, waitingDriftMax)) return measured
-  }
+  const isWaiting = !isMoving(metadata) && recorded !== undefined && waitsForSpace(metadata)
+  if (isWaiting && hasDrifted(recorded, measured, waitingDriftMax)) return measured
   if (!isJoin && isUnsettled(input)) return recorded
 
-  const measured = measuredSizes(metadata, reports)
   const shards = currentPlacement(metadata)
   const heldBytes = metadata.nodes.map(({ nodeId }) =>
     sum(measured.shardBytes.filter((_, shard) => shards[shard]!.replicas.includes(nodeId))),

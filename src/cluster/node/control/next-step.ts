@@ -40,9 +40,7 @@ export function nextStep(
   const learners = new Set(confState.learners)
   const wanted = [...operation.voters, ...operation.learners]
   const missing = wanted.find(({ replica }) => !voters.has(replica) && !learners.has(replica))
-  if (missing !== undefined) {
-    return { kind: 'change', changes: [{ kind: 'addLearner', replica: missing.replica }], added: [missing] }
-  }
+  if (missing !== undefined) return singleChange('addLearner', missing.replica, [missing])
   const promoted = operation.voters.filter(({ replica }) => !voters.has(replica))
   const late = promoted.find(({ replica }) => !isCaughtUp(replica))
   if (late !== undefined) return { kind: 'wait', for: `${late.node} to catch up` }
@@ -59,30 +57,23 @@ export function nextStep(
         .map(({ replica }) => replica)
       // No remaining voter can take over, so the leader keeps its vote until the new voters are promoted.
       if (successors.length > 0) return { kind: 'transfer', to: successors }
-      return change(
-        promoted,
-        demoted.filter(replica => replica !== leader),
-      )
     }
-    return change(promoted, demoted)
+    const others = demoted.filter(replica => replica !== leader)
+    const changes: ConfChangeSingle[] = [
+      ...promoted.map(({ replica }): ConfChangeSingle => ({ kind: 'addNode', replica })),
+      ...others.map((replica): ConfChangeSingle => ({ kind: 'addLearner', replica })),
+    ]
+    return { kind: 'change', changes, added: [] }
   }
   const unwanted = confState.learners.find(replica => !wanted.some(member => member.replica === replica))
-  if (unwanted !== undefined) {
-    return { kind: 'change', changes: [{ kind: 'removeNode', replica: unwanted }], added: [] }
-  }
+  if (unwanted !== undefined) return singleChange('removeNode', unwanted)
   // A learner on an absent node catches up if the node returns. Waiting for it would block later operations.
   const waiting = operation.learners.find(({ node, replica }) => !isAbsent(node) && !isCaughtUp(replica))
+  if (waiting !== undefined) return { kind: 'wait', for: `${waiting.node} to catch up` }
   // An operation takes at least one step before it closes. That step fences off older operations under any leader.
-  if (waiting === undefined && configuration.operation < operation.id) {
-    return { kind: 'change', changes: [{ kind: 'updateNode', replica: leader }], added: [] }
-  }
-  return waiting === undefined ? { kind: 'close' } : { kind: 'wait', for: `${waiting.node} to catch up` }
+  return configuration.operation < operation.id ? singleChange('updateNode', leader) : { kind: 'close' }
 }
 
-function change(promoted: readonly Member[], demoted: readonly number[]): Step {
-  const changes: ConfChangeSingle[] = [
-    ...promoted.map(({ replica }): ConfChangeSingle => ({ kind: 'addNode', replica })),
-    ...demoted.map((replica): ConfChangeSingle => ({ kind: 'addLearner', replica })),
-  ]
-  return { kind: 'change', changes, added: [] }
+function singleChange(kind: ConfChangeSingle['kind'], replica: number, added: readonly Member[] = []): Step {
+  return { kind: 'change', changes: [{ kind, replica }], added }
 }

@@ -15,8 +15,8 @@ export interface PlannedChange extends Pick<RebalanceInput, 'isDown' | 'isFull'>
   readonly before: ClusterMetadata
   readonly after: ClusterMetadata
   readonly survey: Survey
-  readonly moves: readonly RebalancePlan['moves'][number][]
-  readonly nodes: readonly RebalancePlan['nodes'][number][]
+  readonly moves: RebalancePlan['moves']
+  readonly nodes: RebalancePlan['nodes']
 }
 
 /** The rules that apply to moves. The other two concern only the shard count (doubling/needs.ts). */
@@ -66,11 +66,8 @@ const receivers = ({ nodes, moves }: PlannedChange) =>
 
 function replicationFactor({ before, after }: PlannedChange): string[] {
   // The plan assumes that joining nodes become members, but one that has died never does.
-  const members =
-    membersIn(after).length -
-    before.nodes.filter(
-      ({ nodeId, state }) => state === 'joining' && membersIn(after).some(node => node.nodeId === nodeId),
-    ).length
+  const joining = before.nodes.filter(({ state }) => state === 'joining').map(({ nodeId }) => nodeId)
+  const members = membersIn(after).filter(({ nodeId }) => !joining.includes(nodeId)).length
   const factor = after.settings.replicationFactor
   const { replicationFactor: factorBefore } = before.settings
   const wasMet = membersIn(before).length >= factorBefore

@@ -15,17 +15,13 @@ import { membersMax } from '../../../core/ring/placement.ts'
 import { presentIds, presentNodes, requireNode } from '../require.ts'
 import { copySeconds, copySpeeds, shardSizes } from './copy-time.ts'
 import { nodeLoads, sampleOf } from './load-samples.ts'
-import { loadsForChange, withLoads } from './next-loads.ts'
-import { nextSizes, type Survey } from './next-sizes.ts'
+import { type LoadsInput, loadsForChange, withLoads } from './next-loads.ts'
+import { nextSizes } from './next-sizes.ts'
 import { brokenRules } from './placement-rules.ts'
 import type { ClusterChange } from './ports.ts'
 import { currentPlacement, planRebalance, type RebalanceInput, targetPlacement } from './rebalancer.ts'
 
-export interface PreviewInput extends RebalanceInput {
-  readonly survey: Survey
-  /** The configured limit of what a node receives. */
-  readonly bytesPerSecondMax: number
-}
+export type PreviewInput = RebalanceInput & LoadsInput
 
 const namePattern = /^[A-Za-z0-9._-]{0,64}$/
 
@@ -47,9 +43,9 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
   const bytesOf = (shard: number) => shardBytes.get(shard) ?? 0
   const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
   const percents = loadPercents({ ...input, isLost }, metadata)
-  const nodes = presentNodes(metadata)
-    .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
-    .map(({ nodeId }) => ({ ...changeAt(nodeId, before, after, shardBytes), ...percents.get(nodeId) }))
+  const nodes = metadata.nodes
+    .map(({ nodeId }, i) => ({ ...changeAt(nodeId, before, after, shardBytes), ...percents[i] }))
+    .sort((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
   const { bytesPerSecond, busyBytesPerSecond } = copySpeeds(input.bytesPerSecondMax)
   return {
     shardCountBefore: before.length,
@@ -68,24 +64,16 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Rebal
 }
 
 /** The current load of each node, and what the same calls would cost it after the change. */
-function loadPercents(
-  { metadata, survey, isLost, hash64 }: PreviewInput,
-  changed: ClusterMetadata,
-): Map<string, { readonly loadPercentBefore: number; readonly loadPercentAfter: number }> {
+function loadPercents({ metadata, survey, isLost, hash64 }: PreviewInput, changed: ClusterMetadata) {
   const sample = sampleOf(metadata.settings.shardCount, survey.reports)
   const nodes = changed.nodes.map(({ nodeId }) => nodeId)
   const before = nodeLoads(sample, currentPlacement(metadata, survey.leaders), nodes)
   const { shards } = targetPlacement(changed, isLost, hash64, survey.leaders, survey.gathering?.hosts)
   const after = nodeLoads(sample, shards, nodes)
-  return new Map(
-    changed.nodes.map(({ nodeId, state }, i) => [
-      nodeId,
-      {
-        loadPercentBefore: loadPercent(before[i]!),
-        loadPercentAfter: state === 'leaving' ? 0 : loadPercent(after[i]!),
-      },
-    ]),
-  )
+  return changed.nodes.map(({ state }, i) => ({
+    loadPercentBefore: loadPercent(before[i]!),
+    loadPercentAfter: state === 'leaving' ? 0 : loadPercent(after[i]!),
+  }))
 }
 
 /** Checks one move like any other change. Balancing may move other shards off the node later, but the move must not rely on that. */

@@ -47,6 +47,9 @@ export interface RebalancePlan {
   readonly blockedBy: string | null
 }
 
+/** A member that a request names. A new replica has no ID yet. */
+type Planned = OpenRequest['voters'][number]
+
 /** The maximum number of replicas that one node receives at a time. */
 const receivingMax = 12
 /** The number of voters in the meta shard, unless the data shards have more. */
@@ -150,9 +153,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   for (const [group, record] of metadata.shards) {
     if (group === metaGroup || record.operation === null) continue
     open++
-    const known = new Set(membersOf(record).map(member => member.replica))
-    for (const member of [...record.operation.voters, ...record.operation.learners]) {
-      if (known.has(member.replica)) continue
+    const { voters, learners } = record.operation
+    for (const member of without([...voters, ...learners], membersOf(record))) {
       moves.push({ shard: group, node: member.node, replica: member.replica })
       receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
       const blocker = blockerOf(member.node)
@@ -172,8 +174,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   const shards = [...ranks.keys()].sort((a, b) => ranks[a]! - ranks[b]!)
   for (const shard of shards) {
     const record = metadata.shards.get(shard)
-    const wanted = target.shards[shard]
-    if (record === undefined || wanted === undefined) continue
+    if (record === undefined) continue
+    const wanted = target.shards[shard]!
     const complete = difference(shard, record, wanted, voterCount, domainOf)
     const current = record.operation
     if (current === null && complete !== null) {
@@ -184,26 +186,17 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       }
     }
     const interim = interimNodes(record, wanted.replicas, node => blockerOf(node) === null)
-    const request =
-      interim === null
-        ? complete
-        : difference(
-            shard,
-            record,
-            { ...wanted, replicas: interim },
-            Math.min(voterCount, votersFor(replicationFactor, interim.length)),
-            domainOf,
-          )
+    const moveTo = (replicas: readonly string[]) => {
+      const count = Math.min(voterCount, votersFor(replicationFactor, replicas.length))
+      return difference(shard, record, { ...wanted, replicas }, count, domainOf)
+    }
+    const request = interim === null ? complete : moveTo(interim)
     if (request === null) continue
     // An operation that gives a leaving node a replica or a vote is canceled by a return to the present members. That copies nothing, so it
     // waits for no receiver and no pause. A later plan continues from there.
     if (current !== null && gainers(record, current).some(({ node }) => isLeaving(metadata, node))) {
-      operations.push({
-        group: shard,
-        replaces: current.id,
-        voters: record.voters,
-        learners: record.learners,
-      })
+      const { voters, learners } = record
+      operations.push({ group: shard, replaces: current.id, voters, learners })
       continue
     }
     const added = addedBy(request, record)
@@ -245,9 +238,12 @@ export function isLeaving({ nodes }: ClusterMetadata, node: string): boolean {
 
 /** The members that get a replica or a vote from the operation. */
 function gainers(record: ShardRecord, { voters, learners }: Operation): Member[] {
-  const outside = (members: readonly Member[]) => (member: Member) =>
-    !members.some(({ replica }) => replica === member.replica)
-  return [...voters.filter(outside(record.voters)), ...learners.filter(outside(membersOf(record)))]
+  return [...without(voters, record.voters), ...without(learners, membersOf(record))]
+}
+
+/** Omits the members whose replica IDs are among those of `others`. */
+export function without<Each extends Planned>(members: readonly Each[], others: readonly Planned[]): Each[] {
+  return members.filter(({ replica }) => !others.some(each => each.replica === replica))
 }
 
 function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) => boolean): boolean {
@@ -256,9 +252,8 @@ function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) 
 }
 
 /** The receivers of a request. A replica that only a replaced operation names may still be empty. */
-function addedBy({ voters, learners }: OpenRequest, record: ShardRecord): OpenRequest['voters'] {
-  const present = namedBy({ ...record, former: [] })
-  return [...voters, ...learners].filter(({ replica }) => !present.some(each => each.replica === replica))
+function addedBy({ voters, learners }: OpenRequest, record: ShardRecord): Planned[] {
+  return without([...voters, ...learners], namedBy({ ...record, former: [] }))
 }
 
 /**
@@ -300,16 +295,17 @@ function difference(
   const chosen = votersAcrossZones(nodes, domainOf, voterCount) ?? nodes.slice(0, voterCount)
   const voters = chosen.map(named)
   const learners = nodes.filter(node => !chosen.includes(node)).map(named)
+  return requestFor(shard, record, voters, learners)
+}
+
+/** Returns null if the group is going to have these members anyway. */
+function requestFor(group: number, record: ShardRecord, voters: Planned[], learners: Planned[]) {
+  const isSame = (wanted: Planned[], now: readonly Member[]) =>
+    wanted.length === now.length && without(wanted, now).length === 0
   // Compare with the outcome of the open operation. Returning to the previous members also takes an operation.
   const next = record.operation ?? record
   if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
-  return { group: shard, replaces: record.operation?.id ?? 0, voters, learners }
-}
-
-function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean {
-  if (wanted.length !== now.length) return false
-  const ids = new Set(now.map(member => member.replica))
-  return wanted.every(member => member.replica !== null && ids.has(member.replica))
+  return { group, replaces: record.operation?.id ?? 0, voters, learners }
 }
 
 /** Plans the meta shard. Every node has a replica of it, and five of them vote, or seven at that replication factor. */
@@ -341,8 +337,5 @@ function planMeta(
   const named = nodes.map(node => ({ node: node.nodeId, replica: node.metaReplica }))
   const voters = named.filter(member => chosen.has(member.node))
   const learners = named.filter(member => !chosen.has(member.node))
-  const { operation } = record
-  const next = operation ?? record
-  if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
-  return { group: metaGroup, replaces: operation?.id ?? 0, voters, learners }
+  return requestFor(metaGroup, record, voters, learners)
 }

@@ -1,3 +1,4 @@
+import { amount } from '../../../base/lib/plural.ts'
 import type { OpenRequest } from '../../../core/metadata/commands.ts'
 import {
   type ClusterMetadata,
@@ -6,6 +7,7 @@ import {
   storeExpected,
   type TargetMove,
 } from '../../../core/metadata/metadata.ts'
+import { without } from '../control/rebalancer.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 export function causeOfRelief({ nodeId, percent, isLoad }: NonNullable<TargetMove['relieves']>): string {
@@ -24,12 +26,8 @@ export function causeOfMove(
   const wanted = [...request.voters, ...request.learners]
   const present = membersOf(record)
   const planned = record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
-  const removed = [...present, ...planned].filter(
-    each => !wanted.some(({ replica }) => replica === each.replica),
-  )
-  const demoted = record.voters.filter(
-    each => !request.voters.some(({ replica }) => replica === each.replica),
-  )
+  const removed = without([...present, ...planned], wanted)
+  const demoted = without(record.voters, request.voters)
   const nodeOf = (node: string) => metadata.nodes.find(({ nodeId }) => nodeId === node)
   for (const { node, replica } of [...removed, ...demoted]) {
     if (record.unfit.includes(replica)) {
@@ -41,10 +39,8 @@ export function causeOfMove(
     if (isLost(node)) return `${node} has been down for longer than node_down_after`
     if (isDown(node) && !present.some(each => each.replica === replica)) return `${node} is down`
   }
-  const added = wanted.filter(member => !present.some(({ replica }) => replica === member.replica))
-  const promoted = request.voters.filter(
-    each => !record.voters.some(({ replica }) => replica === each.replica),
-  )
+  const added = without(wanted, present)
+  const promoted = without(request.voters, record.voters)
   const pin = metadata.pins?.find(
     ({ shard, nodeId, role }) =>
       shard === request.group &&
@@ -55,7 +51,7 @@ export function causeOfMove(
   if (request.group === metaGroup) return 'every member has a replica of the meta shard'
   const { replicationFactor } = metadata.settings
   if (wanted.length !== present.length)
-    return `the replication factor is ${replicationFactor}, and the shard had ${present.length} replica${present.length === 1 ? '' : 's'}`
+    return `the replication factor is ${replicationFactor}, and the shard had ${amount(present.length, 'replica')}`
   const relieved = metadata.target?.moves.find(({ shard }) => shard === request.group)?.relieves
   if (relieved !== undefined) return causeOfRelief(relieved)
   return `balancing: ${added.map(({ node }) => node).join(', ')} had less than an even share of the replicas`
