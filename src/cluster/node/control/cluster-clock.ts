@@ -1,4 +1,4 @@
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { ClockMemory } from './ports.ts'
 
@@ -59,10 +59,9 @@ interface Reading {
   readonly atMs: number
 }
 
-export class ClusterClock implements Part {
+export class ClusterClock extends Component<ClusterClockOptions> implements Part {
   static readonly tickMs = 1_000
   readonly periodic = [every(ClusterClock.tickMs, () => this.tick())]
-  private readonly options: ClusterClockOptions
   private readonly readings = new Map<string, Reading>()
   /** The cluster time when the monotonic clock reads 0, or null if it is not known yet. */
   private origin: number | null = null
@@ -70,7 +69,7 @@ export class ClusterClock implements Part {
   private settledAtMs = 0
   private settledCount = 0
   private firstNeededAtMs: number | null = null
-  private tickedAtMs: number
+  private tickedAtMs = this.options.clock.now()
   private steersFromMs = 0
   /** The current step of the wall clocks: when it started, and their value when the monotonic clock reads 0. */
   private step: { readonly sinceMs: number; walls: number } | null = null
@@ -80,8 +79,7 @@ export class ClusterClock implements Part {
   private reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: ClusterClockOptions) {
-    this.options = options
-    this.tickedAtMs = options.clock.now()
+    super(options)
     const recalledMs = options.memory?.load() ?? null
     if (recalledMs !== null) this.origin = recalledMs - this.tickedAtMs
   }
@@ -201,7 +199,7 @@ export class ClusterClock implements Part {
 
   private steer(origin: number, nowMs: number, passedMs: number): void {
     const { stepMs, holdMs, slewRate } = clockLimits
-    const walls = this.preferOwn(median([this.ownWall, ...this.walls(nowMs)], origin))
+    const walls = this.preferOwn(median(this.walls(nowMs), origin))
     // A node whose time is closer to the wall clocks has already followed their step, or this node was suspended.
     const ahead = this.running(nowMs).find(each => Math.abs(walls - each) < Math.abs(walls - origin) - stepMs)
     if (ahead !== undefined) {
@@ -229,7 +227,7 @@ export class ClusterClock implements Part {
   private fromWallClocks(nowMs: number): number | null {
     const stampedMs = this.options.stampedMs()
     const stamped = stampedMs - nowMs
-    const possible = [this.ownWall, ...this.walls(nowMs)].filter(wall => wall > stamped - clockLimits.stepMs)
+    const possible = this.walls(nowMs).filter(wall => wall > stamped - clockLimits.stepMs)
     this.lastOrigin = null
     if (possible.length === 0) return stamped
     const origin = Math.max(stamped, this.preferOwn(median(possible, Number.NEGATIVE_INFINITY)))
@@ -253,7 +251,7 @@ export class ClusterClock implements Part {
   }
 
   private walls(nowMs: number): number[] {
-    return this.fresh(nowMs).map(({ wall }) => wall)
+    return [this.ownWall, ...this.fresh(nowMs).map(({ wall }) => wall)]
   }
 
   private fresh(nowMs: number): Reading[] {

@@ -71,6 +71,13 @@ export interface ControllerOptions extends NodeContext, Omit<RebalanceInput, 'me
   readonly onMetadata: (metadata: ClusterMetadata) => void
 }
 
+/** A result, with the metadata and the other facts from which it was computed. */
+interface Computed<Result> {
+  readonly metadata: ClusterMetadata
+  readonly facts: string
+  readonly result: Result
+}
+
 /** A follower that is not behind and lags by at most this many entries can become a voter or the leader. */
 const lagEntriesMax = 128
 const metaTimeoutMs = 5_000
@@ -96,17 +103,9 @@ export class Controller extends Component<ControllerOptions> implements Part {
   hasOpenWork = false
   private hasLearners = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
-  private lastPlan: {
-    readonly metadata: ClusterMetadata
-    readonly usable: string
-    readonly plan: RebalancePlan
-  } | null = null
+  private lastPlan: Computed<RebalancePlan> | null = null
   /** The placement of leaders depends on the metadata, the current leaders, which nodes are lost, and where leaders may gather. */
-  private lastLeaders: {
-    readonly metadata: ClusterMetadata
-    readonly facts: string
-    readonly target: RebalancePlan['target']
-  } | null = null
+  private lastLeaders: Computed<Target> | null = null
   /** The nodes that were leaving in the last planning round. */
   private leaving: readonly string[] = []
   private readonly inProgress = new Set<string>()
@@ -125,17 +124,15 @@ export class Controller extends Component<ControllerOptions> implements Part {
 
   /** The plan according to the local copy of the metadata. */
   plan(): RebalancePlan | null {
-    const { hash64, isDown, isLost, isFull, movesMax } = this.options
+    const { isDown, isLost, isFull } = this.options
     const metadata = this.known
     if (metadata === null) return null
-    const usable = metadata.nodes
+    const facts = metadata.nodes
       .map(({ nodeId }) => `${isDown(nodeId)} ${isLost(nodeId)} ${isFull(nodeId)}`)
       .join()
-    if (this.lastPlan?.metadata !== metadata || this.lastPlan.usable !== usable) {
-      const plan = planRebalance({ metadata, isDown, isLost, isFull, hash64, movesMax })
-      this.lastPlan = { metadata, usable, plan }
-    }
-    return this.lastPlan.plan
+    if (this.lastPlan?.metadata !== metadata || this.lastPlan.facts !== facts)
+      this.lastPlan = { metadata, facts, result: planRebalance({ ...this.options, metadata }) }
+    return this.lastPlan.result
   }
 
   /** Returns a row of the local meta replica, undefined if it is missing, or null if it cannot be read now. */
@@ -234,12 +231,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
         // metadata, a child of a doubling would seem to be out of every group.
         const isKnown =
           (metadata.children ?? metadata.doublings) === undefined || host.group(metaGroup)?.isFresh === true
-        if (
-          isKnown &&
-          [...metadata.shards.keys()].every(each => isOut(metadata, each, id)) &&
-          !this.reportOrphans(metadata)
-        )
-          this.destroy(null, id)
+        const hasLeft = isKnown && [...metadata.shards.keys()].every(each => isOut(metadata, each, id))
+        if (hasLeft && !this.reportOrphans(metadata)) this.destroy(null, id)
         continue
       }
       this.reportUnfit(metadata, group, id)
@@ -474,7 +467,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
       await this.openOperations(metadata)
       // Until the target is recorded, choosing the leaders would repeat the whole search for it.
       const { lastPlan } = this
-      if (lastPlan?.metadata !== metadata || lastPlan.plan.target.unrecorded === undefined)
+      if (lastPlan?.metadata !== metadata || lastPlan.result.target.unrecorded === undefined)
         this.moveLeaders(metadata)
       const due = automaticDoubling(metadata)
       if (due !== null)
@@ -495,8 +488,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
   }
 
   private async admit(metadata: ClusterMetadata): Promise<void> {
-    const meta = metadata.shards.get(metaGroup)
-    if (meta === undefined) return
+    if (!metadata.shards.has(metaGroup)) return
     const replica = this.options.host.group(metaGroup)
     // A node has joined once it replicates the metadata, because it can then carry out its part.
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
@@ -507,7 +499,7 @@ export class Controller extends Component<ControllerOptions> implements Part {
         await this.execute('META.STATE', { nodeId, state: 'member' })
         this.options.log.info('member joined', { member: nodeId })
       }
-      if (state === 'leaving' && this.isDrained(metadata, nodeId)) {
+      if (state === 'leaving' && isDrained(metadata, nodeId)) {
         const request: StateRequest = { nodeId, state: 'left', members: memberIdsOf(metadata.nodes), cancels }
         const node = await this.execute<NodeRecord>('META.STATE', request)
         if (node.state === 'left') this.options.log.info('member left', { member: nodeId })
@@ -529,20 +521,6 @@ export class Controller extends Component<ControllerOptions> implements Part {
     this.options.log.info('feature level raised', { from, to: level })
   }
 
-  private isDrained(metadata: ClusterMetadata, nodeId: string): boolean {
-    const meta = metadata.shards.get(metaGroup)
-    // An open or replaced operation may have promoted the node already.
-    const mayVote =
-      meta === undefined ? [] : [...meta.voters, ...(meta.operation?.voters ?? []), ...meta.former]
-    if (mayVote.some(member => member.node === nodeId)) return false
-    for (const [group, record] of metadata.shards) {
-      if (group === metaGroup) continue
-      // A replaced operation may have promoted its replicas already, so the group may depend on them.
-      if (namedBy(record).some(member => member.node === nodeId)) return false
-    }
-    return true
-  }
-
   private async openOperations(metadata: ClusterMetadata): Promise<void> {
     const plan = this.plan()
     if (plan === null || this.known !== metadata) return
@@ -562,9 +540,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
       const from = this.options.leaderOf(shard)
       if (overload?.isLoad !== true || from === null || leader === null || from === leader) return []
       const message = `the leadership of shard ${shard} moves from ${from} to ${leader}`
-      return [
-        { kind: 'move', shard, nodes: [leader, from], message, cause: causeOfRelief(reliefOf(overload)) },
-      ]
+      const cause = causeOfRelief(reliefOf(overload))
+      return [{ kind: 'move', shard, nodes: [leader, from], message, cause }]
     })
     await this.execute('META.TARGET', unrecorded)
     for (const event of events) this.options.onEvent(event)
@@ -582,11 +559,10 @@ export class Controller extends Component<ControllerOptions> implements Part {
       this.lastLeaders = {
         metadata,
         facts,
-        target: targetPlacement(metadata, isLost, hash64, leaders, hosts),
+        result: targetPlacement(metadata, isLost, hash64, leaders, hosts),
       }
-    for (let shard = 0; shard < leaders.length; shard++) {
-      const to = this.lastLeaders.target.shards[shard]!.leader
-      const from = leaders[shard] ?? null
+    for (const [shard, from] of leaders.entries()) {
+      const to = this.lastLeaders.result.shards[shard]!.leader
       if (from === null || to === null || from === to || !this.mayLead(to)) continue
       const record = metadata.shards.get(shard)
       if (record?.operation === null && record.voters.some(member => member.node === to))
@@ -620,11 +596,8 @@ export class Controller extends Component<ControllerOptions> implements Part {
 
   /** Like `transfer`, but balancing can wait: for followers that are catching up, and for a long script that would have to restart. */
   balanceLeader(group: number, to: string): void {
-    this.transfer(
-      group,
-      to,
-      replica => !this.options.host.catchUp.isHelping(replica) && !replica.writes.isStalled,
-    )
+    const { catchUp } = this.options.host
+    this.transfer(group, to, replica => !catchUp.isHelping(replica) && !replica.writes.isStalled)
   }
 
   /** Transfers the leadership of a group to the replica on node `to`, if that replica is a voter and has caught up. */
@@ -674,14 +647,11 @@ export class Controller extends Component<ControllerOptions> implements Part {
     const { host, peers } = this.options
     const replica = host.group(metaGroup)
     if (replica?.isLeader) return this.executeLocally(replica, command, request, once)
-    if (hops === 0) {
-      for (const address of this.metaAddresses(replica)) {
-        try {
-          const response = await callPeer(peers, address, 'meta', { command, request, once }, metaTimeoutMs)
-          return response as Response
-        } catch (error) {
-          if (!mayTryAnother(error)) throw error
-        }
+    for (const address of hops === 0 ? this.metaAddresses(replica) : []) {
+      try {
+        return (await callPeer(peers, address, 'meta', { command, request, once }, metaTimeoutMs)) as Response
+      } catch (error) {
+        if (!mayTryAnother(error)) throw error
       }
     }
     throw new RoundhouseError('NO_META_LEADER', { waitedMs: 0 })
@@ -730,6 +700,16 @@ export class Controller extends Component<ControllerOptions> implements Part {
       this.options.host.touch(replica)
     })
   }
+}
+
+function isDrained({ shards }: ClusterMetadata, nodeId: string): boolean {
+  const needed = [...shards].flatMap(([group, record]) => {
+    // A replaced operation may have promoted its replicas already, so the group may depend on them.
+    if (group !== metaGroup) return namedBy(record)
+    // An open or replaced operation may have promoted the node already.
+    return [...record.voters, ...(record.operation?.voters ?? []), ...record.former]
+  })
+  return !needed.some(member => member.node === nodeId)
 }
 
 function currentConfiguration({ group, configuration }: Replica): Omit<CloseRequest, 'operation'> {

@@ -30,14 +30,13 @@ const calmShareMax = 0.7
 const slow = { factor: 2, marginMs: 4 }
 
 export class Gathering extends Component<GatheringOptions> implements Part {
+  readonly periodic = [
+    every(LoadMeter.sampleMs / (this.options.node.surveySpeedup ?? 1), () => this.sample()),
+  ]
   private busyShares: number[] = []
   private syncsMs: number[] = []
   /** The shortest round trip to each peer, which is that of the network and not of a busy node. */
   private readonly tripsMs = new Map<string, number>()
-
-  get periodic() {
-    return [every(LoadMeter.sampleMs / (this.options.node.surveySpeedup ?? 1), () => this.sample())]
-  }
 
   /** The members, if all of them hold every shard and balance by load. Otherwise none. */
   private get members(): readonly string[] {

@@ -13,7 +13,7 @@ import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { NodeOptions } from '../node-options.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import type { Heartbeat } from '../ports.ts'
 import { ledReplicas } from '../require.ts'
 import type { LeaderWaits } from '../routing/leader-waits.ts'
@@ -68,9 +68,9 @@ interface HeartbeatsOptions extends Usage {
  * response carries the receiver's. While a member is missing, heartbeats also go to addresses to which it may have
  * moved.
  */
-export class Heartbeats implements Part {
-  private readonly options: HeartbeatsOptions
-  private readonly moveMeter: MoveMeter
+export class Heartbeats extends Component<HeartbeatsOptions> implements Part {
+  readonly periodic = [every(this.options.node.heartbeatIntervalMs, () => this.tick())]
+  private readonly moveMeter = new MoveMeter(this.options)
   private readonly stuck = new StuckReplicas()
   private isSearching = false
   private isAnnouncementDue = false
@@ -80,15 +80,6 @@ export class Heartbeats implements Part {
   private operations = 0
   /** Whether this node reached no quorum of any shard in the last round. */
   isPartitioned = false
-
-  constructor(options: HeartbeatsOptions) {
-    this.options = options
-    this.moveMeter = new MoveMeter(options.host, options.node.journal, options.node.clock)
-  }
-
-  get periodic() {
-    return [every(this.options.node.heartbeatIntervalMs, () => this.tick())]
-  }
 
   /** Runs one round of gossip. */
   tick(): void {
@@ -298,12 +289,9 @@ export class Heartbeats implements Part {
     nodes.noteMemory()
     // If the local metadata is stale, the sender's address may be the only way to update it.
     if (this.isMetadataStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
-    for (const change of changes) {
-      const isMoved = change.kind === 'address' && change.nodeId !== node.nodeId
-      const address = isMoved ? nodes.lastAddressOf(change.nodeId) : null
-      // The node that moved may know neither this node's address nor the cluster time.
-      if (address !== null) this.send(change.nodeId, address)
-    }
+    const moved = changes.filter(({ kind, nodeId }) => kind === 'address' && nodeId !== node.nodeId)
+    // The node that moved may know neither this node's address nor the cluster time.
+    this.sendTo(moved.map(({ nodeId }) => nodeId))
   }
 
   /** Whether the local metadata may lack members, because the meta leader is unknown or is not listed in it. */

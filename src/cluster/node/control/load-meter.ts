@@ -58,13 +58,10 @@ const windowSamples = 15
 
 export class LoadMeter extends Component<LoadMeterOptions> implements Part {
   static readonly sampleMs = 1_000
+  readonly periodic = [every(LoadMeter.sampleMs / (this.options.speedup ?? 1), () => this.sample())]
   private readonly samples: Sample[] = []
   private sampledMs = this.options.clock.now()
   private nodeUs = 0
-
-  get periodic() {
-    return [every(LoadMeter.sampleMs / (this.options.speedup ?? 1), () => this.sample())]
-  }
 
   sample(): void {
     const shards: Sample['shards'][number][] = []

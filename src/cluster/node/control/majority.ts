@@ -15,6 +15,10 @@ export function requireMajority(
     throw new RoundhouseError('NO_MAJORITY', { node, reached, voters: voters.length })
 }
 
+export function hasMajority<Voter>(voters: readonly Voter[], counts: (voter: Voter) => boolean): boolean {
+  return 2 * voters.filter(counts).length > voters.length
+}
+
 export function votersOf(metadata: ClusterMetadata | null, group: number): string[] {
   return metadata?.shards.get(group)?.voters.map(({ node }) => node) ?? []
 }

@@ -9,12 +9,11 @@ import type { Job } from '../../../base/api/byte-progress.ts'
 import { packHeat } from '../../../base/api/heat.ts'
 import { slotCount } from '../../../base/api/slot.ts'
 import { equalBytes } from '../../../base/lib/bytes.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import { durationBoundsMs } from '../../../base/lib/durations.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import { databaseSizes, sizesIn } from '../../../core/commands/server/databases.ts'
-import { metaGroup } from '../../../core/metadata/metadata.ts'
+import { memberIdsOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import { Ring } from '../../../core/ring/ring.ts'
-import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
 import { Component, every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
@@ -24,13 +23,7 @@ import type { NodeMetrics, RingLayout } from './ports.ts'
 
 type Sizes = NonNullable<NodeMetrics['sizes']>
 
-interface MetricsSamplerOptions
-  extends Pick<
-    NodeContext,
-    'nodeId' | 'peers' | 'hash64' | 'commands' | 'metadata' | 'addressOf' | 'timeMs'
-  > {
-  readonly host: Pick<Host, 'all'>
-  readonly clock: Pick<Clock, 'now'>
+export interface MetricsSamplerOptions extends NodeContext {
   readonly router: Pick<Router, 'durations' | 'failuresByCommand' | 'slotCalls'>
   readonly clockAheadMs: () => number
   readonly stats: () => Readonly<Record<string, number>>
@@ -102,10 +95,7 @@ export class MetricsSampler extends Component<MetricsSamplerOptions> implements 
     const metadata = this.options.metadata()
     if (metadata === null) return null
     const { shardCount, replicationFactor, vNodeCount } = metadata.settings
-    const nodes = metadata.nodes
-      .filter(({ state }) => state === 'member')
-      .map(({ nodeId }) => nodeId)
-      .sort()
+    const nodes = memberIdsOf(metadata.nodes).sort()
     const members = nodes.join('\0')
     const { layout } = this
     const isSame = layout?.replicationFactor === replicationFactor && layout.points.length === shardCount
@@ -146,7 +136,7 @@ export class MetricsSampler extends Component<MetricsSamplerOptions> implements 
       const reply = replica.group === metaGroup ? null : replica.peek(dbsize, [])
       const others = reply === null ? null : replica.peek(databaseSizes, [])
       if (reply?.kind !== 'count' || others === null) return []
-      const keys = [...sizesIn(others).values()].reduce((sum, count) => sum + count, Number(reply.count))
+      const keys = Number(reply.count) + sum([...sizesIn(others).values()])
       return [[replica.group, keys, replica.state.storedBytes] as const]
     })
     this.cachedSizes = { second: this.second, sizes }
@@ -160,13 +150,10 @@ export class MetricsSampler extends Component<MetricsSamplerOptions> implements 
     let writes = 0
     for (const [name, counts] of router.durations.counts) {
       if (background.has(name)) continue
-      let sum = 0
-      counts.buckets.forEach((count, i) => {
-        buckets[i]! += count
-        sum += count
-      })
-      if (commands.get(name)?.access === 'write') writes += sum
-      else reads += sum
+      for (const [i, count] of counts.buckets.entries()) buckets[i]! += count
+      const calls = sum([...counts.buckets])
+      if (commands.get(name)?.access === 'write') writes += calls
+      else reads += calls
     }
     let failures = 0
     for (const [name, count] of router.failuresByCommand) if (!background.has(name)) failures += count

@@ -4,20 +4,17 @@
  * Sent bytes are counted exactly. So are the remaining ones of a snapshot that exists. For the others, the snapshotter estimates.
  */
 
-import type { Clock } from '../../../base/lib/clock.ts'
 import { type MoveProgress, textCharsMax } from '../../../core/gossip/member.ts'
 import type { Host } from '../../shard/loop/host.ts'
-import type { Journal } from '../../shard/ports.ts'
 import { initialIndex } from '../../shard/replica/configuration.ts'
+import type { NodeOptions } from '../node-options.ts'
+import { Component } from '../part.ts'
 import type { Move } from './rebalancer.ts'
 
 /** The rate is the average over this period. */
 const rateWindowMs = 5_000
 
-export class MoveMeter {
-  private readonly host: Host
-  private readonly journal: Journal
-  private readonly clock: Clock
+export class MoveMeter extends Component<{ readonly host: Host; readonly node: NodeOptions }> {
   /** The snapshotter's counter before the rebalancing in progress. */
   private snapshotBytesBefore = 0
   /** What new replicas have received as log entries. */
@@ -26,15 +23,9 @@ export class MoveMeter {
   private logBytesLeft = new Map<string, number>()
   private samples: { readonly atMs: number; readonly doneBytes: number }[] = []
 
-  constructor(host: Host, journal: Journal, clock: Clock) {
-    this.host = host
-    this.journal = journal
-    this.clock = clock
-  }
-
   /** Called once per heartbeat with the cluster's remaining moves. Returns null, and starts over, if there are none. */
   measure(moves: readonly Move[]): MoveProgress | null {
-    const { bytesSent } = this.host.snapshotter.counters
+    const { bytesSent } = this.options.host.snapshotter.counters
     if (moves.length === 0) {
       this.snapshotBytesBefore = bytesSent
       this.logBytes = 0
@@ -44,24 +35,17 @@ export class MoveMeter {
     }
     const leftBytes = this.updateLeftBytes(moves)
     const doneBytes = bytesSent - this.snapshotBytesBefore + this.logBytes
-    const atMs = this.clock.now()
+    const atMs = this.options.node.clock.now()
     this.samples = [...this.samples.filter(each => atMs - each.atMs <= rateWindowMs), { atMs, doneBytes }]
     const first = this.samples[0]!
     const rate = atMs === first.atMs ? 0 : (1_000 * (doneBytes - first.doneBytes)) / (atMs - first.atMs)
-    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate), ...this.firstObstacle(moves) }
-  }
-
-  private firstObstacle(moves: readonly Move[]): Pick<MoveProgress, 'obstacle'> {
-    for (const move of moves) {
-      const obstacle = this.obstacleTo(move)
-      if (obstacle !== null) return { obstacle: obstacle.slice(0, textCharsMax) }
-    }
-    return {}
+    const obstacle = moves.flatMap(move => this.obstacleTo(move) ?? [])[0]?.slice(0, textCharsMax)
+    return { doneBytes, leftBytes, bytesPerSecond: Math.round(rate), ...(obstacle && { obstacle }) }
   }
 
   private obstacleTo({ shard, replica }: Move): string | null {
-    const { snapshotter, snapshotReceiver, checkpointer } = this.host
-    const local = this.host.group(shard)
+    const { snapshotter, snapshotReceiver, checkpointer } = this.options.host
+    const local = this.options.host.group(shard)
     if (replica === null || local === undefined) return null
     const rejection = local.id === replica ? snapshotReceiver.rejections.get(local) : undefined
     if (rejection !== undefined) return `cannot receive shard ${shard}: ${rejection}`
@@ -72,7 +56,8 @@ export class MoveMeter {
   }
 
   private updateLeftBytes(moves: readonly Move[]): number {
-    const { snapshotter } = this.host
+    const { host, node } = this.options
+    const { snapshotter } = host
     const before = this.logBytesLeft
     this.logBytesLeft = new Map()
     let leftBytes = 0
@@ -80,7 +65,7 @@ export class MoveMeter {
       const key = `${move.shard} ${move.node}`
       const lackedBytes = before.get(key) ?? 0
       before.delete(key)
-      const leader = this.host.group(move.shard)
+      const leader = host.group(move.shard)
       if (leader?.isLeader !== true) continue
       const progress = move.replica === null ? undefined : leader.raft.progressOf(move.replica)
       const match = Math.max(initialIndex, progress?.match ?? 0)
@@ -89,7 +74,7 @@ export class MoveMeter {
         leftBytes += transfer?.bytesLeft ?? snapshotter.expectedBytesOf(leader)
         continue
       }
-      const bytes = this.journal.bytesAfter(leader.id, match)
+      const bytes = node.journal.bytesAfter(leader.id, match)
       this.logBytesLeft.set(key, bytes)
       this.logBytes += Math.max(0, lackedBytes - bytes)
       leftBytes += bytes

@@ -6,8 +6,6 @@ import { type OwnCalls, runCommand } from '../ports.ts'
 import { requireSharding } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 
-type ReplicationOptions = NodeContext & OwnCalls
-
 const reportMsMax = 1_000
 const pollMs = { min: 2, max: 100 }
 
@@ -17,7 +15,7 @@ interface ShardCount {
   followers: number
 }
 
-export class Replication extends Component<ReplicationOptions> {
+export class Replication extends Component<NodeContext & OwnCalls> {
   /**
    * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
    * timeout or the signal. Returns the lowest number of such followers in any shard.

@@ -44,19 +44,16 @@ const storedBytesAgeMsMax = 5_000
 const holdsUserData = ({ group, halted }: Replica) => group !== metaGroup && halted === null
 
 export class SizeSurvey extends Component<SizeSurveyOptions> implements Part {
+  private readonly speedup = this.options.node.surveySpeedup ?? 1
+  readonly periodic = [
+    every(surveyIntervalMs / this.speedup, () => this.tick()),
+    every(LoadMeter.sampleMs / this.speedup, () => this.noticeSaturation()),
+  ]
   private history = new LoadHistory()
   private readonly measured = new WeakMap<Replica, Measurement>()
   /** When the last measurement of all replicas started. */
   private measuredAtMs = Number.NEGATIVE_INFINITY
   private wasSpreadDue = false
-
-  get periodic() {
-    const speedup = this.options.node.surveySpeedup ?? 1
-    return [
-      every(surveyIntervalMs / speedup, () => this.tick()),
-      every(LoadMeter.sampleMs / speedup, () => this.noticeSaturation()),
-    ]
-  }
 
   /**
    * The number and size of the local replicas, for gossip. A replica keeps its previous size while a measurement is in progress.

@@ -134,13 +134,11 @@ export class ClusterView extends Component<ClusterViewOptions> {
 
   /** Whether the group's leader and half of all members are silent. A silent leader alone may only be busy. */
   private isCutOffFrom(group: number): boolean {
-    const { view } = this.options.detector
+    const { detector, reachability } = this.options
     const leader = this.leaderOf(group)
-    if (leader !== null && !this.options.reachability.isTimedOut(leader.nodeId)) return false
-    const silent = [...view.otherMembers()].filter(({ nodeId }) =>
-      this.options.reachability.isTimedOut(nodeId),
-    )
-    return 2 * silent.length >= view.size
+    if (leader !== null && !reachability.isTimedOut(leader.nodeId)) return false
+    const silent = [...detector.view.otherMembers()].filter(({ nodeId }) => reachability.isTimedOut(nodeId))
+    return 2 * silent.length >= detector.view.size
   }
 
   /** Whether this node can reach a quorum of any shard, including the meta shard. */
@@ -228,7 +226,8 @@ export class ClusterView extends Component<ClusterViewOptions> {
   }
 
   private shardStatus(group: number, metadata: ClusterMetadata | null): ShardStatus {
-    const replica = this.options.host.group(group)
+    const { host, detector, clock } = this.options
+    const replica = host.group(group)
     const record = metadata?.shards.get(group)
     const leader = this.usableLeaderOf(group)
     const since = this.leaderlessSince.get(group)
@@ -236,16 +235,13 @@ export class ClusterView extends Component<ClusterViewOptions> {
     const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, metadata.settings.shardCount)
     const configuration = this.configurationOf(group)
     const locked =
-      leader &&
-      this.options.detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
+      leader && detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
     return {
       shardId: group,
       slots: [from, to],
       term: leader?.term ?? replica?.raft.term ?? 0,
       leader: leader?.nodeId ?? null,
-      ...(since === undefined
-        ? {}
-        : { leaderlessMs: Math.min(Math.round(this.options.clock.now() - since), uint32Max) }),
+      ...(since !== undefined && { leaderlessMs: Math.min(Math.round(clock.now() - since), uint32Max) }),
       ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
       failuresTolerated: failuresTolerated(record, this.votersOf(group)),
       voters: this.votersOf(group),
@@ -258,19 +254,18 @@ export class ClusterView extends Component<ClusterViewOptions> {
   }
 
   private nodes(metadata: ClusterMetadata | null, shards: readonly ShardStatus[]): NodeStatus[] {
+    const { detector, reachability, clusterClock } = this.options
     const registered = metadata?.nodes.filter(node => node.state !== 'left') ?? []
     const mismatches = metadata && this.backupDuty(metadata).mismatches
     const machines = metadata && machinesByNode(metadata)
     return registered.map(node => {
       const { nodeId, storeId, state } = node
-      const member = this.options.detector.view.member(nodeId)
+      const member = detector.view.member(nodeId)
       // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
       const gossiped = member?.state ?? 'joining'
-      const isSelf = member === this.options.detector.view.self
-      const isOneWay = isSelf
-        ? this.options.reachability.isUnreached
-        : this.options.reachability.isOneWay(nodeId)
+      const isSelf = member === detector.view.self
+      const isOneWay = isSelf ? reachability.isUnreached : reachability.isOneWay(nodeId)
       const responsive = gossiped === 'alive' && isOneWay ? 'suspect' : gossiped
       const seen = storeId === storeExpected ? 'dead' : responsive
       const replicas = [...(metadata?.shards ?? [])].filter(
@@ -285,12 +280,12 @@ export class ClusterView extends Component<ClusterViewOptions> {
         replicas,
         leaders: shards.filter(shard => shard.leader === nodeId).length,
         disk: member?.disk ?? 'ok',
-        silentMs: this.options.detector.silenceMs(nodeId),
+        silentMs: detector.silenceMs(nodeId),
         redisClusterPort: member?.redisClusterPort ?? 0,
         rules: member?.rules ?? '',
         level: levelOfNode(node),
-        isUnreachable: state !== 'joining' && this.options.reachability.isUnreachable(nodeId),
-        clockAheadMs: this.options.clusterClock.offMs(nodeId),
+        isUnreachable: state !== 'joining' && reachability.isUnreachable(nodeId),
+        clockAheadMs: clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(state === 'leaving' && { leaving: true }),
         ...(machines?.has(nodeId) && { machine: machines.get(nodeId)! }),
@@ -309,8 +304,9 @@ export class ClusterView extends Component<ClusterViewOptions> {
   }
 
   private rebalance(lagging: readonly ReplicaLag[]): RebalanceStatus {
-    const plan = this.options.controller.plan()
-    const { metadata } = this.options.controller
+    const { controller, pace } = this.options
+    const plan = controller.plan()
+    const { metadata } = controller
     if (plan === null || metadata === null) {
       return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
     }
@@ -318,15 +314,13 @@ export class ClusterView extends Component<ClusterViewOptions> {
     const speed = metadata.isFullSpeed && { isFullSpeed: true }
     if (run === null) {
       // Only the meta leader starts transfers.
-      const wanted = this.hasQuorum(metaGroup)
-        ? [...this.options.controller.wantedTransfers(metadata).keys()]
-        : []
+      const wanted = this.hasQuorum(metaGroup) ? [...controller.wantedTransfers(metadata).keys()] : []
       // A leader stays while it helps a follower to catch up. That is worth waiting for only if the follower makes progress.
       const stalled = new Set(
         lagging.filter(({ state }) => state === 'absent' || state === 'waiting').map(({ shard }) => shard),
       )
       const leadersToMove = wanted.filter(shard => !stalled.has(shard) && this.hasQuorum(shard)).length
-      const gatheredOn = this.options.controller.gatheredOn(metadata)
+      const gatheredOn = controller.gatheredOn(metadata)
       return {
         leadersToMove,
         ...(gatheredOn !== null && { gatheredOn }),
@@ -340,7 +334,7 @@ export class ClusterView extends Component<ClusterViewOptions> {
     const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
     const secondsLeft = run.estimate.secondsLeft(plan.moves.length, leftBytes)
     const blockedBy = plan.blockedBy ?? this.obstacleTo(plan.moves)
-    const limitedBy = this.options.pace.limit()
+    const limitedBy = pace.limit()
     return {
       ...speed,
       ...(limitedBy !== null && { limitedBy }),
@@ -357,12 +351,13 @@ export class ClusterView extends Component<ClusterViewOptions> {
   }
 
   private obstacleTo(moves: readonly { readonly shard: number }[]): string | null {
+    const { clock, detector } = this.options
     const isLeaderless = (shard: number) =>
       this.leaderOf(shard) === null &&
-      this.options.clock.now() - (this.leaderlessSince.get(shard) ?? this.options.clock.now()) > electionMsMax
+      clock.now() - (this.leaderlessSince.get(shard) ?? clock.now()) > electionMsMax
     const stuck = moves.find(({ shard }) => isLeaderless(shard))
     if (stuck !== undefined) return `shard ${stuck.shard} has no leader`
-    const member = this.options.detector.view
+    const member = detector.view
       .records()
       .find(({ state, moves }) => moves?.obstacle !== undefined && !isGone(state))
     return member === undefined ? null : `${member.nodeId} ${member.moves!.obstacle}`

@@ -6,13 +6,11 @@ import { callOthers } from '../every-node.ts'
 import { Component } from '../part.ts'
 import type { NodeContext, OtherNodes } from '../routing/context.ts'
 
-export type TerminationOptions = OtherNodes & Pick<NodeContext, 'clock'>
-
 /** The hook calls every second, and stops the node five seconds after its last call. */
 const leaseMs = 10_000
 const peerTimeoutMs = 2_000
 
-export class Termination extends Component<TerminationOptions> {
+export class Termination extends Component<OtherNodes & Pick<NodeContext, 'clock'>> {
   private untilMs = Number.NEGATIVE_INFINITY
 
   get isPending(): boolean {

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../../base/errors.ts'
 import { sleep } from '../../../base/lib/clock.ts'
-import type { RowsDigest } from '../../shard/ports.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { Component, every, type Part } from '../part.ts'
 import { callNode, callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
@@ -150,20 +150,15 @@ export class Verifier extends Component<VerifierOptions> implements Part {
 /** Compares the digests. One is considered correct if more than half of the responding replicas agree on it. */
 function compareDigests(group: number, index: number, replicas: readonly ReplicaDigest[]): VerifyResult {
   const given = replicas.filter(each => each.digest !== null)
-  const votes = new Map<string, number>()
-  for (const { digest } of given) votes.set(textOf(digest), (votes.get(textOf(digest)) ?? 0) + 1)
-  if (votes.size <= 1) {
+  const agreeing = [...groupBy(given, ({ digest }) => JSON.stringify(digest)).values()]
+  if (agreeing.length <= 1) {
     const verdict = given.length === replicas.length ? 'equal' : 'incomplete'
     return { shard: group, index, verdict, replicas }
   }
-  const majority = [...votes].find(([, count]) => count * 2 > given.length)?.[0] ?? null
+  const majority = agreeing.find(({ length }) => length * 2 > given.length) ?? null
   const compared = replicas.map((each): ReplicaDigest => {
-    if (each.digest === null || textOf(each.digest) === majority) return each
+    if (each.digest === null || majority?.includes(each)) return each
     return { ...each, state: majority === null ? 'disputed' : 'odd' }
   })
   return { shard: group, index, verdict: 'differs', replicas: compared }
-}
-
-function textOf(digest: RowsDigest | null): string {
-  return JSON.stringify(digest)
 }

@@ -11,14 +11,10 @@ import { bytesText } from '../../../base/lib/units.ts'
 import { shardClose } from '../../../core/commands/doubling/steps.ts'
 import { type HoldStep, holdMsMax, type TimedHold } from '../../../core/metadata/doubling.ts'
 import { reorderedFence } from '../../../core/metadata/fence-ranges.ts'
-import {
-  type ClusterMetadata,
-  membersOf,
-  metaGroup,
-  type ShardRecord,
-} from '../../../core/metadata/metadata.ts'
+import { type ClusterMetadata, membersOf, metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Member } from '../../../core/raft/member.ts'
 import type { Archives } from '../archive/archives.ts'
+import { hasMajority } from '../control/majority.ts'
 import { Component, every, type Part, promptMs } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
@@ -149,7 +145,7 @@ export class Driver extends Component<DriverOptions> implements Part {
       return `shard-count --force, because a fence would reorder its events`
     for (const [shard, record] of unsplit(metadata, reports)) {
       const isUsable = ({ node, replica }: Member) => !isDown(node) && !record.unfit.includes(replica)
-      if (!hasMajority(record, isUsable)) return `a quorum of shard ${shard}`
+      if (!hasMajority(record.voters, isUsable)) return `a quorum of shard ${shard}`
       if (leaderOf(shard) === null) return `a leader of shard ${shard}`
     }
     for (const node of this.running(metadata)) {
@@ -203,11 +199,8 @@ export class Driver extends Component<DriverOptions> implements Part {
     const why =
       (await this.pauseNodes(metadata, { hold, extraMs })) ??
       (await this.closeShards(unsplit(metadata, reports), hold, untilMs))
-    if (
-      why === undefined &&
-      (await execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold, extraMs })).isDecided
-    )
-      this.failure = this.quorumsSinceMs = null
+    const decide = () => execute<{ isDecided: boolean }>('META.DOUBLING.DECIDE', { hold, extraMs })
+    if (why === undefined && (await decide()).isDecided) this.failure = this.quorumsSinceMs = null
     else await this.release(hold, why ?? 'a moment in which the cluster responds quickly')
   }
 
@@ -263,7 +256,7 @@ export class Driver extends Component<DriverOptions> implements Part {
     const started = new Set([...reports.values()].flatMap(each => each.started))
     const hasStarted = ({ replica }: Member) => started.has(replica)
     // Until a majority of a child has its rows, the parents may be the only replicas that have them.
-    const [weak] = dataShards(metadata).find(([, record]) => !hasMajority(record, hasStarted)) ?? []
+    const [weak] = dataShards(metadata).find(([, { voters }]) => !hasMajority(voters, hasStarted)) ?? []
     if (weak !== undefined) return await this.record(metadata, 100, `the replicas of shard ${weak} to start`)
     this.quorumsSinceMs ??= clock.now()
     const hasStragglers = dataShards(metadata).some(([, { voters, unfit }]) =>
@@ -293,6 +286,3 @@ function unsplit(metadata: ClusterMetadata, reports: Reports) {
   const ended = endedIn(metadata, reports) ?? []
   return dataShards(metadata).filter(([shard]) => !ended.includes(shard))
 }
-
-const hasMajority = ({ voters }: ShardRecord, counts: (voter: Member) => boolean) =>
-  2 * voters.filter(counts).length > voters.length

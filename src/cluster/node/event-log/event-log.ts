@@ -10,6 +10,7 @@ import { clusterEventKinds, type EventKindFacts } from '../../../base/api/event-
 import { featureLevels } from '../../../base/feature-levels.ts'
 import { sleep } from '../../../base/lib/clock.ts'
 import { type Deferred, deferred } from '../../../base/lib/deferred.ts'
+import { groupBy } from '../../../base/lib/lists.ts'
 import { reportsPerEntryMax } from '../../../core/metadata/event-log/append.ts'
 import { bounded, clipped, type EventReport, queueOf } from '../../../core/metadata/event-log/rows.ts'
 import { Component } from '../part.ts'
@@ -136,11 +137,9 @@ export class EventLog extends Component<EventLogOptions> {
 
   /** Follows the rule of the log: the topic with the most events loses its oldest one. */
   private dropOne(): void {
-    const queues = this.backlog.map(queueOf)
-    const counts = new Map<string, number>()
-    for (const queue of queues) counts.set(queue, (counts.get(queue) ?? 0) + 1)
-    const [longest] = [...counts].reduce((a, b) => (b[1] > a[1] ? b : a))
-    this.backlog.splice(queues.indexOf(longest), 1)
+    const queues = [...groupBy(this.backlog, queueOf).values()]
+    const longest = queues.reduce((a, b) => (b.length > a.length ? b : a))
+    this.backlog.splice(this.backlog.indexOf(longest[0]!), 1)
     this.droppedCount++
   }
 

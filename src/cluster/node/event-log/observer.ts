@@ -10,12 +10,13 @@ import type { Detector } from '../../../core/gossip/detector.ts'
 import type { DiskState, MemberRecord } from '../../../core/gossip/member.ts'
 import { durationText } from '../../../core/metadata/event-log/changes.ts'
 import { type ClusterMetadata, metaGroup } from '../../../core/metadata/metadata.ts'
-import { votersOf } from '../control/majority.ts'
+import { hasMajority, votersOf } from '../control/majority.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { Component, every, type Part } from '../part.ts'
 import type { WrongNode } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { EventLog } from './event-log.ts'
+import { namesOf } from './silent-leaders.ts'
 
 interface ObserverOptions extends Pick<NodeContext, 'metadata' | 'hasQuorum'> {
   readonly node: NodeOptions
@@ -32,11 +33,11 @@ const downHeartbeats = 7
 const recentHeartbeats = 4
 /** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
 const lateHeartbeatsMax = 3
-const shardsNamedMax = 8
 /** A wrong node at an address is reported again only after it has not been reached there for this long. */
 const wrongNodeQuietMs = 60_000
 
 export class Observer extends Component<ObserverOptions> implements Part {
+  readonly periodic = [every(this.options.node.heartbeatIntervalMs, () => this.check())]
   /** The members that were reported as down, with their last records. */
   private readonly down = new Map<
     string,
@@ -54,10 +55,6 @@ export class Observer extends Component<ObserverOptions> implements Part {
   private unavailableCount = 0
   /** All shards that were reported in that outage. */
   private readonly unavailable = new Set<number>()
-
-  get periodic() {
-    return [every(this.options.node.heartbeatIntervalMs, () => this.check())]
-  }
 
   private note(event: Omit<EventFacts, 'nodes'>, others: readonly string[] = [], agoMs = 0): void {
     this.options.events.note({ ...event, nodes: [this.options.node.nodeId, ...others] }, agoMs)
@@ -184,9 +181,8 @@ export class Observer extends Component<ObserverOptions> implements Part {
   private isConnected(metadata: ClusterMetadata): boolean {
     const { clock, heartbeatIntervalMs } = this.options.node
     const isSettled = clock.now() - this.cutOffMs > downHeartbeats * heartbeatIntervalMs
-    const voters = votersOf(metadata, metaGroup)
-    const reachable = voters.filter(node => this.options.detector.isResponsive(node, recentHeartbeats))
-    return isSettled && 2 * reachable.length > voters.length
+    const isReachable = (node: string) => this.options.detector.isResponsive(node, recentHeartbeats)
+    return isSettled && hasMajority(votersOf(metadata, metaGroup), isReachable)
   }
 
   private checkQuorum(metadata: ClusterMetadata): void {
@@ -245,12 +241,11 @@ export class Observer extends Component<ObserverOptions> implements Part {
     for (const shard of shards) this.unavailable.add(shard)
     const nodes = [...new Set(shards.flatMap(failedVoters))].sort()
     const incarnations = nodes.map(node => `${node}/${detector.view.member(node)?.incarnation}`)
-    const named = `${shards.slice(0, shardsNamedMax).join(', ')}${shards.length > shardsNamedMax ? ', …' : ''}`
     events.note({
       kind: 'shards_unavailable',
       nodes,
       shards,
-      message: `${shards.length} of ${metadata.settings.shardCount} shards lost their quorum: ${named}`,
+      message: `${shards.length} of ${metadata.settings.shardCount} shards lost their quorum: ${namesOf(shards)}`,
       cause: `their voters on ${nodes.join(', ')} do not respond`,
       // The log takes only the first observation of an outage. A key admits one report of each further failure.
       ...(isFirst ? { isObserved: true } : { key: `unavailable ${shards.length} ${incarnations.join(' ')}` }),
@@ -283,14 +278,8 @@ export class Observer extends Component<ObserverOptions> implements Part {
   }
 }
 
-function lacksMajority(
-  metadata: ClusterMetadata,
-  shard: number,
-  hasFailed: (node: string) => boolean,
-): boolean {
-  const voters = votersOf(metadata, shard)
-  return 2 * voters.filter(hasFailed).length >= voters.length
-}
+const lacksMajority = (metadata: ClusterMetadata, shard: number, hasFailed: (node: string) => boolean) =>
+  !hasMajority(votersOf(metadata, shard), node => !hasFailed(node))
 
 const shutDown = 'it was shut down'
 

@@ -46,6 +46,7 @@ const shardsNamedMax = 8
 const unknownCause = 'it was frozen or overloaded, or its machine or network failed'
 
 export class SilentLeaders extends Component<SilentLeadersOptions> implements Part {
+  readonly periodic = [every(this.options.node.heartbeatIntervalMs, () => this.check())]
   private readonly silences = new Map<string, Silence>()
   /** By shard, the term of the silent leader that this node has last reported. */
   private readonly reported = new Map<number, number>()
@@ -54,10 +55,6 @@ export class SilentLeaders extends Component<SilentLeadersOptions> implements Pa
 
   /** The late elections that this node has won since `atMs`. */
   private late: { readonly atMs: number; readonly notices: ElectionNotice[] } | null = null
-
-  get periodic() {
-    return [every(this.options.node.heartbeatIntervalMs, () => this.check())]
-  }
 
   /** The time within which the elections that one failure causes have ended. */
   private get gatherMs(): number {
@@ -92,10 +89,6 @@ export class SilentLeaders extends Component<SilentLeadersOptions> implements Pa
     silence.terms.set(group, silentTerm)
   }
 
-  private termOf(shard: number): number {
-    return this.options.leaderOf(shard)?.term ?? 0
-  }
-
   /** Called once per heartbeat. */
   check(): void {
     const { node, events, leaderOf, downCause } = this.options
@@ -106,8 +99,9 @@ export class SilentLeaders extends Component<SilentLeadersOptions> implements Pa
       const earlier = this.metaLeaders.filter(({ nodeId }) => nodeId !== meta.nodeId).slice(-1)
       this.metaLeaders = [...earlier, { nodeId: meta.nodeId, term: meta.term, seenMs: nowMs }]
     }
+    const termOf = (shard: number) => leaderOf(shard)?.term ?? 0
     for (const [silent, { sinceMs, untilMs, terms }] of this.silences) {
-      const lost = [...terms].filter(([shard, term]) => this.termOf(shard) > term).sort(([a], [b]) => a - b)
+      const lost = [...terms].filter(([shard, term]) => termOf(shard) > term).sort(([a], [b]) => a - b)
       if (lost.length < terms.size && nowMs < untilMs) continue
       this.silences.delete(silent)
       if (lost.length === 0) continue
@@ -151,7 +145,7 @@ export class SilentLeaders extends Component<SilentLeadersOptions> implements Pa
 
 const subjectOf = (shards: readonly number[]) => (shards.length === 1 ? { shard: shards[0] } : { shards })
 
-function namesOf(shards: readonly number[]): string {
+export function namesOf(shards: readonly number[]): string {
   const names = shards.slice(0, shardsNamedMax).map(shard => (shard === metaGroup ? 'meta' : shard))
   return `${names.join(', ')}${shards.length > shardsNamedMax ? ', …' : ''}`
 }

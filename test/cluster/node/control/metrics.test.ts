@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { addHeat } from '../../../../src/base/api/heat.ts'
 import { Durations } from '../../../../src/base/lib/durations.ts'
-import { MetricsSampler } from '../../../../src/cluster/node/control/metrics.ts'
+import { MetricsSampler, type MetricsSamplerOptions } from '../../../../src/cluster/node/control/metrics.ts'
 import { commands } from '../../../../src/core/commands/table.ts'
 import type { ClusterMetadata } from '../../../../src/core/metadata/metadata.ts'
 
@@ -18,8 +18,8 @@ function start() {
   } as unknown as ClusterMetadata
   const requested: string[] = []
   const world = { timeMs: 1_000_500 }
-  const metrics = new MetricsSampler({
-    clock: { now: () => 0 },
+  const options: Partial<MetricsSamplerOptions> = {
+    clock: { now: () => 0 } as never,
     nodeId: 'n1',
     commands,
     router,
@@ -36,7 +36,8 @@ function start() {
     timeMs: () => world.timeMs,
     clockAheadMs: () => 3,
     stats: () => ({ cpu_s: 1 }),
-  })
+  }
+  const metrics = new MetricsSampler(options as MetricsSamplerOptions)
   const call = (name: string, count: number, ms = 0.3) => {
     for (let i = 0; i < count; i++) router.durations.observe(name, ms)
   }
