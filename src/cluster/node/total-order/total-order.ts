@@ -353,7 +353,7 @@ export class TotalOrder implements CallQueue {
     this.backToBack = length > 0 ? this.backToBack + 1 : 0
     if (length === 0 || this.backToBack < backToBackMin || length + count > orderedBatchLimits.callsMax)
       return
-    this.gathering ??= new Gathering(this.host!.clock, () => this.resume())
+    this.gathering ??= new Gathering({ clock: this.host!.clock, onEnd: () => this.resume() })
     this.gathering.start(count, tookMs / 2)
   }
 

@@ -1,4 +1,4 @@
-import { hasCode, outcomeUnknown, type RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -214,7 +214,8 @@ export class Attempt {
 
   private begin(pieces: readonly ShardPiece[]): void {
     // A transaction that cannot commit must not lock keys in healthy shards, not even briefly.
-    this.steps.requireQuorums([...pieces.map(({ shard }) => shard), this.primary])
+    for (const shard of [...pieces.map(each => each.shard), this.primary])
+      if (this.steps.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
     this.steps.leases.held.add(this.lease)
     const count = argumentsOf(pieces)
     this.width = Math.min(this.width, widthOf(this.steps.options, pieces.length, count))

@@ -25,6 +25,7 @@ import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts
 import { pieceSteps } from '../../../core/keyspace/transactions/rows.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
+import { Component } from '../part.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent, retryReserveMs } from '../routing/call-outcome.ts'
 import { Pause } from '../routing/pause.ts'
@@ -34,7 +35,7 @@ import type { Finisher } from './finisher.ts'
 import { HotKeys } from './hot-keys.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readSnapshot } from './snapshot.ts'
-import { Rejected, type StepScope, type Steps } from './steps.ts'
+import { Rejected, type StepScope, type StepsOptions } from './steps.ts'
 import { usableReplica } from './trial/local-shard.ts'
 import type { Procedure } from './trial/ports.ts'
 import { TrialScope } from './trial/scope.ts'
@@ -66,7 +67,7 @@ export interface SplitResult {
 export interface ProcedureRun extends StepScope {
   readonly procedure: Procedure
   /** The keys that the caller has declared. */
-  readonly keys?: readonly Bytes[]
+  readonly keys: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly primary: number } | null
   /** Like `SplitRun.repliesIn`. Without it, the session has the procedure's result as it is. */
@@ -95,36 +96,29 @@ const parallelAttemptsMax = 3
 const contendedMs = 10_000
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
-export class Coordinator {
+export class Coordinator extends Component<StepsOptions & { readonly finisher: Finisher }> {
   /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
   onStage: (stage: Stage) => void | Promise<void> = () => {}
-  readonly recent: RecentWrites
+  readonly recent = new RecentWrites(this.options.recentWritesBytesMax)
   /** An interactive transaction with such a first key locks it before its trial, so that nodes take turns instead of aborting each other. */
   readonly contention = new HotKeys()
   /** The keys at which a parallel commit has met a lock. A transaction makes such a key's shard primary, so it never locks the key. */
   readonly hotKeys = new HotKeys()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   /** Lets a backup's barrier pause the attempts (backup/shard-copies.ts). */
-  readonly pause: Pause
+  readonly pause = new Pause(this.options.clock)
   /** The attempts that are running. The FINISH requests of others may still be in flight. */
   attempts = 0
   private contendedUntilMs = Number.NEGATIVE_INFINITY
-  private readonly steps: Steps
-  private readonly finisher: Finisher
-
-  constructor(steps: Steps, finisher: Finisher) {
-    this.steps = steps
-    this.finisher = finisher
-    this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
-    this.pause = new Pause(steps.options.clock)
-  }
+  private readonly steps = this.options.steps
+  private readonly finisher = this.options.finisher
 
   get isContended(): boolean {
-    return this.steps.options.clock.now() < this.contendedUntilMs
+    return this.options.clock.now() < this.contendedUntilMs
   }
 
   private noteContended(): void {
-    this.contendedUntilMs = this.steps.options.clock.now() + contendedMs
+    this.contendedUntilMs = this.options.clock.now() + contendedMs
   }
 
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
@@ -169,8 +163,7 @@ export class Coordinator {
       if (locksFirst) this.noteContended()
       if (locksFirst && run.isNodeWide === true) throw notReady('a key is locked')
       const hot = mayChoose && count < hotKeyAttemptsMax ? this.hotKeys.use(split.statements) : null
-      const primary =
-        hot === null ? split.primaryShard : shardOfSlot(hot, this.steps.options.sharding().shardCount)
+      const primary = hot === null ? split.primaryShard : shardOfSlot(hot, this.options.sharding().shardCount)
       const attempt = new Attempt(this.steps, this.finisher, state, primary)
       try {
         if (locksFirst) await this.lock(attempt, this.footprintOf(split))
@@ -178,21 +171,20 @@ export class Coordinator {
       } catch (error) {
         if (!(error instanceof Rejected)) throw error
         attempt.abandon()
-        const retried = run.isRetried &&
-          run.session !== null && { session: run.session, primary: attempt.primary }
-        const stored = await this.reject(error.error, retried || null, state)
+        const session = run.isRetried ? run.session : null
+        const stored = await this.reject(error.error, session && { session, primary }, state)
         return stored && storedResultOf(run, stored)
       } finally {
         attempt.abandon()
         for (const { shard, piece } of attempt.conflicting)
           if (staysParallel) run.batch?.locked.add(shard)
-          else this.hotKeys.note(addLocksOf(piece.operations, this.steps.options.commands).keys())
+          else this.hotKeys.note(addLocksOf(piece.operations, this.options.commands).keys())
       }
     })
   }
 
   private footprintOf({ pieces }: Split): Footprint {
-    const { commands } = this.steps.options
+    const { commands } = this.options
     return new Map([...pieces].map(([shard, operations]) => [shard, addLocksOf(operations, commands)]))
   }
 
@@ -270,7 +262,7 @@ export class Coordinator {
     isStepwise = false,
     steps?: readonly number[],
   ): ShardPiece[] {
-    const seed = this.steps.options.random.below(2 ** 32)
+    const seed = this.options.random.below(2 ** 32)
     const { level, writeMebibytes } = this.steps
     return [...split.pieces].map(([shard, operations]) => ({
       shard,
@@ -299,7 +291,7 @@ export class Coordinator {
     const scope = new TrialScope(this.steps, this.recent, state)
     const footprint: Footprint = new Map()
     // A script may also declare names that no key can have.
-    const keys = (run.keys ?? [])
+    const keys = run.keys
       .slice(0, readKeysMax)
       .filter(({ length }) => length > 0 && length <= limits.keyBytesMax)
     const [first] = keys
@@ -309,7 +301,7 @@ export class Coordinator {
     return this.repeat(state, async count => {
       for (const [shard, { operations }] of trial?.pieces ?? [])
         if (operations.length > 0)
-          footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
+          footprint.set(shard, addLocksOf(operations, this.options.commands, footprint.get(shard)))
       trial = null
       const isLarge = scope.argumentCount > optimisticArgumentsMax
       let attempt: Attempt | null = null
@@ -331,7 +323,7 @@ export class Coordinator {
         else if (holder) await this.lock(start(footprint.keys()), footprint)
         if (count > 0 || locksFirstKey) await this.catchUp(state)
         trial = new TrialRun(scope, holder ? start([]).id : null)
-        const result = await trial.run(run.procedure, run.keys ?? [])
+        const result = await trial.run(run.procedure, run.keys)
         return await this.commitTrial(run, trial, result, state, start, holder)
       } catch (error) {
         // A locked key means that other nodes compete for these keys. Stale replies only mean that a replica lags.
@@ -357,11 +349,11 @@ export class Coordinator {
     keys: readonly Bytes[],
     start: (shards: Iterable<number>) => Attempt,
   ): Promise<void> {
-    const { shardCount } = this.steps.options.sharding()
+    const { shardCount } = this.options.sharding()
     const shard = shardOfSlot(slotOf(keys[0]!), shardCount)
     const attempt = start([shard])
     await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))
-    const command = this.steps.options.commands.get('EXISTS')!
+    const command = this.options.commands.get('EXISTS')!
     const others = this.piecesOf(new Split([new ResolvedCall(command, keys, keys)], shardCount), true).filter(
       each => each.shard !== shard,
     )
@@ -378,7 +370,7 @@ export class Coordinator {
   }
 
   private async catchUp({ revisions }: TransactionState): Promise<void> {
-    const { clock } = this.steps.options
+    const { clock } = this.options
     const isBehind = ([shard, revision]: readonly [number, number]) =>
       (usableReplica(this.steps, shard)?.revision ?? revision) < revision
     const untilMs = clock.now() + catchUpMsMax
@@ -402,8 +394,7 @@ export class Coordinator {
       throw new Rejected(new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint }))
     }
     const isDry = result instanceof Error
-    const tried = [...trial.pieces].map(([shard, each]) => ({ shard, piece: each.pieceOf(each.operations) }))
-    const pieces = tried.sort(byShard)
+    const pieces = [...trial.pieces].map(([shard, each]) => ({ shard, piece: each.toPiece() })).sort(byShard)
     const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
       [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
     const isSnapshotRepeated = async (read: readonly ShardPiece[], mayWait: boolean) => {
@@ -411,13 +402,13 @@ export class Coordinator {
       if (replies === null) throw conflict('what it read keeps changing')
       return isRepeated(replies)
     }
-    const isReadOnly = isDry || [...trial.pieces.values()].every(({ writtenKeys }) => writtenKeys.size === 0)
+    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writtenKeys.size > 0)
+    const isReadOnly = isDry || writing.length === 0
     if (isReadOnly && retried === null && !isLocked) {
       if (!(await isSnapshotRepeated(pieces, true))) return null
       if (isDry) throw result
       return { reply: result, revision: Math.max(0, ...state.revisions.values()), lagMs: 0 }
     }
-    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writtenKeys.size > 0)
     const attempt = start((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
     const frees = isDry || this.frees(pieces)
     const expectedOf = (shard: number) => trial.pieces.get(shard)!.expected
@@ -447,7 +438,7 @@ export class Coordinator {
     if (checked.length > 0 && !(await isSnapshotRepeated(checked, false))) return null
     const own = trial.pieces.get(attempt.primary)
     const request = {
-      piece: own?.pieceOf(own.operations) ?? emptyPiece,
+      piece: own?.toPiece() ?? emptyPiece,
       mayWait: !isLocked && checked.length === 0 && others.every(({ shard }) => shard < attempt.primary),
       isDry,
       frees,
@@ -487,7 +478,7 @@ export class Coordinator {
     state: TransactionState,
     attempt: (count: number) => Promise<Result | null>,
   ): Promise<CallOutcome<Result>> {
-    const { clock, random } = this.steps.options
+    const { clock, random } = this.options
     const reserveMs = retryReserveMs(state.deadline - clock.now())
     for (let count = 0; ; count++) {
       state.mayBeApplied = false
@@ -535,27 +526,22 @@ export class Coordinator {
 
   private frees(pieces: readonly ShardPiece[]): boolean {
     return pieces.every(({ piece }) =>
-      this.writesOf(piece).every(
-        ({ command }) => this.steps.options.commands.get(command)!.frees !== undefined,
-      ),
+      this.writesOf(piece).every(({ command }) => this.options.commands.get(command)!.frees !== undefined),
     )
   }
 
   private writesOf({ operations }: Piece): Piece['operations'] {
-    return operations.filter(({ command }) => isWriting(this.steps.options.commands.get(command)!))
+    return operations.filter(({ command }) => isWriting(this.options.commands.get(command)!))
   }
 
-  private noteCommitted(
-    { id, primary, prepared }: Attempt,
-    pieces: readonly ShardPiece[],
-    committed: number,
-  ): void {
+  private noteCommitted(attempt: Attempt, pieces: readonly ShardPiece[], committed: number): void {
+    const { id, primary, prepared } = attempt
     this.counters.committed++
     for (const { shard, piece } of pieces) {
       const operations = this.writesOf(piece)
-      if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
+      if (operations.length === 0 || this.options.host.group(shard) === undefined) continue
       // A heavy write is not remembered, because the next trial would replay it without a pause.
-      if (isHeavyWrite(operations, this.steps.options.commands)) continue
+      if (isHeavyWrite(operations, this.options.commands)) continue
       const revision = shard === primary ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
       const { seed, level, writeMebibytes = 0, isTried = false } = piece

@@ -18,7 +18,7 @@ import { ByteWriter } from '../../../base/lib/byte-writer.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { ChurnMap } from '../../../base/lib/churn-map.ts'
 import { groupBy } from '../../../base/lib/lists.ts'
-import { done } from '../../../core/commands/shared/replies.ts'
+import { done, nil } from '../../../core/commands/shared/replies.ts'
 import { decode, decodeIds, encodeIds } from '../../../core/commands/transactions/messages.ts'
 import {
   type Participants,
@@ -29,9 +29,10 @@ import {
   writeParticipants,
   writeShards,
 } from '../../../core/keyspace/transactions/rows.ts'
+import { Component } from '../part.ts'
 import { type BatchReport, type Call, type CallResult, executeAt, plainCall } from '../ports.ts'
 import type { HeldFinishes, LockGate } from './lock-gate.ts'
-import type { Steps } from './steps.ts'
+import type { StepsOptions } from './steps.ts'
 
 /** The argument of the first is a notice. That of the second lists the transactions whose primary shard has recorded the commit. */
 export const noticeCommand = 'TXN.COMMITTED'
@@ -69,11 +70,11 @@ interface Notice extends Committed {
 }
 
 const accepted: CallResult = { reply: done, revision: 0, lagMs: 0 }
-const failed: CallResult = { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
+const failed: CallResult = { reply: nil, revision: 0, lagMs: 0 }
 
-export class Finisher implements HeldFinishes {
-  private readonly steps: Steps
-  private readonly gate: Pick<LockGate, 'hasWaiters'>
+type FinisherOptions = StepsOptions & { readonly gate: Pick<LockGate, 'hasWaiters'> }
+
+export class Finisher extends Component<FinisherOptions> implements HeldFinishes {
   /** By shard, oldest first. */
   private readonly held = new Map<number, Notice[]>()
   private readonly notices = new ChurnMap<string, Notice>()
@@ -85,18 +86,13 @@ export class Finisher implements HeldFinishes {
   /** A FINISH that this object sends must not release those behind it. */
   private isSending = false
 
-  constructor(steps: Steps, gate: Finisher['gate']) {
-    this.steps = steps
-    this.gate = gate
-  }
-
   // --- At the coordinator -------------------------------------------------------------------------------------------
 
   /** Resolves with whether all pieces are applied. With `isAwaited`, no leader holds one back. */
   async finishAll(committed: Committed, isAwaited: boolean, batch?: BatchReport): Promise<boolean> {
-    const { nodeId } = this.steps.options
+    const { nodeId, steps } = this.options
     const placing = batch?.placing
-    const nodeOf = (shard: number) => (isAwaited ? undefined : this.steps.leaderOf(shard))
+    const nodeOf = (shard: number) => (isAwaited ? undefined : steps.leaderOf(shard))
     const sent: Promise<boolean>[] = []
     for (const [node, shards] of groupBy(committed.participants.keys(), nodeOf))
       if (node === undefined)
@@ -110,7 +106,7 @@ export class Finisher implements HeldFinishes {
         if (node !== nodeId) placing?.push({ shards, placed: this.awaitPlaced(node, committed, applying) })
         else if (!this.isPlaced(committed.id)) placing?.push({ shards, placed: applying })
       }
-    return (await this.steps.during(Promise.all(sent))).every(Boolean)
+    return (await steps.during(Promise.all(sent))).every(Boolean)
   }
 
   private async notify(node: string, committed: Committed, shards: readonly number[]): Promise<boolean> {
@@ -124,7 +120,7 @@ export class Finisher implements HeldFinishes {
 
   /** Resolves with whether the node has reported a success. */
   private send(node: string, command: string, args: readonly Bytes[]): Promise<boolean> {
-    const { peers, addressOf } = this.steps.options
+    const { peers, addressOf } = this.options
     const address = addressOf(node)
     if (address === null) return Promise.resolve(false)
     const call = { ...plainCall(command, args, finishLimits.noticeMs), forward: false, hops: 1 }
@@ -147,8 +143,8 @@ export class Finisher implements HeldFinishes {
 
   /** Responds only once the pieces are applied, so that the coordinator can send FINISH itself if this node fails before that. */
   async serveNotice({ args }: Call): Promise<CallResult> {
-    const { committed, shards } = decodeNotice(args, this.steps.options.sharding().shardCount)
-    return (await this.steps.during(this.hold(committed, shards))) ? accepted : failed
+    const { committed, shards } = decodeNotice(args, this.options.sharding().shardCount)
+    return (await this.options.steps.during(this.hold(committed, shards))) ? accepted : failed
   }
 
   async serveRecorded({ args }: Call): Promise<CallResult> {
@@ -166,9 +162,9 @@ export class Finisher implements HeldFinishes {
 
   private hold(committed: Committed, shards: readonly number[]): Promise<boolean> {
     return new Promise(end => {
-      const receivedMs = this.steps.options.clock.now()
+      const { clock, host, gate, isWatched } = this.options
+      const receivedMs = clock.now()
       const left = shards.length
-      const { host, isWatched } = this.steps.options
       const isPlaced = shards.every(shard => host.group(shard)?.isLeader === true)
       const notice: Notice = { receivedMs, left, isApplied: true, isPlaced, end, ...committed }
       this.notices.set(notice.id, notice)
@@ -177,7 +173,7 @@ export class Finisher implements HeldFinishes {
         if (notices === undefined) this.held.set(shard, [notice])
         else notices.push(notice)
         const replica = host.group(shard)
-        if (replica?.isLeader !== true || this.gate.hasWaiters(replica) || isWatched?.(shard) === true)
+        if (replica?.isLeader !== true || gate.hasWaiters(replica) || isWatched?.(shard) === true)
           this.releaseAll(shard)
       }
       this.setTimer()
@@ -212,7 +208,7 @@ export class Finisher implements HeldFinishes {
   private setTimer(): void {
     if (this.isTimerSet || this.held.size === 0) return
     this.isTimerSet = true
-    const { clock } = this.steps.options
+    const { clock } = this.options
     clock.after(finishLimits.delayMs, () => {
       this.isTimerSet = false
       const overdueMs = clock.now() - finishLimits.unrecordedMs
@@ -232,10 +228,8 @@ export class Finisher implements HeldFinishes {
   }
 
   /** Sends FINISH as an ordinary call, which follows the shard's leader to another node. */
-  private async finish(
-    { id, primary, participants, isRecorded }: Committed,
-    shard: number,
-  ): Promise<boolean> {
+  private async finish(committed: Committed, shard: number): Promise<boolean> {
+    const { id, primary, participants, isRecorded } = committed
     const revision = participants.get(shard)!
     const request = {
       id,
@@ -243,7 +237,7 @@ export class Finisher implements HeldFinishes {
       revision,
       participants: isRecorded ? undefined : participants,
     } as const
-    const isApplied = (await this.steps.finish(shard, request)).status === 'applied'
+    const isApplied = (await this.options.steps.finish(shard, request)).status === 'applied'
     if (isApplied && !isRecorded && shard === primary) this.reportRecorded(id, participants)
     return isApplied
   }
@@ -252,8 +246,8 @@ export class Finisher implements HeldFinishes {
     this.noteRecorded(id)
     if (this.recorded.size === 0) void Promise.resolve().then(() => this.sendRecorded())
     for (const shard of participants.keys()) {
-      const node = this.steps.leaderOf(shard)
-      if (node === undefined || node === this.steps.options.nodeId) continue
+      const node = this.options.steps.leaderOf(shard)
+      if (node === undefined || node === this.options.nodeId) continue
       const ids = this.recorded.get(node)
       if (ids === undefined) this.recorded.set(node, [id])
       else if (ids.at(-1) !== id) ids.push(id)

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/lib/clock.ts'
+import { Component } from '../part.ts'
 
 export const gatheringLimits = {
   waitMsMax: 50,
@@ -11,20 +12,13 @@ export const gatheringLimits = {
  * that take turns, and each would wait for the other's commit anyway. Waits that time out make further ones rarer, so
  * clients that do not return at once hardly pay for this.
  */
-export class Gathering {
-  private readonly clock: Clock
-  private readonly onEnd: () => void
+export class Gathering extends Component<{ readonly clock: Clock; readonly onEnd: () => void }> {
   private expected = 0
   private skipped = 0
   private backoff = 0
   private waitMs = 0
   private hasReplied = false
   private cancel = () => {}
-
-  constructor(clock: Clock, onEnd: () => void) {
-    this.clock = clock
-    this.onEnd = onEnd
-  }
 
   get isWaiting(): boolean {
     return this.expected > 0
@@ -48,7 +42,7 @@ export class Gathering {
   }
 
   private setTimer(): void {
-    this.cancel = this.clock.after(this.waitMs, () =>
+    this.cancel = this.options.clock.after(this.waitMs, () =>
       this.end(Math.min(2 * this.backoff + 1, gatheringLimits.skippedMax)),
     )
   }
@@ -61,6 +55,6 @@ export class Gathering {
     this.cancel()
     this.expected = this.skipped = 0
     this.backoff = backoff
-    this.onEnd()
+    this.options.onEnd()
   }
 }

@@ -9,6 +9,7 @@ import { bufferOf } from '../../../base/lib/bytes.ts'
 import type { Clock } from '../../../base/lib/clock.ts'
 import { prepare } from '../../../core/commands/transactions/commands.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { Component } from '../part.ts'
 
 /** A piece that waits for another failed shard, or for the lease of a silent coordinator, must not stop this shard too. */
 const deferredMsMax = 250
@@ -32,13 +33,8 @@ interface Deferred {
 /** A new leader may have prepared pieces in its log that it has not applied yet. */
 export const isCaughtUp = (replica: Replica): boolean => replica.appliedTerm === replica.raft.term
 
-export class InheritedPieces {
-  private readonly clock: Clock
+export class InheritedPieces extends Component<{ readonly clock: Clock }> {
   private readonly successions = new WeakMap<Replica, Succession>()
-
-  constructor(clock: Clock) {
-    this.clock = clock
-  }
 
   /** Called when the replica has applied entries, or its role has changed. */
   progressed(replica: Replica): void {
@@ -66,7 +62,7 @@ export class InheritedPieces {
     const mayInherit = replica.locks.size > 0 || mayHaveUnappliedPiece(replica)
     const succession: Succession = { term, ids: null, deferred: mayInherit ? [] : null }
     this.successions.set(replica, succession)
-    if (mayInherit) this.clock.after(deferredMsMax, () => end(succession))
+    if (mayInherit) this.options.clock.after(deferredMsMax, () => end(succession))
     return succession
   }
 }

@@ -35,34 +35,25 @@ export interface SharedRun {
   /** The job whose session the commit uses. */
   readonly owner: Job
   readonly scope: StepScope
+  readonly shardCount: number
   /** Fails a job that is out of time, and returns whether it did. */
   readonly failIfOver: (job: Job) => boolean
 }
 
 /** Settles the jobs if they are applied, and otherwise returns the failure. */
-export function runJobs(
-  coordinator: Coordinator,
-  run: SharedRun,
-  shardCount: number,
-): Promise<Failure | null> {
+export function runJobs(coordinator: Coordinator, run: SharedRun): Promise<Failure | null> {
   const { jobs, scope } = run
   if (jobs.length > 1) scope.trace = new SharedTrace(jobs.map(({ call }) => call.trace))
-  return run.owner.kind === 'split'
-    ? runSplits(coordinator, run, shardCount)
-    : runProcedures(coordinator, run)
+  return run.owner.kind === 'split' ? runSplits(coordinator, run) : runProcedures(coordinator, run)
 }
 
-async function runSplits(
-  coordinator: Coordinator,
-  run: SharedRun,
-  shardCount: number,
-): Promise<Failure | null> {
+async function runSplits(coordinator: Coordinator, run: SharedRun): Promise<Failure | null> {
   const jobs = run.jobs as readonly SplitJob[]
   const own = { ...(run.owner as SplitJob).run, ...run.scope }
   if (jobs.length > 1) {
     const statements = jobs.flatMap(({ run }) => run.split.statements)
     Object.assign(own, {
-      split: new Split(statements, shardCount),
+      split: new Split(statements, run.shardCount),
       isIndependent: true,
       takes: true,
       steps: stepsOf(jobs),
@@ -75,12 +66,8 @@ async function runSplits(
   for (const job of jobs) {
     const from = next
     next += job.run.split.statements.length
-    settleInOrder(
-      job,
-      job.shards,
-      { ...result, replies: result.replies?.slice(from, next) ?? null },
-      run.scope,
-    )
+    const replies = result.replies?.slice(from, next) ?? null
+    settleInOrder(job, job.shards, { ...result, replies }, run.scope)
   }
   return null
 }

@@ -79,8 +79,8 @@ interface Waiter extends GatedCall {
  * write that may be rejected as LOCKED is the only one of its order key in the log.
  */
 export class LockGate {
-  private readonly clock: Clock
-  private readonly table: CommandTable
+  readonly clock: Clock
+  readonly table: CommandTable
   /** Only shards with requests in the gate have a queue. */
   private readonly queues = new Map<Replica, ShardQueue>()
   private readonly inherited: InheritedPieces
@@ -90,7 +90,7 @@ export class LockGate {
   constructor(clock: Clock, table: CommandTable) {
     this.clock = clock
     this.table = table
-    this.inherited = new InheritedPieces(clock)
+    this.inherited = new InheritedPieces({ clock })
   }
 
   /** True if the request can go straight to the replica. If it meets a lock all the same, pass it to `enter`. */
@@ -108,7 +108,7 @@ export class LockGate {
   }
 
   private queueOf(replica: Replica): ShardQueue {
-    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this)
+    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this)
     this.queues.set(replica, queue)
     return queue
   }
@@ -158,9 +158,7 @@ class ShardQueue {
   readonly delayedPrepares = new Set<Waiter>()
   private waiting: Waiter[] = []
   private readonly replica: Replica
-  private readonly clock: Clock
-  private readonly table: CommandTable
-  private readonly gate: Pick<LockGate, 'counters' | 'finishes'>
+  private readonly gate: LockGate
   /** The keys of the waiting requests. */
   private wanted = new KeyClaims<Waiter>()
   private areAllKeysWanted = false
@@ -180,10 +178,8 @@ class ShardQueue {
   /** Otherwise requests have waited only for a new leader to apply its log. */
   private hasMetLock = false
 
-  constructor(replica: Replica, clock: Clock, table: CommandTable, gate: ShardQueue['gate']) {
+  constructor(replica: Replica, gate: LockGate) {
     this.replica = replica
-    this.clock = clock
-    this.table = table
     this.gate = gate
   }
 
@@ -213,7 +209,7 @@ class ShardQueue {
     const mayLock = (call.database ?? 0) === 0 && !stepsByName.has(command.name)
     const own = mayLock ? (command.operations?.(args) ?? [{ command: command.name, args }]) : []
     const operations = request?.piece.operations ?? own
-    const locks = addLocksOf(operations, this.table)
+    const locks = addLocksOf(operations, this.gate.table)
     // An ordinary entry waits for every lock, whatever it does with the key.
     if (request === null || request.isDry || command === readPiece)
       for (const key of locks.keys()) locks.set(key, request === null && !isRead)
@@ -228,7 +224,7 @@ class ShardQueue {
       locks,
       id: request?.id ?? '',
       mayWait: request?.mayWait ?? true,
-      touchesAnyKey: operations.some(each => mayTouchAnyKey(this.table.get(each.command)!, each.args)),
+      touchesAnyKey: operations.some(each => mayTouchAnyKey(this.gate.table.get(each.command)!, each.args)),
       rank: command !== prepare ? ranks.lowest : isParallel ? request.id : ranks.highest,
       // After a wait, a trial's piece would probably give other replies.
       waitsForEarlier: isParallel && hasFlag(args, 'isOfBatch') && request.piece.isTried !== true,
@@ -253,7 +249,7 @@ class ShardQueue {
     const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (queue !== undefined) {
       queue.behind++
-      waiter.sinceMs = this.clock.now()
+      waiter.sinceMs = this.gate.clock.now()
       this.waiting.push(waiter)
     } else if (!this.isBlocked(waiter) || (this.hurry() && !this.isBlocked(waiter)))
       this.submit(waiter, false)
@@ -335,7 +331,7 @@ class ShardQueue {
   }
 
   private wait(waiter: Waiter): void {
-    waiter.sinceMs ??= this.clock.now()
+    waiter.sinceMs ??= this.gate.clock.now()
     waiter.awaitedRank = this.latestBlocker(waiter)
     this.waiting.push(waiter)
     this.wanted.add(waiter, waiter.locks)
@@ -350,7 +346,7 @@ class ShardQueue {
     waiter.sinceMs = null
     if (sinceMs === null) return
     const cause = this.hasMetLock ? 'lock' : 'no_leader'
-    located.trace?.add(spanOf(cause, located.shard, sinceMs, this.clock.now()))
+    located.trace?.add(spanOf(cause, located.shard, sinceMs, this.gate.clock.now()))
   }
 
   private lead(waiter: Waiter): void {
@@ -448,7 +444,7 @@ class ShardQueue {
   advance(): void {
     this.isAdvanceDue = false
     if (this.waiting.length === 0) return
-    const nowMs = this.clock.now()
+    const nowMs = this.gate.clock.now()
     const waiters = this.waiting
     /** Order keys for which a write has failed during this pass. */
     const broken = new Set<object | undefined>()
@@ -457,11 +453,8 @@ class ShardQueue {
     this.areAllKeysWanted = false
     for (const waiter of waiters) {
       const queue = waiter.orderKey && this.queues.get(waiter.orderKey)
-      const failure = this.failureOf(
-        waiter,
-        nowMs,
-        waiter.orderKey !== undefined && broken.has(waiter.orderKey),
-      )
+      const isOrderBroken = waiter.orderKey !== undefined && broken.has(waiter.orderKey)
+      const failure = this.failureOf(waiter, nowMs, isOrderBroken)
       const isBehind = queue !== undefined && queue.head !== waiter
       if (isBehind && queue.head !== null && failure === null) {
         this.waiting.push(waiter)
@@ -494,8 +487,7 @@ class ShardQueue {
     // In a busy shard, the FINISH that releases the key may only be waiting in line.
     const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
     if (isInTime && located.call.signal?.aborted !== true) return null
-    const why = `the call timed out waiting for a transaction in shard ${replica.group}`
-    return notReady(why)
+    return notReady(`the call timed out waiting for a transaction in shard ${replica.group}`)
   }
 }
 

@@ -119,23 +119,15 @@ export function mayAbort({ name }: State): boolean {
  * The pieces are first tried in parallel, without waiting. If a key is locked, the attempt releases the higher shards, waits
  * at that shard, and then tries the rest again. It thus waits only while it holds lower shards, which rules out deadlocks.
  */
-function afterPrepare(
-  { shards, later, mayWait, width }: Pending & { name: 'preparing' },
-  outcomes: Outcomes,
-): NextSteps {
+function afterPrepare(state: Pending & { name: 'preparing' }, outcomes: Outcomes): NextSteps {
+  const { shards, later, mayWait, width } = state
   const failures = outcomes.filter(isFailure)
   if (failures.length === 0) return { state: startPreparing(later, mayWait, width) }
   const fatal = failures.find(failure => !isConflict(failure))
   if (fatal !== undefined || !mayWait || shards.length === 1) return abortBeforeCommit(fatal ?? failures[0]!)
   const locked = outcomes.findIndex(isFailure)
   const higher = shards.slice(locked + 1)
-  const next: State = {
-    name: 'preparing',
-    shards: [shards[locked]!],
-    later: [...higher, ...later],
-    mayWait,
-    width,
-  }
+  const next = { ...state, shards: [shards[locked]!], later: [...higher, ...later] }
   return { state: { name: 'releasing', shards: higher, next } }
 }
 

@@ -4,6 +4,7 @@ import { addLock } from '../../../core/commands/transactions/piece.ts'
 import { transactionLimits } from '../../../core/keyspace/transactions/limits.ts'
 import { KeyClaims } from '../../../core/keyspace/transactions/locks.ts'
 import type { KeyLocks } from '../../../core/keyspace/transactions/rows.ts'
+import { Component } from '../part.ts'
 import { Gathering } from './gathering.ts'
 
 export interface Queued {
@@ -33,6 +34,7 @@ interface SharedCommit<Job> {
 }
 
 export interface QueueOwner<Job> {
+  readonly clock: Clock
   /** Resolves with whether the transactions were applied, and must not reject. After `onSlow`, they delay only those with common keys. */
   run(jobs: readonly Job[], onSlow: () => void): Promise<boolean>
   /** Called for a waiting transaction when one that it has waited for, directly or through others, is applied. */
@@ -48,8 +50,7 @@ export interface QueueOwner<Job> {
  *
  * It also bounds the damage of a crash: a node has at most one transaction that holds or awaits an exclusive lock on a key.
  */
-export class TransactionQueue<Job extends Queued> {
-  private readonly owner: QueueOwner<Job>
+export class TransactionQueue<Job extends Queued> extends Component<QueueOwner<Job>> {
   private readonly running = new KeyClaims<Job>()
   private wanted = new KeyClaims<Job>()
   private waiting: Job[] = []
@@ -60,12 +61,7 @@ export class TransactionQueue<Job extends Queued> {
   private isSolitaryRunning = false
   /** The first transaction of each node-wide commit that runs and is not slow. */
   private readonly nodeWide = new Set<Job>()
-  private readonly gathering: Gathering
-
-  constructor(owner: QueueOwner<Job>, clock: Clock) {
-    this.owner = owner
-    this.gathering = new Gathering(clock, () => this.advance())
-  }
+  readonly gathering = new Gathering({ clock: this.options.clock, onEnd: () => this.advance() })
 
   get size(): number {
     return this.waiting.length
@@ -79,10 +75,6 @@ export class TransactionQueue<Job extends Queued> {
     if (this.isBlocked(job) || this.wanted.excludesAny(job.locks) || !this.mayOpen(job)) this.wait(job)
     else this.start([job])
     if (job.commitKind === nodeWideKind) this.gathering.noteArrival()
-  }
-
-  noteReply(): void {
-    this.gathering.noteReply()
   }
 
   /** Removes the waiting transactions for which `isOver` returns true. */
@@ -105,7 +97,7 @@ export class TransactionQueue<Job extends Queued> {
     const { commitKind, isSolitary } = job
     if (isSolitary === true) this.isSolitaryRunning = true
     if (commitKind !== nodeWideKind) return true
-    if (this.gathering.isWaiting || this.nodeWide.size >= this.owner.nodeWideMax()) return false
+    if (this.gathering.isWaiting || this.nodeWide.size >= this.options.nodeWideMax()) return false
     this.nodeWide.add(job)
     return true
   }
@@ -120,7 +112,7 @@ export class TransactionQueue<Job extends Queued> {
     const onSlow = () => {
       if (this.nodeWide.delete(jobs[0]!)) this.advance()
     }
-    void this.owner.run(jobs, onSlow).then(isApplied => this.finish(jobs, isApplied))
+    void this.options.run(jobs, onSlow).then(isApplied => this.finish(jobs, isApplied))
   }
 
   private finish(jobs: readonly Job[], isApplied: boolean): void {
@@ -136,8 +128,8 @@ export class TransactionQueue<Job extends Queued> {
       for (const job of this.waiting)
         if (job.commitKind === nodeWideKind && !this.running.excludesAny(job.locks)) successors.add(job)
     if (isApplied && successors.size > 0) this.noteProgress(successors)
-    if (isNodeWide && isApplied && this.owner.nodeWideMax() === 1 && mayShare([...jobs, ...successors]))
-      this.gathering.start(jobs.length, this.owner.usualCommitMs())
+    if (isNodeWide && isApplied && this.options.nodeWideMax() === 1 && mayShare([...jobs, ...successors]))
+      this.gathering.start(jobs.length, this.options.usualCommitMs())
     if (isSolitary || this.isFull || successors.size > 0) this.advance()
   }
 
@@ -149,7 +141,7 @@ export class TransactionQueue<Job extends Queued> {
       if (!successors.has(job) && !excludes(moved, job.locks)) continue
       if (successors.size < this.waiting.length)
         job.locks.forEach((isExclusive, key) => void addLock(moved, key, isExclusive))
-      this.owner.noteProgress(job)
+      this.options.noteProgress(job)
     }
   }
 

@@ -12,10 +12,11 @@ import {
 } from '../../../core/keyspace/transactions/rows.ts'
 import { metaGroup } from '../../../core/metadata/metadata.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { Component } from '../part.ts'
 import { renewalMs } from './leases.ts'
 import type { LockGate } from './lock-gate.ts'
 import { recover } from './recovery.ts'
-import type { Steps } from './steps.ts'
+import type { StepsOptions } from './steps.ts'
 import { isCoordinatedBy } from './transaction-ids.ts'
 
 /** The outcomes that one entry removes. */
@@ -40,14 +41,14 @@ interface PieceAge {
   isDue?: boolean
 }
 
+export type ResolverOptions = StepsOptions & { readonly gate: Pick<LockGate, 'delayedPrepares'> }
+
 /**
  * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose coordinator has failed or whose lease has run out (leases.ts),
  * and removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
  */
-export class Resolver {
+export class Resolver extends Component<ResolverOptions> {
   readonly counters = { resolved: 0 }
-  private readonly steps: Steps
-  private readonly gate: Pick<LockGate, 'delayedPrepares'>
   /** By shard and ID. Followers count too, so an election does not restart the times. */
   private pieces = new Map<string, PieceAge>()
   /**
@@ -71,20 +72,15 @@ export class Resolver {
   private readonly forgetting = new Set<number>()
   private forgottenMs = 0
 
-  constructor(steps: Steps, gate: Resolver['gate']) {
-    this.steps = steps
-    this.gate = gate
-  }
-
   /** The age of the oldest piece in a replica on this node. */
   get oldestMs(): number {
-    const nowMs = this.steps.options.clock.now()
+    const nowMs = this.options.clock.now()
     return [...this.pieces.values()].reduce((oldest, { seenMs }) => Math.max(oldest, nowMs - seenMs), 0)
   }
 
   /** Reports the keys that stay locked in the shards that this node leads. */
   overdueLocks(): OverdueLocks[] {
-    const { clock, host } = this.steps.options
+    const { clock, host } = this.options
     if (this.pieces.size === 0) return []
     const beforeMs = clock.now() - overdueMs
     return [...host.all()].flatMap(({ group: shard, isLeader, locks }) => {
@@ -116,7 +112,7 @@ export class Resolver {
   reviewSoon(): void {
     if (this.isReviewDue) return
     this.isReviewDue = true
-    this.steps.options.clock.after(0, () => {
+    this.options.clock.after(0, () => {
       this.isReviewDue = false
       this.review()
     })
@@ -147,7 +143,7 @@ export class Resolver {
 
   /** Must be called every few ticks. */
   review(): void {
-    const { clock, host, metadata, nodeId, hasRefused, isGone, isOverdue, probe } = this.steps.options
+    const { clock, host, gate, metadata, nodeId, hasRefused, isGone, isOverdue, probe } = this.options
     const nowMs = clock.now()
     const others = (metadata()?.nodes ?? []).map(each => each.nodeId).filter(id => id !== nodeId)
     this.failed = others.filter(id => (hasRefused(id) ? isGone(id) : isOverdue?.(id)))
@@ -180,10 +176,10 @@ export class Resolver {
         if (age.silentMs >= probeAfterMs)
           for (const node of others) if (isCoordinatedBy(id, node)) probe?.(node)
         age.isDue = replica.isLeader && (age.silentMs >= transactionLimits.abandonedMs || this.isOrphan(id))
-        if (age.isDue) void this.resolve(name, replica.group, id, holder)
+        if (age.isDue) void this.resolve(replica.group, id, holder)
       }
       // In a busy shard, a PREPARE may wait beyond its deadline, after which a live coordinator sends no renewals.
-      for (const id of replica.suspendsDeadlines ? [] : this.gate.delayedPrepares(replica)) {
+      for (const id of replica.suspendsDeadlines ? [] : gate.delayedPrepares(replica)) {
         const name = `${replica.group} ${id}`
         waits.set(name, this.renewed.has(id) ? 0 : (this.waits.get(name) ?? -elapsedMs) + elapsedMs)
       }
@@ -195,26 +191,21 @@ export class Resolver {
   }
 
   /** If a shard is unavailable, the next review tries again. */
-  private async resolve(
-    name: string,
-    shard: number,
-    id: string,
-    { primaryShard: primary, step }: Holder,
-  ): Promise<void> {
+  private async resolve(shard: number, id: string, { primaryShard: primary, step }: Holder): Promise<void> {
+    const { steps } = this.options
+    const name = `${shard} ${id}`
     if (this.resolving.has(name) || this.resolving.size >= resolutionsInFlightMax) return
     // Pieces that cannot be resolved must not use up the limit.
-    if (this.steps.isUnreachable(primary)) return
+    if (steps.isUnreachable(primary)) return
     this.resolving.add(name)
-    if (!this.recoveries.has(id))
-      this.recoveries.set(
-        id,
-        recover(this.steps, primary, id).finally(() => this.recoveries.delete(id)),
-      )
-    const resolved = await this.recoveries.get(id)!
+    const recovery =
+      this.recoveries.get(id) ?? recover(steps, primary, id).finally(() => this.recoveries.delete(id))
+    this.recoveries.set(id, recovery)
+    const resolved = await recovery
     if (resolved.status === 'applied') {
       const { participants } = resolved.result
       const revision = participants.get(shard) ?? 0
-      const { status } = await this.steps.finish(shard, {
+      const { status } = await steps.finish(shard, {
         id,
         verdict: revision > 0 ? 'commit' : 'abort',
         revision,
@@ -249,7 +240,7 @@ export class Resolver {
         const ids = [...old]
           .filter(([, each]) => !each.some(shard => unreachable.has(shard)))
           .map(([id]) => id)
-        if (ids.length > 0) await this.steps.send(group, forget, encodeIds(ids))
+        if (ids.length > 0) await this.options.steps.send(group, forget, encodeIds(ids))
       }
     } catch {
       // The leader has changed, or the rows could not be read. The next round tries again.
@@ -260,7 +251,7 @@ export class Resolver {
 
   /** Returns a page of outcomes that are past their deadline, with the shards of their participants. */
   private oldOutcomes(replica: Replica, after: string): Map<string, number[]> {
-    const nowMs = Math.max(this.steps.timeMs, replica.logClockMs)
+    const nowMs = Math.max(this.options.steps.timeMs, replica.logClockMs)
     const old = new Map<string, number[]>()
     for (const [id, { participants }] of outcomesIn(replica.state, after)) {
       if (old.size === outcomesPerEntryMax || deadlineOf(id) >= nowMs) break
@@ -270,7 +261,7 @@ export class Resolver {
   }
 
   private async preparedAt(shard: number): Promise<string[]> {
-    const { reply } = await this.steps.send(shard, list, [emptyBytes])
+    const { reply } = await this.options.steps.send(shard, list, [emptyBytes])
     return decodeIds(reply.kind === 'value' ? [reply.value] : [])
   }
 }

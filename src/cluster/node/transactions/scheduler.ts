@@ -6,18 +6,19 @@
  * beyond its *patience*. That only aborts an attempt, so safety never depends on it.
  */
 
-import { isError, notReady, RoundhouseError } from '../../../base/errors.ts'
+import { isError, notReady, outcomeUnknown } from '../../../base/errors.ts'
 import { RecentMinimum } from '../../../base/lib/recent-minimum.ts'
 import { stalledError } from '../../shard/jobs/stalls.ts'
 import { spanOf } from '../../shard/loop/delays.ts'
+import { Component } from '../part.ts'
 import { type BatchReport, newBatchReport } from '../ports.ts'
 import { isPatient } from '../routing/busy-shards.ts'
 import { type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { Coordinator, SplitRun } from './coordinator.ts'
 import { type Job, runJobs } from './jobs.ts'
-import { nodeWideKind, type QueueOwner, TransactionQueue } from './queue.ts'
+import { nodeWideKind, TransactionQueue } from './queue.ts'
 import type { Resolver } from './resolver.ts'
-import { isOutage, type Steps } from './steps.ts'
+import { isOutage, type StepsOptions } from './steps.ts'
 
 /** A transaction fails if it meets a slow shard again after this many waits. */
 const stallsMax = 3
@@ -39,12 +40,20 @@ interface Parked {
   readonly sinceMs: number
 }
 
-export class Scheduler {
-  private readonly coordinator: Coordinator
-  private readonly steps: Steps
-  private readonly resolver: Pick<Resolver, 'isLockedFor'>
-  private readonly options: Steps['options']
-  private readonly queue: TransactionQueue<Job>
+export interface SchedulerOptions extends StepsOptions {
+  readonly coordinator: Coordinator
+  readonly resolver: Pick<Resolver, 'isLockedFor'>
+}
+
+export class Scheduler extends Component<SchedulerOptions> {
+  readonly queue = new TransactionQueue<Job>({
+    clock: this.options.clock,
+    run: (jobs, onSlow) => this.run(jobs, onSlow).catch(error => failAll(jobs, error)),
+    noteProgress: job => this.renew(job),
+    // Behind a slow disk or link, one commit at a time would leave the thread idle.
+    nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
+    usualCommitMs: () => this.usualCommitMs,
+  })
   /** The jobs of running commits whose short timeout may end before the commit does. */
   private readonly sharing = new Set<Job>()
   private readonly parked = new Set<Parked>()
@@ -57,29 +66,6 @@ export class Scheduler {
   /** How long a write waits for the disk and the network. The period is long, because a saturated node measures its own queues too. */
   private readonly idleWaitMs = new RecentMinimum(600_000)
 
-  constructor(coordinator: Coordinator, steps: Steps, resolver: Scheduler['resolver']) {
-    this.coordinator = coordinator
-    this.steps = steps
-    this.resolver = resolver
-    this.options = steps.options
-    const owner: QueueOwner<Job> = {
-      run: (jobs, onSlow) => this.run(jobs, onSlow).catch(error => failAll(jobs, error)),
-      noteProgress: job => this.renew(job),
-      // Behind a slow disk or link, one commit at a time would leave the thread idle.
-      nodeWideMax: () => 1 + Math.floor((this.idleWaitMs.value ?? 0) / waitMsPerCommit),
-      usualCommitMs: () => this.usualCommitMs,
-    }
-    this.queue = new TransactionQueue(owner, this.options.clock)
-  }
-
-  get queued(): number {
-    return this.queue.size
-  }
-
-  get isIdle(): boolean {
-    return this.queue.isIdle
-  }
-
   add(job: Job): void {
     const { batch } = job.call
     if (batch === undefined) {
@@ -89,7 +75,7 @@ export class Scheduler {
     batch.mayBeApplied ??= false
     const settle = (outcome: CallOutcome<never>) => {
       batch.mayBeApplied ||= outcome.status === 'applied' || outcome.status === 'unknown'
-      this.queue.noteReply()
+      this.queue.gathering.noteReply()
       job.settle(outcome)
     }
     this.enqueue({ ...job, commitKind: commitKindOf(job, batch), settle } as Job)
@@ -98,12 +84,8 @@ export class Scheduler {
   /** A batch that must wait for a known lock or slow shard stays out of the queue, so that it joins no commit and locks nothing. */
   private enqueue(job: Job): void {
     if (!isOfConnection(job)) this.queue.add(job)
-    else if (this.isLockedOut(job)) this.lockedOut.add(job)
+    else if (this.options.resolver.isLockedFor(job.locks, this.patienceMs)) this.lockedOut.add(job)
     else if (!this.park(job, this.slowShards)) this.queue.add(job)
-  }
-
-  private isLockedOut({ locks }: Job): boolean {
-    return this.resolver.isLockedFor(locks, this.patienceMs)
   }
 
   /** Fails the transactions that are out of time. Must be called every few ticks. */
@@ -131,12 +113,9 @@ export class Scheduler {
       if (nowMs < job.run.deadline) continue
       this.sharing.delete(job)
       const why = 'the transaction did not commit in time'
+      const isRead = job.commitKind?.startsWith('read')
       // The commit continues for the other jobs, and may still apply this one.
-      job.settle(
-        failureOf(
-          new RoundhouseError(job.commitKind?.startsWith('read') ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why }),
-        ),
-      )
+      job.settle(failureOf(isRead ? notReady(why) : outcomeUnknown(why)))
     }
   }
 
@@ -179,7 +158,7 @@ export class Scheduler {
 
   private async commit(jobs: readonly Job[]): Promise<boolean> {
     if (jobs.length === 0) return false
-    const { clock, sharding } = this.options
+    const { clock, coordinator, sharding } = this.options
     // The commit takes the deadline and the session of its most patient job. An earlier deadline would fail the others
     // with it, and the session of a call that has returned may be acknowledged while the commit still needs it.
     const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
@@ -190,8 +169,8 @@ export class Scheduler {
     const { deadline, trace } = owner.run
     const scope = { deadline, trace, batch, isNodeWide, patienceMs: this.patienceOf(jobs) }
     const startedMs = clock.now()
-    const run = { jobs, owner, scope, failIfOver: this.failIfOver }
-    const failure = await runJobs(this.coordinator, run, sharding().shardCount).finally(() => {
+    const run = { jobs, owner, scope, shardCount: sharding().shardCount, failIfOver: this.failIfOver }
+    const failure = await runJobs(coordinator, run).finally(() => {
       for (const job of jobs) this.sharing.delete(job)
     })
     // Repeated waits for one lock or shard say nothing about the usual duration.
@@ -257,7 +236,7 @@ export class Scheduler {
 
   private async awaitShard(shard: number): Promise<void> {
     this.slowShards.add(shard)
-    const outcome = await this.steps.awaitWritable(shard)
+    const outcome = await this.options.steps.awaitWritable(shard)
     this.slowShards.delete(shard)
     for (const each of [...this.parked]) {
       if (!each.shards.delete(shard)) continue

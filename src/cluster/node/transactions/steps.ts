@@ -1,6 +1,6 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 
-import { hasCode, invalid, notReady, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, invalid, notReady, type RoundhouseError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/lib/byte-reader.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
 import { sleep } from '../../../base/lib/clock.ts'
@@ -59,6 +59,9 @@ export interface TransactionOptions extends ShardCallsOptions, Pick<SizeCheckOpt
   /** Whether a watch or a blocked pop on any node may be waiting for changes of the shard. */
   readonly isWatched?: (shard: number) => boolean
 }
+
+/** The dependencies of a component that sends steps. */
+export type StepsOptions = TransactionOptions & { readonly steps: Steps }
 
 /** A piece was rejected, or a procedure failed. Unlike a failure to reach a shard, this is the transaction's result. */
 export class Rejected extends Error {
@@ -226,12 +229,6 @@ export class Steps {
     const { host, nodeId, candidates } = this.options
     const replica = host.group(shard)
     return replica?.isLeader === true ? nodeId : (replica?.leaderNode ?? candidates(shard)[0])
-  }
-
-  /** Throws NO_LEADER if a call to one of the shards would. */
-  requireQuorums(shards: readonly number[]): void {
-    for (const shard of shards)
-      if (this.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
   }
 
   /** Counts work that leads to further steps as a step in flight. */

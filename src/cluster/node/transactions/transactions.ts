@@ -69,11 +69,12 @@ export class Transactions {
     this.options = options
     this.shards = shards
     this.steps = new Steps(options, shards)
-    this.finisher = new Finisher(this.steps, shards.gate)
+    const shared = { ...options, steps: this.steps, gate: shards.gate }
+    this.finisher = new Finisher(shared)
     shards.gate.finishes = this.finisher
-    this.coordinator = new Coordinator(this.steps, this.finisher)
-    this.resolver = new Resolver(this.steps, shards.gate)
-    this.scheduler = new Scheduler(this.coordinator, this.steps, this.resolver)
+    this.coordinator = new Coordinator({ ...shared, finisher: this.finisher })
+    this.resolver = new Resolver(shared)
+    this.scheduler = new Scheduler({ ...shared, coordinator: this.coordinator, resolver: this.resolver })
     options.peers.onRefused(node => {
       this.finisher.noteRefused(node)
       this.resolver.reviewSoon()
@@ -81,7 +82,7 @@ export class Transactions {
   }
 
   get isIdle(): boolean {
-    return this.scheduler.isIdle
+    return this.scheduler.queue.isIdle
   }
 
   stats(): Record<string, number> {
@@ -90,7 +91,7 @@ export class Transactions {
     return {
       transactions_committed: committed,
       transactions_retried: conflicts,
-      transactions_queued: this.scheduler.queued,
+      transactions_queued: this.scheduler.queue.size,
       transactions_locking_reads: lockingReads,
       transactions_resolved: this.resolver.counters.resolved,
       transactions_prepared: leaders.reduce((sum, { locks }) => sum + locks.size, 0),
@@ -160,15 +161,9 @@ export class Transactions {
   }
 
   /** Runs a procedure that issues commands one at a time and sees their replies, as one transaction. */
-  interact({ call, keys, primaryShard, procedure, isGuarded }: Interaction): Promise<CallResult> {
-    const locks = new Map(keys.map(key => [toLatin1(key), true]))
-    return this.enqueueProcedure(
-      { procedure, primary: primaryShard, keys },
-      locks,
-      call,
-      this.deadlineOf(call),
-      isGuarded ? null : [],
-    ).then(withoutRevision)
+  interact(interaction: Interaction): Promise<CallResult> {
+    const locks = new Map(interaction.keys.map(key => [toLatin1(key), true]))
+    return this.enqueueProcedure(interaction, locks, this.deadlineOf(interaction.call)).then(withoutRevision)
   }
 
   private deadlineOf({ timeoutMs, extraMs = 0, args }: Call, statements: readonly Statement[] = []): number {
@@ -222,7 +217,7 @@ export class Transactions {
     const mayFail =
       statements.some(statement => statement.command.isGuard === true) ||
       (!isIndependent && command.operations)
-    const commitKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
+    const commitKind = isRead ? 'read' : call.isSessionOwn === true ? 'write' : null
     const { operations, bytes } = sizeOf(statements, call)
     const read = isRead ? await this.coordinator.readSplit(run) : null
     if (read !== null) return read
@@ -277,25 +272,17 @@ export class Transactions {
       const replies = storedReplies(stored, parsed, call, this.options) ?? statements.map(() => done)
       return transaction === null ? replies[0]! : atomicReply(replies)
     }
-    return this.enqueueProcedure(
-      { procedure, primary, replyIn },
-      runToEnd(locksOf(statements)),
-      unsessioned,
-      deadline,
-      isGuarded ? null : statements,
-    )
+    const interaction = { call: unsessioned, keys: [], primaryShard: primary, procedure, isGuarded, replyIn }
+    return this.enqueueProcedure(interaction, runToEnd(locksOf(statements)), deadline, statements)
   }
 
-  /** `statements` is null if the procedure must run alone. */
   private enqueueProcedure(
-    run: Omit<ProcedureRun, 'retried' | 'deadline'> & { readonly primary: number },
+    { call, keys, primaryShard, procedure, isGuarded, replyIn }: Interaction & Pick<ProcedureRun, 'replyIn'>,
     locks: Queued['locks'],
-    call: Call,
     deadline: number,
-    statements: readonly Statement[] | null,
+    statements: readonly Statement[] = [],
   ): Promise<CallResult> {
-    const { operations, bytes } = sizeOf(statements ?? [], call)
-    const { procedure, primary, keys = [], replyIn } = run
+    const { operations, bytes } = sizeOf(isGuarded ? [] : statements, call)
     const session = retriedSessionOf(call)
     const { shardCount } = this.options.sharding()
     return new Promise((resolve, reject) =>
@@ -305,14 +292,14 @@ export class Transactions {
           procedure,
           keys,
           replyIn,
-          retried: session && { session, primary },
+          retried: session && { session, primary: primaryShard },
           deadline,
           trace: call.trace,
           batch: call.batch,
         },
         locks,
         shards: new Set([...locks.keys()].map(key => shardOfSlot(slotOf(fromLatin1(key)), shardCount))),
-        commitKind: statements !== null && session === null ? 'procedure' : null,
+        commitKind: !isGuarded && session === null ? 'procedure' : null,
         operations: operations + operationsPerProcedure,
         bytes,
         call,

@@ -6,7 +6,7 @@ import { ManualClock } from '../../../support/manual-clock.ts'
 describe('a gathering', () => {
   it('gives the clients its whole time after the first reply, and no more after later ones', async () => {
     const clock = new ManualClock()
-    const gathering = new Gathering(clock, () => {})
+    const gathering = new Gathering({ clock, onEnd: () => {} })
     gathering.start(2, 10)
     for (let reply = 0; reply < 2; reply++) {
       await clock.pass(8)

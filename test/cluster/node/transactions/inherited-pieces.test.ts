@@ -24,7 +24,7 @@ function isDeferring(unapplied: readonly string[], readable = unapplied.length):
     appliedIndex: 1,
     locks: new Locks(),
   }
-  return new InheritedPieces(clock).isDeferring(replica as unknown as Replica)
+  return new InheritedPieces({ clock }).isDeferring(replica as unknown as Replica)
 }
 
 describe('a new leader', () => {
@@ -49,7 +49,7 @@ describe('the changes that a new leader defers', () => {
     const log = { lastIndex: () => 2, slice: () => [] }
     const state = { isLeader: true, raft: { term: 2, raft: { log } }, appliedTerm: 1, appliedIndex: 1, locks }
     const replica = state as unknown as Replica
-    const inherited = new InheritedPieces(clock)
+    const inherited = new InheritedPieces({ clock })
     const resumed: string[] = []
     assert.ok(inherited.isDeferring(replica))
     return {

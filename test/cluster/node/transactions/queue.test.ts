@@ -14,10 +14,13 @@ type Job = Queued & { readonly name: string }
 const commitMs = 10
 
 const queueOf = (owner: Partial<QueueOwner<Job>> & Pick<QueueOwner<Job>, 'run'>, clock = new ManualClock()) =>
-  new TransactionQueue<Job>(
-    { noteProgress: () => {}, nodeWideMax: () => 1, usualCommitMs: () => commitMs, ...owner },
+  new TransactionQueue<Job>({
     clock,
-  )
+    noteProgress: () => {},
+    nodeWideMax: () => 1,
+    usualCommitMs: () => commitMs,
+    ...owner,
+  })
 
 /** Adds the jobs in order, and returns the names in each commit in the order of their start. */
 async function commitsOf(...jobs: readonly Job[]): Promise<string[]> {

@@ -2,8 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { Prng } from '../../../../src/base/lib/prng.ts'
-import { Resolver } from '../../../../src/cluster/node/transactions/resolver.ts'
-import type { Steps } from '../../../../src/cluster/node/transactions/steps.ts'
+import { Resolver, type ResolverOptions } from '../../../../src/cluster/node/transactions/resolver.ts'
 import { newTransactionId } from '../../../../src/cluster/node/transactions/transaction-ids.ts'
 import type { Command } from '../../../../src/core/commands/command.ts'
 import { encodeIds } from '../../../../src/core/commands/transactions/messages.ts'
@@ -13,6 +12,8 @@ import { transactionLimits } from '../../../../src/core/keyspace/transactions/li
 import { KeyClaims } from '../../../../src/core/keyspace/transactions/locks.ts'
 import { encodeOutcome } from '../../../../src/core/keyspace/transactions/rows.ts'
 import { ManualClock } from '../../../support/manual-clock.ts'
+
+const gate = { delayedPrepares: () => [] }
 
 describe('a lock that a follower has held for 200 ms', () => {
   const cases = [
@@ -29,7 +30,7 @@ describe('a lock that a follower has held for 200 ms', () => {
       const locks = { size: 1, keys, holders: new Map([['id', { writeBytes: 1 }]]) }
       const replica = { group: 0, halted: null, appliedIndex: 5, raft: { lastIndex }, logClockMs: 0, locks }
       const options = { clock, host: { all: () => [replica] }, metadata: () => null }
-      const resolver = new Resolver({ options } as unknown as Steps, { delayedPrepares: () => [] })
+      const resolver = new Resolver({ ...options, gate } as unknown as ResolverOptions)
       resolver.review()
       clock.stall(200)
       replica.logClockMs = logMs
@@ -54,7 +55,7 @@ describe('the removal of old outcomes', () => {
     }
     const options = { clock, host: { all: () => replicas }, metadata: () => null }
     clock.stall(transactionLimits.forgetMs)
-    new Resolver({ options, send, timeMs: 10 } as unknown as Steps, { delayedPrepares: () => [] }).review()
+    new Resolver({ ...options, gate, steps: { send, timeMs: 10 } } as unknown as ResolverOptions).review()
     await setImmediate()
     assert.deepEqual(sent, ['TXN.LIST 7', 'TXN.FORGET 1'])
   })

@@ -5,8 +5,7 @@ import { RoundhouseError } from '../../../../src/base/errors.ts'
 import { type Call, type CallResult, newBatchReport, plainCall } from '../../../../src/cluster/node/ports.ts'
 import { applied, type CallOutcome, notSent } from '../../../../src/cluster/node/routing/call-outcome.ts'
 import type { Coordinator, ProcedureRun } from '../../../../src/cluster/node/transactions/coordinator.ts'
-import { Scheduler } from '../../../../src/cluster/node/transactions/scheduler.ts'
-import type { Steps } from '../../../../src/cluster/node/transactions/steps.ts'
+import { Scheduler, type SchedulerOptions } from '../../../../src/cluster/node/transactions/scheduler.ts'
 import type { Trial } from '../../../../src/cluster/node/transactions/trial/ports.ts'
 import { stalledError } from '../../../../src/cluster/shard/jobs/stalls.ts'
 import { nil } from '../../../../src/core/commands/shared/replies.ts'
@@ -27,9 +26,8 @@ function scheduling() {
     host,
   }
   const awaitWritable = () => new Promise(resume => Object.assign(state, { resume }))
-  const scheduler = new Scheduler(coordinator, { options, awaitWritable } as unknown as Steps, {
-    isLockedFor: () => false,
-  })
+  const parts = { coordinator, steps: { awaitWritable }, resolver: { isLockedFor: () => false } }
+  const scheduler = new Scheduler({ ...options, ...parts } as unknown as SchedulerOptions)
   const add = (name: string, ...shards: number[]) => {
     const batch = newBatchReport({ isStepwise: true, mayBeMerged: true })
     const call: Call = { ...plainCall('KEY.EXEC', [], timeoutMs), isSessionOwn: true, batch }
@@ -46,7 +44,7 @@ function scheduling() {
       operations: 1,
       bytes: 1,
       queuedMs: state.nowMs,
-      run: { deadline: state.nowMs + timeoutMs, procedure, retried: null },
+      run: { deadline: state.nowMs + timeoutMs, procedure, keys: [], retried: null },
       settle: ({ status }) => state.events.push(`${name} ${status}`),
     })
   }

@@ -16,14 +16,9 @@ const comparedBytes = 96
 const noRows = new MemoryRows()
 
 export class Guesses {
-  private readonly table: CommandTable
   /** The last reply by `shapeOf` and by `formOf`. */
   private readonly replies = new Map<string, Reply>()
   private unread: Tried[] = []
-
-  constructor(table: CommandTable) {
-    this.table = table
-  }
 
   note(tried: Tried): void {
     // The cursor of another page would keep a scan from ending.
@@ -31,13 +26,13 @@ export class Guesses {
     if (this.unread.length > 2 * examplesMax) this.unread = this.unread.slice(examplesMax)
   }
 
-  replyTo(operation: PieceOperation, header: PieceHeader): Reply {
+  replyTo(operation: PieceOperation, header: PieceHeader, table: CommandTable): Reply {
     const { replies } = this
     for (const each of this.unread.splice(0))
       replies.set(shapeOf(each.operation), each.reply).set(formOf(each.operation), each.reply)
     const known = replies.get(shapeOf(operation)) ?? replies.get(formOf(operation))
     if (known !== undefined) return known
-    const reply = PieceRunner.dry(noRows, this.table, 1, header.timeMs).run(header, operation)
+    const reply = PieceRunner.dry(noRows, table, 1, header.timeMs).run(header, operation)
     replies.set(formOf(operation), reply)
     return reply
   }

@@ -6,6 +6,7 @@
 import type { Sharding } from '../../../../base/api/slot.ts'
 import { firstWhere } from '../../../../base/lib/bisect.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../../../base/lib/bytes.ts'
+import { partsOf } from '../../../../base/lib/lists.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import { readKeyCursor, scanEnd } from '../../../../core/commands/shared/cursor.ts'
 import { Glob } from '../../../../core/commands/shared/glob.ts'
@@ -13,6 +14,7 @@ import { parseScanOptions } from '../../../../core/commands/shared/paging.ts'
 import { count as countReply } from '../../../../core/commands/shared/replies.ts'
 import { shardsOfCursor } from '../../../../core/commands/shared/scan-doubling.ts'
 import type { Request } from '../../../../core/commands/transactions/spanning.ts'
+import { Component } from '../../part.ts'
 import { trialLimits } from './limits.ts'
 import { type NamePage, positionOf } from './listings.ts'
 import type { Cost } from './ports.ts'
@@ -50,21 +52,16 @@ export function keyScanOf(name: string, args: readonly Bytes[], sharding: Shardi
   return { pattern, type, count, isWhole: false, shard, after: after === null ? '' : toLatin1(after) }
 }
 
-export class KeyScans {
-  private readonly pass: ScannedPass
+export class KeyScans extends Component<ScannedPass> {
   /** By shard and pattern, the matching keys that were written before a scan entered the shard. The scan may omit later ones. */
   private readonly written = new Map<string, readonly string[]>()
 
-  constructor(pass: ScannedPass) {
-    this.pass = pass
-  }
-
   run(scan: KeyScan, cost: Cost): Reply {
-    const { pass } = this
+    const { sharding, pageAt } = this.options
     const items: { key: Bytes }[] = []
     let { shard, after, count: left } = scan
-    while (shard < pass.sharding.shardCount && left > 0) {
-      const page = pass.pageAt(scan, shard, after)
+    while (shard < sharding.shardCount && left > 0) {
+      const page = pageAt(scan, shard, after)
       if (page === undefined)
         return scan.isWhole ? { kind: 'list', items } : { kind: 'list', items, cursor: scanEnd }
       const lists = [page.names, this.writtenIn(shard, scan.pattern, after === '', cost)]
@@ -80,19 +77,15 @@ export class KeyScans {
       else if (!scan.isWhole) break
     }
     if (scan.isWhole) return { kind: 'list', items }
-    return {
-      kind: 'list',
-      items,
-      cursor:
-        shard === pass.sharding.shardCount ? scanEnd : positionOf(shard, after, pass.sharding.shardEpoch),
-    }
+    const cursor = shard === sharding.shardCount ? scanEnd : positionOf(shard, after, sharding.shardEpoch)
+    return { kind: 'list', items, cursor }
   }
 
   private writtenIn(shard: number, pattern: string, isStart: boolean, cost: Cost): readonly string[] {
     const id = `${shard} ${pattern}`
     if (isStart || !this.written.has(id)) {
       const glob = new Glob(pattern)
-      const all = [...this.pass.writtenKeysOf(shard)]
+      const all = [...this.options.writtenKeysOf(shard)]
       this.written.set(id, all.filter(name => glob.matches(name)).sort())
       cost.rows.scan(all.length + glob.steps)
     }
@@ -100,17 +93,15 @@ export class KeyScans {
   }
 
   private *existing(names: readonly string[], type: string | null): Iterable<Bytes> {
-    const { pass } = this
-    const { checkedKeysMax } = trialLimits
+    const { request } = this.options
     const guess = { kind: 'value', value: fromLatin1(type ?? 'string') } as const
-    for (let from = 0; from < names.length; from += checkedKeysMax) {
-      const keys = names.slice(from, from + checkedKeysMax).map(fromLatin1)
-      const reply = pass.request({ command: 'EXISTS', args: keys }, countReply(keys.length))
+    for (const keys of partsOf(names.map(fromLatin1), trialLimits.checkedKeysMax)) {
+      const reply = request({ command: 'EXISTS', args: keys }, countReply(keys.length))
       const found = reply.kind === 'count' ? Number(reply.count) : null
       if (found === keys.length && type === null) yield* keys
       else if (found !== 0)
         yield* keys.filter(key => {
-          const reply = pass.request({ command: 'TYPE', args: [key] }, guess)
+          const reply = request({ command: 'TYPE', args: [key] }, guess)
           const actual = reply.kind === 'value' ? toLatin1(reply.value) : 'damaged'
           return actual !== 'none' && (type === null || actual === type)
         })

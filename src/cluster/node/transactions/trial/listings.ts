@@ -9,6 +9,7 @@ import { assert } from '../../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../../base/lib/bytes.ts'
 import { scan } from '../../../../core/commands/server/scan.ts'
 import { readKeyCursor, writeKeyCursor } from '../../../../core/commands/shared/cursor.ts'
+import { Component } from '../../part.ts'
 import type { StepScope, Steps } from '../steps.ts'
 import { trialLimits } from './limits.ts'
 
@@ -25,18 +26,17 @@ const nameOverheadBytes = 64
 const readAheadFactor = 16
 const shardsAtOnce = 16
 
-export class Listings {
-  private readonly steps: Steps
-  private readonly onPage: () => void
+interface ListingsOptions {
+  readonly steps: Steps
+  readonly scope: StepScope
+  readonly onPage: () => void
+}
+
+export class Listings extends Component<ListingsOptions> {
   /** By shard and pattern. */
   private readonly pages = new Map<string, NamePage[]>()
   private readonly readAhead = new Map<string, number>()
   private bytes = 0
-
-  constructor(steps: Steps, onPage: () => void) {
-    this.steps = steps
-    this.onPage = onPage
-  }
 
   pageAt(pattern: string, shard: number, after: string): NamePage | undefined {
     return this.pages
@@ -45,15 +45,9 @@ export class Listings {
   }
 
   /** Fetches the page at this position, and some behind it. A script may want one page of millions of keys, or all. */
-  async fetch(
-    pattern: string,
-    first: number,
-    after: string,
-    isWhole: boolean,
-    scope: StepScope,
-  ): Promise<void> {
+  async fetch(pattern: string, first: number, after: string, isWhole: boolean): Promise<void> {
     if (this.bytes > listedBytesMax) throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'memory' })
-    const { shardCount } = this.steps.options.sharding()
+    const { shardCount } = this.options.steps.options.sharding()
     let left = this.readAhead.get(pattern) ?? (isWhole ? readAheadFactor * shardCount : 1)
     this.readAhead.set(pattern, readAheadFactor * left)
     let next = first
@@ -63,22 +57,23 @@ export class Listings {
         for (let at: string | null = shard === first ? after : ''; at !== null; ) {
           const known = this.pageAt(pattern, shard, at)
           if (known === undefined && (left-- <= 0 || this.bytes > listedBytesMax)) return
-          at = (known ?? (await this.read(pattern, shard, at, scope))).last
+          at = (known ?? (await this.read(pattern, shard, at))).last
         }
       }
     }
     await Promise.all(Array.from({ length: shardsAtOnce }, readShards))
   }
 
-  private async read(pattern: string, shard: number, after: string, scope: StepScope): Promise<NamePage> {
+  private async read(pattern: string, shard: number, after: string): Promise<NamePage> {
+    const { steps, scope, onPage } = this.options
     const options = ['MATCH', pattern, 'COUNT', String(trialLimits.pageKeys)].map(fromLatin1)
-    const { reply } = await this.steps.send(shard, scan, [positionOf(shard, after), ...options], scope)
+    const { reply } = await steps.send(shard, scan, [positionOf(shard, after), ...options], scope)
     assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
     const last = readKeyCursor(reply.cursor).after
     const page = { after, last: last && toLatin1(last), names: reply.items.map(({ key }) => toLatin1(key!)) }
     const id = `${shard} ${pattern}`
     this.pages.set(id, [...(this.pages.get(id) ?? []), page])
-    this.onPage()
+    onPage()
     for (const { length } of [id, after, ...page.names]) this.bytes += length + nameOverheadBytes
     return page
   }

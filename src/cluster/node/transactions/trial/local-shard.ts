@@ -16,10 +16,10 @@ import {
 } from '../../../../core/commands/transactions/piece.ts'
 import { prefixes } from '../../../../core/keyspace/rows/rows.ts'
 import type { Replica } from '../../../shard/replica/replica.ts'
-import type { RecentWrites } from '../recent-writes.ts'
 import type { Steps } from '../steps.ts'
 import { trialLimits } from './limits.ts'
 import type { Cost, PieceHeader, ShardRequest, Tried } from './ports.ts'
+import type { TrialScope } from './scope.ts'
 
 interface Logged extends Tried {
   readonly pair: Operation | null
@@ -46,8 +46,7 @@ const comparedHeaderBytes = 160
 
 export class LocalShard {
   readonly header: PieceHeader
-  private readonly steps: Steps
-  private readonly recent: RecentWrites
+  private readonly scope: TrialScope
   /** A pass gets the replies of the previous one for as long as it repeats its commands, however the replica has changed. */
   private readonly log: Logged[] = []
   private position = 0
@@ -60,10 +59,9 @@ export class LocalShard {
    */
   private needsRecent = false
 
-  constructor(header: PieceHeader, steps: Steps, recent: RecentWrites) {
+  constructor(header: PieceHeader, scope: TrialScope) {
     this.header = header
-    this.steps = steps
-    this.recent = recent
+    this.scope = scope
   }
 
   rewind(): void {
@@ -122,7 +120,7 @@ export class LocalShard {
   /** Whether the view must include the recent writes. A lasting view always does, because building it again would take long. */
   private mayNeedRecent({ group }: Replica, keys: ShardRequest['keys']): boolean {
     if (keys === null || this.writeCount > trialLimits.replayedWritesMax) return true
-    return this.recent.writesAny(group, keys, this.steps.options.commands)
+    return this.scope.recent.writesAny(group, keys, this.scope.steps.options.commands)
   }
 
   /** The buffered rows of a key fit only the version of the key that they were written on. */
@@ -139,13 +137,13 @@ export class LocalShard {
     const { revision, state: rows } = replica
     const headers = this.writeCount > trialLimits.replayedWritesMax ? new Map<string, string>() : null
     const own = revision + (headers === null ? 1 : lastingRevisions)
-    const runner = PieceRunner.dry(rows, this.steps.options.commands, own, this.header.timeMs)
+    const runner = PieceRunner.dry(rows, this.scope.steps.options.commands, own, this.header.timeMs)
     if (headers !== null)
       runner.onLock = (key, isExclusive) => {
         if (isExclusive) headers.set(key, headerOf(rows, key))
       }
     const view = { rows, revision, runner, headers, drawnCount: 0 }
-    for (const earlier of this.needsRecent ? this.recent.missingFrom(replica) : [])
+    for (const earlier of this.needsRecent ? this.scope.recent.missingFrom(replica) : [])
       for (const operation of earlier.operations) this.runIn(view, earlier, operation, null)
     for (const { operation, isWrite } of this.log) if (isWrite) this.runIn(view, this.header, operation, null)
     return view
@@ -157,7 +155,7 @@ export class LocalShard {
     operation: PieceOperation,
     cost: Cost | null,
   ): Reply {
-    if (!isDraw(this.steps.options.commands.get(operation.command)!, piece.level))
+    if (!isDraw(this.scope.steps.options.commands.get(operation.command)!, piece.level))
       return view.runner.run(piece, operation, cost?.rows)
     const reply = withoutPause(view.runner.increments(piece, operation, cost?.rows))
     view.drawnCount += Math.max(0, elementsOf(reply) - 1)

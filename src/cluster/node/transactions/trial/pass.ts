@@ -1,7 +1,7 @@
 /** One run of a procedure (trial.ts). It splits commands by shard, and records them with the replies that the commit expects. */
 
 import { type Sharding, shardOfSlot, slotOf } from '../../../../base/api/slot.ts'
-import { invalid, RoundhouseError } from '../../../../base/errors.ts'
+import { invalid, isError, RoundhouseError } from '../../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../../base/lib/bytes.ts'
 import type { Reply } from '../../../../core/commands/command.ts'
 import { scriptStepsMax } from '../../../../core/commands/scripts/engine.ts'
@@ -35,7 +35,7 @@ import { MemoryRows } from '../../../../core/keyspace/rows/memory-rows.ts'
 import { transactionLimits } from '../../../../core/keyspace/transactions/limits.ts'
 import { drawnCountOf } from '../draws.ts'
 import { isOnStream, mayTouchAnyKey } from '../lock-gate.ts'
-import { combineInThread } from './combine.ts'
+import type { Steps } from '../steps.ts'
 import { type KeyScan, KeyScans, keyScanOf } from './key-scans.ts'
 import { trialLimits } from './limits.ts'
 import type { Cost, PieceHeader, Trial } from './ports.ts'
@@ -67,7 +67,8 @@ export class TrialPiece {
     return bytes
   }
 
-  pieceOf(operations: readonly PieceOperation[]): Piece {
+  toPiece(): Piece {
+    const { operations } = this
     const { timeMs, seed, level, writeMebibytes } = this.header
     const isStepwise = operations[0]?.step !== undefined
     return { timeMs, seed, level, writeMebibytes, isIndependent: true, isTried: true, isStepwise, operations }
@@ -305,4 +306,29 @@ function checkAllowed({ command, keys }: Statement): void {
   if (keys.length > 0 && isPlain && maySpanShards(command)) return
   for (const key of keys) checkOneSlot(keys[0]!, key)
   throw invalid(`${command.name} in a transaction across shards`, 'commands on keys, or STREAM.APPEND')
+}
+
+/**
+ * Runs KEY.COMBINE, and returns its rejection as a reply. It reads no row, but a thread serves only the reads of a replica, so any
+ * replica of a data shard will do. Without one, it runs on the main thread.
+ */
+async function combineInThread({ options }: Steps, args: readonly Bytes[]): Promise<Reply> {
+  const command = options.commands.get(combineName)!
+  const read = { command, args, deadline: Number.POSITIVE_INFINITY }
+  try {
+    for (let shard = 0; shard < options.sharding().shardCount; shard++) {
+      const replica = options.host.group(shard)
+      if (replica?.rules.read !== 'go') continue
+      try {
+        return (await replica.readStaleInThread(read)).reply
+      } catch (error) {
+        // The replica has become busy, or has changed its role.
+        if (!isError(error) || error.kind !== 'unavailable') throw error
+      }
+    }
+    return command.run(new Keyspace(new MemoryRows()), args)
+  } catch (error) {
+    if (!isRejection(error)) throw error
+    return errorReply(error)
+  }
 }

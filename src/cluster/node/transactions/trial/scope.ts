@@ -27,7 +27,7 @@ export class TrialScope {
     this.steps = steps
     this.recent = recent
     this.state = state
-    this.listings = new Listings(steps, () => this.noteProgress())
+    this.listings = new Listings({ steps, scope: state, onPage: () => this.noteProgress() })
     this.firstDeadline = state.deadline
   }
 

@@ -49,7 +49,7 @@ export class Sources {
   private readonly shards = new Map<number, LocalShard | RemoteShard>()
   /** The shards whose replica has become unusable, or has too much to draw. The trial does not return to it, so that its passes converge. */
   private readonly abandoned = new Set<number>()
-  private readonly guesses: Guesses
+  private readonly guesses = new Guesses()
   /** In the order in which this pass has met them. */
   private readonly missing = new Map<number | string, Fetch>()
   private readonly guessCounts = new Map<string, number>()
@@ -65,7 +65,6 @@ export class Sources {
     this.holder = holder
     this.nowMs = scope.steps.timeMs
     this.level = scope.steps.level
-    this.guesses = new Guesses(scope.steps.options.commands)
   }
 
   /** Whether the pass has seen no guess and has not been interrupted. */
@@ -117,12 +116,12 @@ export class Sources {
   }
 
   pageAt({ pattern, isWhole }: KeyScan, shard: number, after: string): NamePage | undefined {
-    const { listings, state } = this.scope
+    const { listings } = this.scope
     const page = listings.pageAt(pattern, shard, after)
     if (page !== undefined) return page
     const id = `listing ${pattern}`
     if (this.missing.has(id) || this.missingListings++ === listingsAtOnce) throw new Interruption()
-    this.missing.set(id, () => listings.fetch(pattern, shard, after, isWhole, state))
+    this.missing.set(id, () => listings.fetch(pattern, shard, after, isWhole))
     return undefined
   }
 
@@ -165,21 +164,16 @@ export class Sources {
     for (const [shard, source] of this.shards) {
       source.rewind()
       // A replica that was behind has usually caught up during the round trip.
-      if (
-        source instanceof LocalShard ||
-        this.abandoned.has(shard) ||
-        usableReplica(this.scope.steps, shard) === null
-      )
-        continue
-      if (this.replicaOf(shard) !== null)
-        this.shards.set(shard, new LocalShard(source.header, this.scope.steps, this.scope.recent))
+      if (source instanceof LocalShard || this.abandoned.has(shard)) continue
+      if (usableReplica(this.scope.steps, shard) !== null && this.replicaOf(shard) !== null)
+        this.shards.set(shard, new LocalShard(source.header, this.scope))
     }
   }
 
   private sourceOf(shard: number): LocalShard | RemoteShard {
     const known = this.shards.get(shard)
     if (known !== undefined) return known
-    const { steps, recent } = this.scope
+    const { steps } = this.scope
     const seed = steps.options.random.below(2 ** 32)
     const header: PieceHeader = {
       timeMs: 0,
@@ -190,7 +184,7 @@ export class Sources {
       isTried: true,
     }
     const source =
-      this.replicaOf(shard) === null ? new RemoteShard(header) : new LocalShard(header, steps, recent)
+      this.replicaOf(shard) === null ? new RemoteShard(header) : new LocalShard(header, this.scope)
     this.shards.set(shard, source)
     return source
   }
@@ -198,9 +192,8 @@ export class Sources {
   private replicaOf(shard: number): Replica | null {
     // A script may be running now. An entry applied here could be a script too, and the interpreter is not reentrant.
     const replica = usableReplica(this.scope.steps, shard, false)
-    return replica === null || replica.revision < (this.scope.state.revisions.get(shard) ?? 0)
-      ? null
-      : replica
+    const revisionMin = this.scope.state.revisions.get(shard) ?? 0
+    return replica === null || replica.revision < revisionMin ? null : replica
   }
 
   private runLocally(shard: number, source: LocalShard, request: ShardRequest, cost: Cost | null): Tried {
@@ -234,7 +227,7 @@ export class Sources {
     if (tried !== null) return tried
     if (this.isExact) this.firstGuessed = request
     this.miss(shard, source)
-    const reply = guess ?? this.guesses.replyTo(operation, source.header)
+    const reply = guess ?? this.guesses.replyTo(operation, source.header, this.scope.steps.options.commands)
     this.guessedItems += elementsOf(reply)
     // A loop that drains a short list would otherwise use up the whole allowance.
     if (request.command.takes === true) {
