@@ -38,7 +38,7 @@ export class ProducerTimeouts extends Component<Options> implements Part {
       if (!isSearchDue && !this.hasIds(replica)) continue
       this.busy.add(group)
       void this.runRound(replica, nowMs, isSearchDue)
-        .catch(error => this.report(error))
+        .catch(this.report)
         .finally(() => this.busy.delete(group))
     }
   }
@@ -63,13 +63,9 @@ export class ProducerTimeouts extends Component<Options> implements Part {
     // A round removes one page of what has expired, so the search stays due until nothing is left.
     if (isSearchDue && !hasExpired) this.searchedMs.set(group, nowMs)
     const old = isSearchDue ? [...openParts(replica, calls.keyOfShard(group), nowMs - orphanMs)] : []
-    await inParallel(overdue, abortsMax, name =>
-      this.abort(fromLatin1(name), nowMs).catch(error => this.report(error)),
-    )
+    await inParallel(overdue, abortsMax, name => this.abort(fromLatin1(name), nowMs).catch(this.report))
     if (hasExpired) await calls.run(expireIds, calls.keyOfShard(group), {})
-    await inParallel(old, abortsMax, ([id, parts]) =>
-      endOrphans(calls, id, parts).catch(error => this.report(error)),
-    )
+    await inParallel(old, abortsMax, ([id, parts]) => endOrphans(calls, id, parts).catch(this.report))
   }
 
   private async abort(id: Bytes, nowMs: number): Promise<void> {
@@ -83,7 +79,7 @@ export class ProducerTimeouts extends Component<Options> implements Part {
       })
   }
 
-  private report(error: unknown): void {
+  private readonly report = (error: unknown): void => {
     if (!isTransient(error)) this.options.log.warn('could not end an overdue Kafka transaction', { error })
   }
 }

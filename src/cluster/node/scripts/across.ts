@@ -21,9 +21,7 @@ import { runInTrial, TrialBudget, type TrialContext } from './trial-run.ts'
  */
 const budgets = new WeakMap<Trial, TrialBudget>()
 
-type AcrossOptions = SizeCheckOptions &
-  Pick<NodeContext, 'random' | 'subscribers' | 'clock'> &
-  Pick<TrialContext, 'recallPosition'>
+type AcrossOptions = SizeCheckOptions & TrialContext['options'] & Pick<NodeContext, 'random' | 'clock'>
 
 export interface AcrossRun extends Pick<TrialContext, 'onSteps'> {
   /** By SHA-1. Null marks a script that is not stored. */
@@ -37,10 +35,9 @@ export function procedureOf(
   { sources, caller, onSteps }: AcrossRun,
   options: AcrossOptions,
 ): Procedure {
-  const { commands, random, subscribers, recallPosition } = options
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
   // Every pass of a trial must draw the same numbers.
-  const seeds = new Map(scripts.map(script => [script, random.below(2 ** 32)]))
+  const seeds = new Map(scripts.map(script => [script, options.random.below(2 ** 32)]))
   const evaluate = async (trial: Trial, script: Evaluation, isDatabaseFull: boolean): Promise<Reply> => {
     const budget = (call.batch === undefined && budgets.get(trial)) || new TrialBudget()
     budgets.set(trial, budget)
@@ -52,18 +49,7 @@ export function procedureOf(
       if (trial.mayPause && turnBudgetOf(options.clock).isSpent) await trial.pause(0)
     }
     const seed = seeds.get(script)!
-    const context = {
-      trial,
-      table: commands,
-      budget,
-      seed,
-      isDatabaseFull,
-      access: call.access,
-      declaredKeys: call.onRead === undefined ? null : script.keys,
-      subscribers,
-      recallPosition,
-      onSteps,
-    }
+    const context = { trial, options, call, budget, seed, isDatabaseFull, onSteps }
     const outcome = await runInTrial(program, script, context)
     if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)
     return finishedReply({ ...outcome, isNew: false, caller })

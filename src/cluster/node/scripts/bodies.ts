@@ -6,6 +6,7 @@ import type { Clock } from '../../../base/lib/clock.ts'
 import { internalNames } from '../../../core/commands/scripts/run.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import { type ScriptSource, sourceOf } from '../../../core/commands/scripts/source.ts'
+import { Component } from '../part.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 
@@ -20,10 +21,14 @@ const confirmedMax = 1_000
 export const confirmationMs = 200
 const evaluated = fromLatin1('evaluated')
 
-export class ScriptBodies {
-  private readonly execute: (call: Call) => Promise<CallResult>
-  private readonly clock: Clock
-  private readonly cacheBytes: number
+export interface BodiesOptions {
+  readonly execute: (call: Call) => Promise<CallResult>
+  readonly clock: Clock
+  readonly cacheBytes?: number | undefined
+}
+
+export class ScriptBodies extends Component<BodiesOptions> {
+  private readonly cacheBytes = this.options.cacheBytes ?? defaultCacheBytes
   /** When the confirmation of each script ends, on the monotonic clock. */
   private confirmed: LRUCache<string, number> | null = null
   /** The scripts that each shard was seen to have. It is only a hint: a shard reports a script that it lacks. */
@@ -38,16 +43,6 @@ export class ScriptBodies {
   /** The number of bodies that have entered `inFlight`. */
   arrivals = 0
   private sources: LRUCache<string, ScriptSource> | null = null
-
-  constructor(
-    execute: (call: Call) => Promise<CallResult>,
-    clock: Clock,
-    cacheBytes: number = defaultCacheBytes,
-  ) {
-    this.execute = execute
-    this.clock = clock
-    this.cacheBytes = cacheBytes
-  }
 
   isAt(shard: number, sha: string, order: CallOrder | undefined): boolean {
     const id = shard + sha
@@ -106,9 +101,9 @@ export class ScriptBodies {
     this.confirmed ??= new LRUCache({ max: confirmedMax })
     const { confirmed } = this
     // The confirmation counts from before the read, so it ends in time even if the reply is delayed.
-    const sentMs = this.clock.now()
+    const sentMs = this.options.clock.now()
     if (sentMs < (confirmed.get(sha) ?? Number.NEGATIVE_INFINITY)) return true
-    const { reply } = await this.execute(plainCall(internalNames.has, [fromLatin1(sha)], timeoutMs))
+    const { reply } = await this.options.execute(plainCall(internalNames.has, [fromLatin1(sha)], timeoutMs))
     const isStored = reply.kind === 'count' && reply.count === 1
     if (isStored) confirmed.set(sha, sentMs + confirmationMs)
     return isStored
@@ -134,7 +129,7 @@ export class ScriptBodies {
   async fetch(sha: string, timeoutMs: number, arrivals = this.arrivals): Promise<Bytes | null> {
     const held = this.inFlight.get(sha)
     if (held !== undefined && held.arrival <= arrivals) return held.body
-    const { reply } = await this.execute(plainCall(internalNames.get, [fromLatin1(sha)], timeoutMs))
+    const { reply } = await this.options.execute(plainCall(internalNames.get, [fromLatin1(sha)], timeoutMs))
     return reply.kind === 'value' ? reply.value : null
   }
 
@@ -144,7 +139,7 @@ export class ScriptBodies {
    */
   async store(sha: string, body: Bytes, timeoutMs: number, shard: number | null = null): Promise<boolean> {
     try {
-      await this.execute({
+      await this.options.execute({
         ...plainCall(internalNames.put, [fromLatin1(sha), body, evaluated], timeoutMs),
         shard,
       })

@@ -48,14 +48,15 @@ import type { SlowLog } from '../slow-log/slow-log.ts'
 import { SharedTrace } from '../slow-log/trace.ts'
 import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
 import { procedureOf } from './across.ts'
-import { confirmationMs, ScriptBodies } from './bodies.ts'
+import { type BodiesOptions, confirmationMs, ScriptBodies } from './bodies.ts'
 import { findEarlierResult, missingSha } from './earlier-result.ts'
 import type { ScriptMode } from './ports.ts'
 import { ScriptCall } from './script-call.ts'
 import { ScriptModes } from './script-modes.ts'
 
 export interface ScriptsOptions
-  extends Pick<NodeContext, 'commands' | 'sharding' | 'metadata' | 'random' | 'clock' | 'subscribers'> {
+  extends BodiesOptions,
+    Pick<NodeContext, 'commands' | 'sharding' | 'metadata' | 'random' | 'subscribers'> {
   /** See `Router.submit`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
@@ -69,7 +70,6 @@ export interface ScriptsOptions
   readonly channels: Pick<Channels, 'send'>
   readonly slowLog: Pick<SlowLog, 'follow'>
   readonly evictor?: Pick<Evictor, 'isFull' | 'noteUse'>
-  readonly cacheBytes?: number | undefined
 }
 
 /** The attempts of one call, besides those for cursors. Only a custom access model needs more than three. */
@@ -101,7 +101,7 @@ interface ScriptState {
 }
 
 export class Scripts extends Component<ScriptsOptions> {
-  readonly bodies = new ScriptBodies(this.options.execute, this.options.clock, this.options.cacheBytes)
+  readonly bodies = new ScriptBodies(this.options)
   /** The price of the scripts across shards that this node has run. */
   spentUs = 0
   private readonly modes = new ScriptModes(this.options)
@@ -173,15 +173,16 @@ export class Scripts extends Component<ScriptsOptions> {
     const position = { kept: new KeptTicket(), publishing: order?.followAll(), startLeftMs }
     let tickets: Ticket[] = []
     try {
-      if (order !== undefined && this.needsAllShards(scriptCall))
-        return await this.runInAllQueues(scriptCall, position, order)
-      if (order === undefined || !this.mustRunAlone(scriptCall))
-        return await this.run(scriptCall, position, call)
+      if (order === undefined) return await this.run(scriptCall, position, call)
+      const mode = this.modes.of(scriptCall, call.database ?? 0)
+      if (needsAllShards(scriptCall, mode)) return await this.runInAllQueues(scriptCall, position, order)
+      if (mode !== 'across' && mode !== 'alone') return await this.run(scriptCall, position, call)
+      // The call holds up the later ones in each shard that it names, instead of joining a bundle.
       const shards = new Set(keys.map(key => this.shardOf(key, call)))
       tickets = [...shards].map(shard => order.enter(shard, null))
       for (const { previous } of tickets) if (previous !== null) await previous
       call.chain?.check()
-      return await this.run(scriptCall, position, changedCall(unordered(call), { forward: call.forward }))
+      return await this.run(scriptCall, position, changedCall(call, { order: undefined }))
     } catch (error) {
       call.chain?.noteFailure(error)
       throw error
@@ -190,17 +191,6 @@ export class Scripts extends Component<ScriptsOptions> {
       position.kept.leave()
       position.publishing?.leave()
     }
-  }
-
-  /**
-   * Whether the call is expected to use shards that its keys do not name. A Redis connection runs such a call alone anyway
-   * (wire/resp/concurrency.ts), and a caller that routes by itself keeps no order across shards.
-   */
-  private needsAllShards(scriptCall: ScriptCall): boolean {
-    const { call, keys } = scriptCall
-    if (call.isSessionOwn === true || !call.forward) return false
-    const mode = this.modes.of(scriptCall, call.database ?? 0)
-    return mode === 'alone' || (mode === 'one-shard-so-far' && keys.length === 0)
   }
 
   private async runInAllQueues(
@@ -223,12 +213,6 @@ export class Scripts extends Component<ScriptsOptions> {
 
   private shardOf(key: Bytes, { database = 0 }: Call): number {
     return shardOfKey(key, database, this.options.sharding())
-  }
-
-  /** Whether the call holds up the later ones in each shard that it names, instead of joining a bundle. */
-  private mustRunAlone(scriptCall: ScriptCall): boolean {
-    const mode = this.modes.of(scriptCall, scriptCall.call.database ?? 0)
-    return mode === 'across' || mode === 'alone'
   }
 
   /** The first attempt starts synchronously, or else reserves the call's position, so that a connection's calls keep their order. */
@@ -430,7 +414,10 @@ export class Scripts extends Component<ScriptsOptions> {
       return replyOf(outcome.value)
     })
     if (outcomes.some(({ messages }) => messages.length > 0)) await publishing?.previous
-    for (const outcome of outcomes) pending.push(...this.deliver(outcome, call))
+    for (const { messages, denied } of outcomes) {
+      if (denied !== null) call.access?.onDenied(denied)
+      if (messages.length > 0) pending.push(this.publish(messages, call))
+    }
     publishing?.leave()
     if (pending.length > 0) await Promise.all(pending)
     if (transaction === null && results[0] instanceof Error) throw results[0]
@@ -438,11 +425,6 @@ export class Scripts extends Component<ScriptsOptions> {
   }
 
   /** The script has been applied, so a message that cannot be delivered does not fail the call. */
-  deliver({ messages, denied }: Pick<Finished, 'messages' | 'denied'>, call: Call): Promise<unknown>[] {
-    if (denied !== null) call.access?.onDenied(denied)
-    return messages.length === 0 ? [] : [this.publish(messages, call)]
-  }
-
   private async publish(messages: Finished['messages'], { trace }: Call): Promise<void> {
     try {
       await this.options.channels.send(
@@ -484,10 +466,8 @@ export class Scripts extends Component<ScriptsOptions> {
     return this.options.execute(scriptCall.call, async () => {
       const result = await this.interact(scriptCall, state)
       state.deadline = this.options.clock.now() + scriptCall.call.timeoutMs
-      return {
-        ...result,
-        reply: await this.finish(scriptCall, state, scriptCall.split(result.reply), false),
-      }
+      const reply = await this.finish(scriptCall, state, scriptCall.split(result.reply), false)
+      return { ...result, reply }
     })
   }
 
@@ -537,14 +517,20 @@ export class Scripts extends Component<ScriptsOptions> {
   }
 }
 
+/**
+ * Whether the call is expected to use shards that its keys do not name. A Redis connection runs such a call alone anyway
+ * (wire/resp/concurrency.ts), and a caller that routes by itself keeps no order across shards.
+ */
+function needsAllShards({ call, keys }: ScriptCall, mode: ScriptMode): boolean {
+  if (call.isSessionOwn === true || !call.forward) return false
+  return mode === 'alone' || (mode === 'one-shard-so-far' && keys.length === 0)
+}
+
 function mayInvolveScripts({ redis, isRouted, operations }: Command): boolean {
   return redis?.group === 'scripting' || isRouted === true || operations !== undefined
 }
 
-function unordered(call: Call): Call {
-  const { order: _, ...rest } = changedCall(call, { forward: true })
-  return rest
-}
+const unordered = (call: Call) => changedCall(call, { forward: true, order: undefined })
 
 /** Converts a script's value to the reply, or the error, that its caller receives. */
 export function replyOf(value: RedisValue): Reply | RoundhouseError {

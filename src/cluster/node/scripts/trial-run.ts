@@ -3,7 +3,7 @@
 import { invalid, RoundhouseError } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { type Bytes, fromLatin1 } from '../../../base/lib/bytes.ts'
-import type { Command, CommandTable, Reply } from '../../../core/commands/command.ts'
+import type { Command, Reply } from '../../../core/commands/command.ts'
 import { type Backend, type Evaluated, ScriptCalls } from '../../../core/commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../../core/commands/scripts/computation.ts'
 import {
@@ -13,7 +13,7 @@ import {
   scriptRunSteps,
   scriptStepsMax,
 } from '../../../core/commands/scripts/engine.ts'
-import { receiversOf, type SubscriberCounts } from '../../../core/commands/scripts/receivers.ts'
+import { receiversOf } from '../../../core/commands/scripts/receivers.ts'
 import type { Meter } from '../../../core/commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../../core/commands/scripts/scripts.ts'
 import { rejectionIn } from '../../../core/commands/server/exec.ts'
@@ -21,8 +21,9 @@ import type { RecallPosition } from '../../../core/commands/shared/numeric-curso
 import { done, elementsOf } from '../../../core/commands/shared/replies.ts'
 import { isRejection } from '../../../core/commands/transactions/piece.ts'
 import { readLevel } from '../../../core/keyspace/limits.ts'
+import type { Call } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { Cost, Trial } from '../transactions/trial/ports.ts'
-import type { ScriptAccess } from './ports.ts'
 
 export const trialScriptLimits = {
   /** A script pauses after this many steps, which take a few tens of milliseconds. */
@@ -70,14 +71,13 @@ export class TrialBudget extends Budget {
 
 export interface TrialContext {
   readonly trial: Trial
-  readonly table: CommandTable
+  readonly options: Pick<NodeContext, 'commands' | 'subscribers'> & {
+    readonly recallPosition: RecallPosition
+  }
+  readonly call: Call
   readonly budget: TrialBudget
   readonly seed: number
   readonly isDatabaseFull: boolean
-  readonly access: ScriptAccess | undefined
-  readonly declaredKeys: Backend['declaredKeys']
-  readonly subscribers: SubscriberCounts
-  readonly recallPosition: RecallPosition
   /** Gets the steps of each increment. */
   readonly onSteps: (steps: number) => void
 }
@@ -89,7 +89,7 @@ export async function runInTrial(
   context: TrialContext,
 ): Promise<Evaluated> {
   const { budget, trial } = context
-  const calls = new ScriptCalls(backendOf(context), program, script.isReadOnly)
+  const calls = new ScriptCalls(backendOf(script, context), program, script.isReadOnly)
   // A pause copies the script's memory, so a larger one pauses less often.
   let heldBytes = 0
   const wantsPause = (stepsLeft: number) =>
@@ -119,10 +119,11 @@ function counted<Result>(
   }
 }
 
-function backendOf(context: TrialContext): Backend {
-  const { trial, access } = context
+function backendOf(script: Evaluation, context: TrialContext): Backend {
+  const { trial, options } = context
+  const { access, onRead } = context.call
   return {
-    table: context.table,
+    table: options.commands,
     level: trial.level,
     // Every other database is in one shard.
     database: 0,
@@ -131,11 +132,11 @@ function backendOf(context: TrialContext): Backend {
     hasShortCursors: true,
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     may: access === undefined ? null : need => access.decide(need).verdict !== 'denied',
-    declaredKeys: context.declaredKeys,
+    declaredKeys: onRead === undefined ? null : script.keys,
     nowMs: () => trial.nowMs,
     seed: () => context.seed,
-    receivers: (channel, isSharded) => receiversOf(context.subscribers, channel, isSharded),
-    findPosition: search => trial.findPosition(search, context.recallPosition),
+    receivers: (channel, isSharded) => receiversOf(options.subscribers, channel, isSharded),
+    findPosition: search => trial.findPosition(search, options.recallPosition),
     run: (command, args, meter) => runCommand(context, command, args, meter),
   }
 }

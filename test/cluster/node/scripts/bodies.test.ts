@@ -7,7 +7,7 @@ import type { Evaluation } from '../../../../src/core/commands/scripts/scripts.t
 import { count } from '../../../client/fake-nodes.ts'
 
 it('retains only as much memory for a cached script as it counts', async () => {
-  const bodies = new ScriptBodies(async () => count(1), systemClock)
+  const bodies = new ScriptBodies({ execute: async () => count(1), clock: systemClock })
   for (const length of [10, 100, 3_000]) {
     const body = Buffer.alloc(65_536, '-').subarray(0, length)
     const source = await bodies.source(
