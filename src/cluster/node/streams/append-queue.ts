@@ -53,12 +53,8 @@ interface Queue {
 export class AppendQueue extends Component<AppendQueueOptions> {
   /** A partition has a queue while it has an append in flight. */
   private readonly queues = new Map<string, Queue>()
-  private waiting = 0
-
   /** The number of appends that wait for an earlier one. */
-  get size(): number {
-    return this.waiting
-  }
+  size = 0
 
   /** `isCanceled` is checked just before the append is sent. Rejects with the append's error, OVERLOADED or NOT_READY. */
   append(
@@ -69,7 +65,7 @@ export class AppendQueue extends Component<AppendQueueOptions> {
     trace?: Trace,
   ): Promise<number> {
     const { clock } = this.options
-    if (this.waiting >= appendLimits.waitingMax)
+    if (this.size >= appendLimits.waitingMax)
       return Promise.reject(overloaded('appends waiting', appendLimits.waitingMax))
     trace?.visit(location.shard)
     return new Promise((resolve, reject) => {
@@ -78,7 +74,7 @@ export class AppendQueue extends Component<AppendQueueOptions> {
       const queue = this.queues.get(name)
       if (queue !== undefined) {
         queue.waiting.push(one)
-        this.waiting++
+        this.size++
         return
       }
       const created = { location, waiting: [] }
@@ -139,7 +135,7 @@ export class AppendQueue extends Component<AppendQueueOptions> {
       taken++
     }
     queue.waiting = queue.waiting.slice(taken)
-    this.waiting -= taken
+    this.size -= taken
     return together
   }
 }

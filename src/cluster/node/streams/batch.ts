@@ -36,16 +36,12 @@ export const produceLimits = {
   batchHeadersMax: 640_000,
 } as const
 
-type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
+type BatchLimits = Readonly<Record<'recordsMax' | 'batchHeadersMax', number>>
 
 export const kafkaLimits = { ...produceLimits, recordsMax: producedRecordsMax } as const
 
 /** Each record of a copy also takes a timestamp argument. */
-export const copyLimits: BatchLimits = {
-  ...produceLimits,
-  recordsMax: 5_000,
-  batchHeadersMax: Number.POSITIVE_INFINITY,
-}
+export const copyLimits = { ...produceLimits, recordsMax: 5_000, batchHeadersMax: Number.POSITIVE_INFINITY }
 
 /** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function encodeBatch(
@@ -62,19 +58,20 @@ export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimi
     throw invalid(`batch of ${records.length} records`, `1 to ${recordsMax}`)
   if (records.reduce((sum, { headers }) => sum + headers.length, 0) > batchHeadersMax)
     throw invalid('number of headers in a batch', `at most ${batchHeadersMax}`)
-  for (const record of records) checkRecord(record, allowed)
+  for (const record of records) checkRecord(record)
   const packed = encodeRecords(records)
   const walk = new PackedWalk(packed.bytes)
   for (const record of records) {
     walk.next()
-    checkEncoded(record, packed.bytes, walk.from, walk.to, allowed)
+    checkEncoded(record, packed.bytes, walk.from, walk.to)
   }
   const { length } = packed.bytes
   if (length > batchBytesMax) tooLarge('batch', length, batchBytesMax)
   return packed
 }
 
-function checkRecord(record: ProducedRecord, { headersMax }: BatchLimits): void {
+function checkRecord(record: ProducedRecord): void {
+  const { headersMax } = produceLimits
   const { headers, producerTimestampMs = 0 } = record
   if (producerTimestampMs > producerTimestampMsMax)
     throw invalid(
@@ -94,13 +91,8 @@ function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, 
 
 const positions = new RecordPositions()
 
-function checkEncoded(
-  { crc }: ProducedRecord,
-  bytes: Bytes,
-  from: number,
-  to: number,
-  { recordBytesMax }: BatchLimits,
-): void {
+function checkEncoded({ crc }: ProducedRecord, bytes: Bytes, from: number, to: number): void {
+  const { recordBytesMax } = produceLimits
   if (to - from > recordBytesMax) tooLarge('record', to - from, recordBytesMax)
   if (crc === undefined) return
   const record = bytes.subarray(from, to)

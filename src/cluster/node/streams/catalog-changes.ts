@@ -106,26 +106,19 @@ export class CatalogChanges extends Component<Options> {
       partitioner: defaultPartitioner,
     })
     if (shardsWithout(stream, shardCount).length === 0) return stream
-    if (maySpread) {
-      const { id, partitions } = stream
-      const taken = new Set(slotsOfStream(stream))
-      const slots = starts.filter(slot => !taken.has(slot))
-      // `force` permits this for a compacted stream too, which a restore needs. It is safe, because fence events are not partitioned by
-      // key.
-      await meta('META.STREAM.EXTEND', {
-        name,
-        id,
-        partitions,
-        slots,
-        force: true,
-      } satisfies ExtendStreamRequest)
-      // The request adds nothing if another one has added partitions first.
-      return this.inAllShards(name, maySpread)
-    }
-    throw invalid(
-      `stream ${name}, which lacks a partition in some shards`,
-      'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
-    )
+    if (!maySpread)
+      throw invalid(
+        `stream ${name}, which lacks a partition in some shards`,
+        'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
+      )
+    const { id, partitions } = stream
+    const taken = new Set(slotsOfStream(stream))
+    const slots = starts.filter(slot => !taken.has(slot))
+    // `force` permits this for a compacted stream too, which a restore needs. It is safe, because fence events are not partitioned by key.
+    const request: ExtendStreamRequest = { name, id, partitions, slots, force: true }
+    await meta('META.STREAM.EXTEND', request)
+    // The request adds nothing if another one has added partitions first.
+    return this.inAllShards(name, maySpread)
   }
 
   private async place(session: Session | null, request: PlaceStreamRequest): Promise<StreamRecord> {

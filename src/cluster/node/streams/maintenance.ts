@@ -100,8 +100,8 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
       ...[...led].map(sweepId),
     ])
     this.queue.forgetFailures(id => !current.has(id))
-    for (const each of this.inTurn('retention', retained)) this.schedule('retention', each)
-    for (const each of this.inTurn('compaction', compacted)) this.schedule('compaction', each)
+    this.scheduleTurn('retention', retained)
+    this.scheduleTurn('compaction', compacted)
   }
 
   private partitionsIn(shards: ReadonlySet<number>, isWanted: (stream: StreamRecord) => boolean) {
@@ -117,11 +117,11 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
     return found
   }
 
-  /** Returns this round's share of the partitions, so that an idle node's cost does not grow with their number. */
-  private inTurn<Partition>(work: Work, all: readonly Partition[]): Partition[] {
+  /** Schedules this round's share of the partitions, so that an idle node's cost does not grow with their number. */
+  private scheduleTurn(work: Work, all: readonly PartitionLocation[]): void {
     const from = this.turns[work] < all.length ? this.turns[work] : 0
     this.turns[work] = from + maintenanceLimits.partitionsPerRoundMax
-    return all.slice(from, this.turns[work])
+    for (const each of all.slice(from, this.turns[work])) this.schedule(work, each)
   }
 
   /** Removes the rows that a truncation has left in the compacted part, even if the stream is no longer compacted. */
@@ -203,15 +203,10 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
 
   private async plan(
     location: PartitionLocation,
-    cutoffs: Cutoffs,
+    { supersededMs, tombstoneMs }: Cutoffs,
     read?: Call['read'],
   ): Promise<CompactionPlan> {
-    const reply = await this.call(
-      'STREAM.COMPACTABLE',
-      location,
-      [cutoffs.supersededMs, cutoffs.tombstoneMs],
-      read,
-    )
+    const reply = await this.call('STREAM.COMPACTABLE', location, [supersededMs, tombstoneMs], read)
     assert(
       reply.kind === 'list' && reply.cursor !== undefined,
       'STREAM.COMPACTABLE returns a list and a cursor',
@@ -302,9 +297,8 @@ export class StreamMaintenance extends Component<MaintenanceOptions> {
   ): Promise<Reply> {
     const [shard, first] = typeof at === 'number' ? [at, []] : [null, argsOf(at)]
     const args = [...first, ...words.map(each => (typeof each === 'object' ? each : text(each)))]
-    return (
-      await this.options.execute({ ...plainCall(command, args, maintenanceLimits.callMs), shard, read })
-    ).reply
+    const call = { ...plainCall(command, args, maintenanceLimits.callMs), shard, read }
+    return (await this.options.execute(call)).reply
   }
 
   private report(work: string, shard: number, { message: cause }: Error, stream?: string): void {

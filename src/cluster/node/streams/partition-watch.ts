@@ -8,21 +8,18 @@
 
 import { notReady } from '../../../base/errors.ts'
 import type { Bytes } from '../../../base/lib/bytes.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import type { PartitionRange } from '../../../core/keyspace/streams/visible-records.ts'
 import type { PartitionLocation } from '../../../core/metadata/partition-slots.ts'
-import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
 import { Component } from '../part.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { emptyRead } from '../routing/own-reads.ts'
 import type { PartitionWatch, WatchedPartition } from './ports.ts'
 import { rangeAt, type StreamTails, type TailListener } from './tails.ts'
 
-export interface WatchOptions {
-  readonly clock: Clock
-  readonly host: Pick<Host, 'readable' | 'readsAtFollower' | 'touch'>
+export interface WatchOptions extends Pick<NodeContext, 'clock' | 'host' | 'metadata'> {
   readonly tails: Pick<StreamTails, 'listen' | 'progressed'>
   /** A linearizable read, wherever the leader is. */
   readonly rangeOf: (location: PartitionLocation, timeoutMs: number) => Promise<PartitionRange>
@@ -30,8 +27,6 @@ export interface WatchOptions {
   readonly shardOf: (key: Bytes) => number
   /** Throws NO_SUCH_STREAM. */
   readonly checkExists: (location: PartitionLocation) => void
-  /** Its identity changes whenever the catalog of streams does. */
-  readonly catalog: () => unknown
 }
 
 /** The most calls in flight for a shard that its local replica cannot confirm. */
@@ -86,7 +81,8 @@ class Watched implements WatchedPartition, TailListener {
 
 export class ShardedWatch extends Component<WatchOptions> implements PartitionWatch {
   private shards = new Map<number, WatchedShard>()
-  private catalog: unknown = this.options.catalog()
+  /** Its identity changes whenever the catalog of streams does. */
+  private catalog = this.options.metadata()?.streams
   private isClosed = false
 
   add(location: PartitionLocation, onChange: () => void): WatchedPartition {
@@ -140,10 +136,10 @@ export class ShardedWatch extends Component<WatchOptions> implements PartitionWa
   }
 
   confirm(timeoutMs: number): Promise<void> {
-    const { clock, host, catalog, checkExists } = this.options
+    const { clock, host, metadata, checkExists } = this.options
     // A stream can be created and deleted between two copies of the catalog. Nothing reports that.
-    if (this.catalog !== catalog()) this.review(checkExists)
-    this.catalog = catalog()
+    if (this.catalog !== metadata()?.streams) this.review(checkExists)
+    this.catalog = metadata()?.streams
     const deadline = clock.now() + timeoutMs
     return new Promise(resolve => {
       let left = this.shards.size + 1

@@ -1,6 +1,6 @@
 import { shardOfSlot, slotOf } from '../../../base/api/slot.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../../base/errors.ts'
-import { type Bytes, toUtf8 } from '../../../base/lib/bytes.ts'
+import { type Bytes, bufferOf, toUtf8 } from '../../../base/lib/bytes.ts'
 import { pollUntil } from '../../../base/lib/clock.ts'
 import { inParallel } from '../../../base/lib/in-parallel.ts'
 import { type Packed, pack } from '../../../base/lib/packed.ts'
@@ -464,6 +464,7 @@ export class Streams extends Component<StreamsOptions> implements Part {
     until?: number,
   ): Promise<number> {
     this.staging.rejectWrite(name)
+    const timesMs = records.map(({ timestampMs }) => timestampMs)
     if (until !== undefined) {
       const location = await this.find(name, partition)
       const codec = this.codecOf(location)
@@ -473,14 +474,13 @@ export class Streams extends Component<StreamsOptions> implements Part {
         from: offset,
         to: until,
         offsets: offsets ?? range(offset, offset + records.length),
-        timesMs: records.map(({ timestampMs }) => timestampMs),
+        timesMs,
         records: records.length === 0 ? [] : encodeBatch(records, copyLimits),
       }
       return this.fill(location, inRuns(copy, packRun))
     }
     const encoded = encodeBatch(records, copyLimits)
     const location = await this.find(name, partition)
-    const timesMs = records.map(({ timestampMs }) => timestampMs)
     const codec = this.codecOf(location)
     let command = 'STREAM.COPY'
     let parts: (Bytes | number)[]
@@ -535,15 +535,13 @@ export class Streams extends Component<StreamsOptions> implements Part {
   private partitionOf({ records, session }: Batch, stream: StreamRecord): number {
     const partitions = partitionsFor(stream, session)
     if (partitions === 1) return 0
-    const found = partitionOfKeys(
-      this.options.hash64,
-      records,
-      partitions === stream.partitions ? stream : { ...stream, partitions },
-    )
+    const { hash64 } = this.options
+    const asSeen = partitions === stream.partitions ? stream : { ...stream, partitions }
+    const found = partitionOfKeys(hash64, records, asSeen)
     if (found !== null) return found
     if (session === null) return this.turn++ % partitions
-    const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')
-    return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
+    const id = bufferOf(session.id).toString('hex')
+    return Number(hash64(`${id} ${session.sequence}`) % BigInt(partitions))
   }
 
   /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
@@ -650,15 +648,12 @@ export class Streams extends Component<StreamsOptions> implements Part {
 
   /** The caller must close the watch. */
   watch(): PartitionWatch {
-    const { clock, host, metadata } = this.options
     return new ShardedWatch({
-      clock,
-      host,
+      ...this.options,
       tails: this.tails,
       shardOf: key => this.shardOf(key),
       rangeOf: (location, timeoutMs) => this.rangeOf(location, timeoutMs),
       checkExists: location => this.checkStreamExists(location),
-      catalog: () => metadata()?.streams,
     })
   }
 
