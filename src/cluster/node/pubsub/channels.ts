@@ -7,22 +7,21 @@
 import { hasCode, overloaded, RoundhouseError } from '../../../base/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../base/lib/bytes.ts'
 import { fanOutLimits, visitEach } from '../../../base/lib/fan-out.ts'
-import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
 import { Component, type Part } from '../part.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { Call, CallResult } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import type { Sampler } from '../top/sampler.ts'
-import { PeerOutbox, type PeerOutboxOptions } from './peer-outbox.ts'
+import { PeerOutbox } from './peer-outbox.ts'
 import type { ChannelCounts, ChannelKind, ChannelQuery, Message, Subscriber } from './ports.ts'
 import type { SubscriberDirectory } from './subscriber-directory.ts'
 import { Subscribers } from './subscribers.ts'
 
-export interface ChannelsOptions extends PeerOutboxOptions {
-  readonly log: Logger
+export interface ChannelsOptions extends Pick<NodeContext, 'peers' | 'clock' | 'others' | 'log'> {
   readonly sampler?: Sampler
   readonly directory?: Pick<SubscriberDirectory, 'set' | 'announced'>
   /** Overrides the limit of the messages that wait for a node that does not respond. */
@@ -48,8 +47,7 @@ export type ChannelService = Pick<Channels, 'subscribe' | 'unsubscribe' | 'annou
 
 export class Channels extends Component<ChannelsOptions> implements Part {
   private readonly budget = turnBudgetOf(this.options.clock)
-  private readonly subscribers = new Subscribers(this.budget, this.options.log)
-  private readonly backlogBytesMax = this.options.backlogBytesMax ?? defaultWaitingBytesMax
+  private readonly subscribers = new Subscribers(this.options)
   private readonly outboxes = new Map<string, PeerOutbox>()
   /** The nodes that failed their last count. Each outage is logged once. */
   private readonly uncounted = new Set<string>()
@@ -244,7 +242,8 @@ export class Channels extends Component<ChannelsOptions> implements Part {
   }
 
   private outboxTo(address: string): PeerOutbox {
-    const outbox = this.outboxes.get(address) ?? new PeerOutbox(address, this.options, this.backlogBytesMax)
+    const failingBytesMax = this.options.backlogBytesMax ?? defaultWaitingBytesMax
+    const outbox = this.outboxes.get(address) ?? new PeerOutbox({ ...this.options, address, failingBytesMax })
     this.outboxes.set(address, outbox)
     return outbox
   }

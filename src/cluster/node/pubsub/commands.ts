@@ -38,13 +38,6 @@ export function executeOnNode(service: Ports, call: Call): Promise<CallResult> |
   return Promise.reject(invalid(`use of ${name}`, accepted))
 }
 
-/** Parses a blocking pop and validates all of its arguments, so that errors do not wait for an element. */
-export function checkedPop(name: string, args: readonly Bytes[], database = 0): BlockingPop {
-  const pop = splitPop(name, args)
-  parseSpanningCall(pop.plain.command, pop.plain.args, commands, false, database)
-  return pop
-}
-
 /** Throws WRONG_ARITY, and SYNTAX for an invalid timeout. */
 export function splitPop(name: string, args: readonly Bytes[]): BlockingPop {
   const pop = parseBlockingPop(name, args)
@@ -82,17 +75,16 @@ export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes
   const { type, keys, database, waitMs, timeoutMs, signal, origin } = wait
   const find = () =>
     firstReady(keys, lengthReader(service, type, { ...plainCall('', [], timeoutMs), database }))
-  return service.pops.take(
-    { type, keys, database, find, pop: find, origin, isDeferred: true },
-    waitMs,
-    signal,
-  )
+  const pop = { type, keys, database, find, pop: find, origin, isDeferred: true } as const
+  return service.pops.take(pop, waitMs, signal)
 }
 
 async function blockingPop(service: Ports, name: string, call: Call): Promise<CallResult> {
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
   const { database, onWait, trace: origin } = call
-  const { type, keys, waitMs, plainThrough } = checkedPop(name, call.args, database)
+  const { type, keys, waitMs, plain, plainThrough } = splitPop(name, call.args)
+  // All arguments are validated now, so that errors do not wait for an element.
+  parseSpanningCall(plain.command, plain.args, commands, false, database)
   const step = stepOf(call)
   const find = () => firstReady(keys, lengthReader(service, type, step))
   const pop = async (last?: Bytes) => {
@@ -148,7 +140,5 @@ async function publish(service: Ports, name: string, call: Call): Promise<CallRe
 
 /** A session promises that a retry is harmless. These commands cannot keep that promise, so they do not accept one. */
 function rejectSession(name: string, { session }: Call, hint: string): void {
-  if (session === null) return
-  const accepted = `no session or idempotency key; ${hint}`
-  throw invalid(`${name} request`, accepted)
+  if (session !== null) throw invalid(`${name} request`, `no session or idempotency key; ${hint}`)
 }

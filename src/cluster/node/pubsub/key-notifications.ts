@@ -1,13 +1,12 @@
 import { isDatabase } from '../../../base/api/databases.ts'
 import { hasCode } from '../../../base/errors.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import { type Clock, pollUntil } from '../../../base/lib/clock.ts'
+import { pollUntil } from '../../../base/lib/clock.ts'
 import { incrementsOf } from '../../../base/lib/fan-out.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import { Component } from '../part.ts'
-import { AllKeysWatch } from '../watch/all-keys-watch.ts'
-import type { WatchService } from '../watch/ports.ts'
+import { type AllKeysOptions, AllKeysWatch } from '../watch/all-keys-watch.ts'
 import type { Channels } from './channels.ts'
 import { isKeyspaceChannel } from './subscribers.ts'
 
@@ -18,9 +17,7 @@ import { isKeyspaceChannel } from './subscribers.ts'
  *
  * A setting that enables them, as in Redis, would apply to only one node and be lost on restart.
  */
-export interface KeyNotificationsOptions {
-  readonly watches: WatchService
-  readonly clock: Clock
+export interface KeyNotificationsOptions extends AllKeysOptions {
   readonly channels: Pick<Channels, 'hasKeyspaceSubscribers' | 'notify'>
 }
 
@@ -43,11 +40,7 @@ export function notifiedKey(channel: string, message: Bytes): { database: number
 export class KeyNotifications extends Component<KeyNotificationsOptions> {
   /** The number of clients that are waiting to subscribe. */
   private joining = 0
-  private readonly watch = new AllKeysWatch(this.options.watches, this.options.clock, { isLenient: true })
-
-  get areWanted(): boolean {
-    return this.joining > 0 || this.options.channels.hasKeyspaceSubscribers
-  }
+  private readonly watch = new AllKeysWatch({ ...this.options, isLenient: true })
 
   /**
    * Calls `subscribe` once the existing subscribers have been notified of all earlier changes. The new subscriber receives
@@ -80,7 +73,7 @@ export class KeyNotifications extends Component<KeyNotificationsOptions> {
   private start(): void {
     let isShuttingDown = false
     void this.watch.run({
-      isWanted: () => this.areWanted && !isShuttingDown,
+      isWanted: () => (this.joining > 0 || this.options.channels.hasKeyspaceSubscribers) && !isShuttingDown,
       changed: changes => this.notify(changes),
       failed: code => {
         isShuttingDown = code === 'SHUTTING_DOWN'

@@ -10,6 +10,7 @@ import { visitEach } from '../../../base/lib/fan-out.ts'
 import { sum } from '../../../base/lib/lists.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { reportIn } from '../../../core/commands/machine/call-codec.ts'
+import { Component } from '../part.ts'
 import { type CallResult, executeAt, plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { costInReport } from '../slow-log/timeline.ts'
@@ -34,23 +35,17 @@ export const outboxLimits = {
   deliveryMs: 3_600_000,
 } as const
 
-export type PeerOutboxOptions = Pick<NodeContext, 'peers' | 'clock' | 'others'>
+interface Options extends Pick<NodeContext, 'peers' | 'clock' | 'others'> {
+  readonly address: string
+  /** Limits the backlog for a node that does not respond. Older messages do not reach that node. */
+  readonly failingBytesMax: number
+}
 
 const namespaces = { channel: fromLatin1('channel'), sharded: fromLatin1('sharded') }
 
-export class PeerOutbox {
+export class PeerOutbox extends Component<Options> {
   readonly backlog = new Backlog()
-  private readonly address: string
-  private readonly options: PeerOutboxOptions
-  /** Limits the backlog for a node that does not respond. Older messages do not reach that node. */
-  private readonly failingBytesMax: number
   private isSending = false
-
-  constructor(address: string, options: PeerOutboxOptions, failingBytesMax: number) {
-    this.address = address
-    this.options = options
-    this.failingBytesMax = failingBytesMax
-  }
 
   /** Resolves with the number of receivers of each message on that node, or 0 if it does not respond. */
   send(messages: readonly Message[]): Promise<readonly number[]> {
@@ -82,7 +77,8 @@ export class PeerOutbox {
 
   /** The counts of the messages that are discarded after a failure. A node that is down keeps no publisher waiting. */
   private *discarded(): Generator<number> {
-    const bytesMax = this.options.others().includes(this.address) ? this.failingBytesMax : 0
+    const { others, address, failingBytesMax } = this.options
+    const bytesMax = others().includes(address) ? failingBytesMax : 0
     while (this.backlog.bytes > bytesMax) yield 0
   }
 
@@ -116,7 +112,7 @@ export class PeerOutbox {
     for (const { kind, channel, message } of batch)
       args.push(namespaces[kind === 'sharded' ? kind : 'channel'], channel, message)
     const call = { ...plainCall(deliverCommand, args, outboxLimits.responseMs), forward: false, hops: 1 }
-    return executeAt(this.options.peers, this.address, call, graceMs).catch(() => null)
+    return executeAt(this.options.peers, this.options.address, call, graceMs).catch(() => null)
   }
 }
 

@@ -54,16 +54,13 @@ export class SubscriberDirectory extends Component<SubscriberDirectoryOptions> i
     pattern: new Map(),
     sharded: new Map(),
   }
+  /** Always the same object. */
+  readonly counts: SubscriberCounts = this.totals
   private readonly own = new Map<Key, number>()
   /** By address. */
   private readonly outgoing = new Map<string, Outgoing>()
   /** By node ID. */
   private readonly incoming = new Map<string, Incoming>()
-
-  /** Always the same object. */
-  get counts(): SubscriberCounts {
-    return this.totals
-  }
 
   /** Records the number of this node's subscribers. */
   set(kind: ChannelKind, name: string, count: number): void {

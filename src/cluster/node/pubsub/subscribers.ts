@@ -6,11 +6,12 @@
  */
 import { toLatin1 } from '../../../base/lib/bytes.ts'
 import { Inboxes, visitEach } from '../../../base/lib/fan-out.ts'
-import type { Logger } from '../../../base/lib/logger.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import { prices } from '../../../base/lib/prices.ts'
-import type { TurnBudget } from '../../../base/lib/turn-budget.ts'
+import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import { Glob } from '../../../core/commands/shared/glob.ts'
+import { Component } from '../part.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { Backlog } from './backlog.ts'
 import type { ChannelKind, Delivery, Message, Subscriber } from './ports.ts'
 
@@ -40,12 +41,11 @@ export function isKeyspaceChannel(name: string): boolean {
   return name.startsWith('__key')
 }
 
-export class Subscribers {
+export class Subscribers extends Component<Pick<NodeContext, 'clock' | 'log'>> {
   readonly backlog = new Backlog()
   /** The price of all deliveries so far. */
   spentUs = 0
-  private readonly budget: TurnBudget
-  private readonly log: Logger
+  private readonly budget = turnBudgetOf(this.options.clock)
   private readonly audiences: Readonly<Record<ChannelKind, Map<string, Audience>>> = {
     channel: new Map(),
     pattern: new Map(),
@@ -64,11 +64,6 @@ export class Subscribers {
   private encodedBytes = 0
   private steps = 0
   private isDelivering = false
-
-  constructor(budget: TurnBudget, log: Logger) {
-    this.budget = budget
-    this.log = log
-  }
 
   /** Whether a client subscribes to key notifications. */
   get hasKeyspace(): boolean {
@@ -220,7 +215,7 @@ export class Subscribers {
       }
     } catch (error) {
       // One faulty connection must not stop the delivery to all others.
-      this.log.error('a subscriber could not take its messages', { error })
+      this.options.log.error('a subscriber could not take its messages', { error })
     }
   }
 }

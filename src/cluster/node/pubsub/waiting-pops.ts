@@ -46,16 +46,12 @@ export class WaitingPops extends Component<WaitingPopsOptions> implements PopSer
   private readonly waiters = new Set<Waiter>()
   private isStopped = false
 
-  get size(): number {
-    return this.waiters.size
-  }
-
   all(): WaitingPop<unknown>[] {
     return Array.from(this.waiters, ({ request }) => request)
   }
 
   stats() {
-    return { blocked_pops: this.size }
+    return { blocked_pops: this.waiters.size }
   }
 
   /** Rejects all waiters with SHUTTING_DOWN, so that they continue on another node. */
@@ -308,7 +304,7 @@ class KeyQueue {
       }
       return oldest
     } catch (error) {
-      if (hasCode(error, 'WRONG_TYPE') || hasCode(error, 'NO_STREAM_KEY_GROUP'))
+      if (hasCode(error, 'WRONG_TYPE', 'NO_STREAM_KEY_GROUP'))
         return type === 'stream' ? readersToWake(key, null, waiters, 0) : []
       this.endIfLeaderless(error)
       if (this.isRetrying) return []

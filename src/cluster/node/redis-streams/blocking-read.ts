@@ -49,7 +49,7 @@ export async function startRead<Result extends { readonly reply: Reply }>(
     )
   const pop = () =>
     attempt().catch(async (error: unknown) => {
-      const isLost = group !== null && (hasCode(error, 'WRONG_TYPE') || hasCode(error, 'NO_STREAM_KEY_GROUP'))
+      const isLost = group !== null && hasCode(error, 'WRONG_TYPE', 'NO_STREAM_KEY_GROUP')
       if (isLost && (await Promise.all(keys.map(isStream))).includes(false))
         throw new RoundhouseError('STREAM_KEY_DELETED', {})
       throw error

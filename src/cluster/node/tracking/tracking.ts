@@ -7,7 +7,7 @@
  */
 
 import { hasCode } from '../../../base/errors.ts'
-import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { sleep } from '../../../base/lib/clock.ts'
 import { deferred } from '../../../base/lib/deferred.ts'
 import { fanOutLimits, Inboxes } from '../../../base/lib/fan-out.ts'
 import { Fifo } from '../../../base/lib/fifo.ts'
@@ -16,13 +16,11 @@ import type { Pausable } from '../../../base/lib/pausable.ts'
 import { turnBudgetOf } from '../../../base/lib/turn-budget.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
 import { Component, type Part } from '../part.ts'
-import { AllKeysWatch } from '../watch/all-keys-watch.ts'
-import type { OpenWatch, WatchService } from '../watch/ports.ts'
+import { type AllKeysOptions, AllKeysWatch } from '../watch/all-keys-watch.ts'
+import type { OpenWatch } from '../watch/ports.ts'
 import type { Tracker, TrackingListener, TrackingService } from './ports.ts'
 
-export interface TrackingOptions {
-  readonly watches: WatchService
-  readonly clock: Clock
+export interface TrackingOptions extends AllKeysOptions {
   /** Overrides `trackingLimits.bytesMax`. */
   readonly bytesMax?: number | undefined
 }
@@ -61,11 +59,7 @@ export class Tracking extends Component<TrackingOptions> implements TrackingServ
   private bytes = 0
   /** Resolves after the first attempt to open the watch. */
   private started = Promise.resolve()
-  private readonly watch = new AllKeysWatch(this.options.watches, this.options.clock)
-
-  get isWanted(): boolean {
-    return this.listeners.size > 0
-  }
+  private readonly watch = new AllKeysWatch(this.options)
 
   stats(): Readonly<Record<string, number>> {
     return {
@@ -174,7 +168,7 @@ export class Tracking extends Component<TrackingOptions> implements TrackingServ
     const started = deferred<void>()
     let hasFailed = false
     void this.watch.run({
-      isWanted: () => this.isWanted,
+      isWanted: () => this.listeners.size > 0,
       changed: changes => this.budget.run(invalidating, this.report(changes)),
       missed: () => this.reportLost(),
       opened: watch => {

@@ -3,6 +3,7 @@ import { type ErrorCode, hasCode } from '../../../base/errors.ts'
 import { emptyBytes } from '../../../base/lib/bytes.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
 import type { Change } from '../../../core/keyspace/watch/changes.ts'
+import { Component } from '../part.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
 import { positionsUnder } from './target.ts'
 
@@ -25,34 +26,31 @@ export interface AllKeysOwner {
   failed(code: ErrorCode): void
 }
 
-export class AllKeysWatch {
+export interface AllKeysOptions {
+  readonly watches: WatchService
+  readonly clock: Clock
+}
+
+export class AllKeysWatch extends Component<AllKeysOptions & Pick<WatchOptions, 'isLenient'>> {
   /** It turns false in the same tick as the last `isWanted`, so that no new client can come between them. */
   isRunning = false
   /** Null while no watch is open. */
   current: OpenWatch | null = null
   /** The first entry of the changes that the owner is still delivering. The cursor has passed them already. */
   private undelivered: { readonly shard: number; readonly index: number } | null = null
-  private readonly watches: WatchService
-  private readonly clock: Clock
-  private readonly options: WatchOptions
-
-  constructor(watches: WatchService, clock: Clock, options: Pick<WatchOptions, 'isLenient'> = {}) {
-    this.watches = watches
-    this.clock = clock
-    this.options = {
-      key: null,
-      prefix: emptyBytes,
-      database: 'all',
-      from: null,
-      isInternal: true,
-      isBlocked: () => false,
-      ...options,
-    }
+  private readonly watchOptions: WatchOptions = {
+    key: null,
+    prefix: emptyBytes,
+    database: 'all',
+    from: null,
+    isInternal: true,
+    isBlocked: () => false,
+    isLenient: this.options.isLenient,
   }
 
   /** Asks the shards' leaders for their positions. Throws as opening a watch does. */
   async leaderPositions(): Promise<ReadonlyMap<number, number>> {
-    const watch = await this.watches.open(this.options)
+    const watch = await this.options.watches.open(this.watchOptions)
     const { cursor } = watch
     watch.close()
     return cursor
@@ -79,7 +77,7 @@ export class AllKeysWatch {
     while (owner.isWanted()) {
       let mustPause = false
       try {
-        const watch = await this.watches.open(this.options)
+        const watch = await this.options.watches.open(this.watchOptions)
         this.current = watch
         owner.opened?.(watch)
         while (owner.isWanted()) {
@@ -99,7 +97,7 @@ export class AllKeysWatch {
         this.current?.close()
         this.current = this.undelivered = null
       }
-      if (mustPause && owner.isWanted()) await sleep(this.clock, retryMs)
+      if (mustPause && owner.isWanted()) await sleep(this.options.clock, retryMs)
     }
     this.isRunning = false
   }

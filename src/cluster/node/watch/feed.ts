@@ -37,20 +37,11 @@ export interface Source {
 }
 
 export class WatchFeed {
-  readonly shard: number
   /** Every subscription that matches a change up to this index has been woken. */
   seen = -1
   readonly all = new Set<Subscription>()
   readonly behind = new Set<Subscription>()
   private readonly byDatabase = new Map<number | 'all', KeyIndex<Subscription>>()
-
-  constructor(shard: number) {
-    this.shard = shard
-  }
-
-  get size(): number {
-    return this.all.size
-  }
 
   add(subscription: Subscription): void {
     this.all.add(subscription)

@@ -42,26 +42,22 @@ export class Listeners extends Component<ListenersOptions> implements Part {
     for (const shard of shards) this.shardsUntilMs.set(shard, untilMs)
     if (ignoresExpiry === true) return
     this.expiriesUntilMs = untilMs
-    this.start()
+    void this.run()
   }
 
   /** A watch on this node is about to open. */
   noteWatch(shards: readonly number[], hasExpiries: boolean): void {
     this.announce(shards, hasExpiries)
-    this.start()
+    void this.run()
   }
 
   stop(): void {
     this.isStopped = true
   }
 
-  private start(): void {
+  private async run(): Promise<void> {
     if (this.isRunning || this.isStopped) return
     this.isRunning = true
-    void this.run()
-  }
-
-  private async run(): Promise<void> {
     const { clock, reportsExpiries, watchedShards, sweep } = this.options
     for (; !this.isStopped; await sleep(clock, sweepMs)) {
       this.announce(watchedShards(), reportsExpiries())

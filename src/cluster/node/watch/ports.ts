@@ -21,7 +21,7 @@ export interface WatchOptions {
    * A shard without a leader does not end the watch. With a null `from`, it is watched from a replica's position instead of
    * failing the call.
    */
-  readonly isLenient?: true
+  readonly isLenient?: true | undefined
   /** The node itself is the caller and bounds the number of its watches, which do not count toward the limits of clients. */
   readonly isInternal?: true
   /** The watch does not need expiries to be reported promptly (listeners.ts). */

@@ -1,5 +1,5 @@
 import { notReady, overloaded, RoundhouseError } from '../../../base/errors.ts'
-import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { sleep } from '../../../base/lib/clock.ts'
 import { fanOutLimits } from '../../../base/lib/fan-out.ts'
 import { checkDatabase } from '../../../core/commands/shared/databases.ts'
 import { scaleFor } from '../../../core/keyspace/scale.ts'
@@ -11,7 +11,7 @@ import {
 } from '../../../core/keyspace/watch/changes.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
-import { every, type Part } from '../part.ts'
+import { Component, every, type Part } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import { requireSharding } from '../require.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
@@ -78,12 +78,12 @@ export const watchLimits = {
 
 const everything: Target = { kind: 'prefix', prefix: '', database: 'all' }
 
-interface Mirror {
-  readonly ring: ChangeRing
+interface Mirror extends Source {
   end: number
 }
 
 interface Shard {
+  readonly number: number
   readonly feed: WatchFeed
   readonly retention: Retention
   mirror: Mirror | null
@@ -96,11 +96,11 @@ interface Shard {
   shared: { readonly name: string; readonly found: FoundChanges } | null
 }
 
-export class Watches implements WatchService, WatchOwner, Part {
-  private readonly options: WatchesOptions
+export class Watches extends Component<WatchesOptions> implements WatchService, WatchOwner, Part {
+  readonly clock = this.options.clock
   /** The peer method that reads this kind of change: that of keys, or the movements of geo objects. */
   private readonly method: 'WATCH.READ' | 'WATCH.THINGS'
-  private readonly longPolls: LongPolls
+  private readonly longPolls = new LongPolls(this.options)
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
   private readonly prompt = new Set<Watch>()
@@ -121,9 +121,8 @@ export class Watches implements WatchService, WatchOwner, Part {
   readonly onStop = { handedOver: () => this.stop() }
 
   constructor(options: WatchesOptions, method: Watches['method'] = 'WATCH.READ') {
-    this.options = options
+    super(options)
     this.method = method
-    this.longPolls = new LongPolls(options)
   }
 
   /** The number of open watches, including those that serve other nodes. */
@@ -237,7 +236,7 @@ export class Watches implements WatchService, WatchOwner, Part {
   }
 
   private isCurrent(shard: Shard): boolean {
-    return this.shards.get(shard.feed.shard) === shard
+    return this.shards.get(shard.number) === shard
   }
 
   /** Called once by each watch. */
@@ -260,9 +259,9 @@ export class Watches implements WatchService, WatchOwner, Part {
    * Removes a shard without subscriptions. It stays while a long poll is in flight, because a new watch can use the response.
    */
   private drop(shard: Shard): void {
-    const { feed, retention, isFollowing } = shard
-    if (feed.size > 0 || isFollowing || retention.hasLeases || !this.isCurrent(shard)) return
-    this.shards.delete(feed.shard)
+    const { number, feed, retention, isFollowing } = shard
+    if (feed.all.size > 0 || isFollowing || retention.hasLeases || !this.isCurrent(shard)) return
+    this.shards.delete(number)
     this.retain(shard, null)
   }
 
@@ -306,20 +305,21 @@ export class Watches implements WatchService, WatchOwner, Part {
     if (this.watches.size === 0) return
     await new Promise<void>(resolve => {
       this.onEmpty = resolve
-      this.options.clock.after(watchLimits.lastCursorMs, resolve)
+      this.clock.after(watchLimits.lastCursorMs, resolve)
     })
   }
 
   private shard(number: number): Shard {
     const found = this.shards.get(number)
     if (found !== undefined) return found
-    const feed = new WatchFeed(number)
+    const feed = new WatchFeed()
     const review = () => {
       if (this.isCurrent(created)) this.advance(created)
     }
     const created: Shard = {
+      number,
       feed,
-      retention: new Retention(feed, this.options.clock, review),
+      retention: new Retention(feed, this.clock, review),
       mirror: null,
       isFollowing: false,
       isBypassed: false,
@@ -341,15 +341,15 @@ export class Watches implements WatchService, WatchOwner, Part {
     this.retain(shard, source)
     if (source === null || source === shard.mirror) void this.follow(shard)
     if (source === null) return
-    for (const each of [...shard.parked]) {
+    for (const each of shard.parked) {
       shard.parked.delete(each)
       each.watch.onBehind(each)
     }
   }
 
-  private retain({ feed, retention, mirror }: Shard, source: Source | null): void {
+  private retain({ number, retention, mirror }: Shard, source: Source | null): void {
     const { host } = this.options
-    const replica = host.readable(feed.shard, false)
+    const replica = host.readable(number, false)
     const mayKeep =
       source !== null && !this.isStopped && (source === mirror || replica?.isTooLateToWait !== true)
     if (retention.update(mayKeep ? source.ring : null) && replica !== null) host.touch(replica)
@@ -358,11 +358,11 @@ export class Watches implements WatchService, WatchOwner, Part {
   /** Ends the watches of a shard whose changes can no longer reach this node. */
   private check(shard: Shard): void {
     const { contact } = this.options
-    const { feed, retention } = shard
-    const error = contact.check(feed.shard)
+    const { number, feed, retention } = shard
+    const error = contact.check(number)
     if (error !== null) for (const { watch } of feed.all) watch.onLeaderless(error)
     // A mirror starts after the changes that the feed has seen, so the listeners first read those.
-    shard.isBypassed = contact.isBypassed(feed.shard) && (shard.isBypassed || !retention.hasReaders)
+    shard.isBypassed = contact.isBypassed(number) && (shard.isBypassed || !retention.hasReaders)
   }
 
   /** A source that lags behind what the feed has already seen is unusable until it catches up. */
@@ -371,15 +371,15 @@ export class Watches implements WatchService, WatchOwner, Part {
     return this.localOf(shard) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
   }
 
-  private localOf({ feed, isBypassed }: Shard): Source | null {
-    const replica = this.options.host.readable(feed.shard)
+  private localOf({ number, feed, isBypassed }: Shard): Source | null {
+    const replica = this.options.host.readable(number)
     if (replica === null || replica.revision < feed.seen || isBypassed) return null
     return { ring: this.ringOf(replica), end: replica.revision }
   }
 
   private scheduleCheck(): void {
     if (this.cancelCheck !== null || this.isStopped) return
-    this.cancelCheck = this.options.clock.after(watchLimits.pollMs, () => {
+    this.cancelCheck = this.clock.after(watchLimits.pollMs, () => {
       this.cancelCheck = null
       this.longPolls.review()
       for (const shard of this.shards.values()) {
@@ -445,7 +445,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     try {
       // A node that does not respond may have the changes, and a lagging one may not have reached them yet.
       for (let round = 1, isCertain = false; round <= historyFetchRounds && !isCertain; round++) {
-        if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
+        if (round > 1) await sleep(this.clock, retryMs.min * 4 ** round)
         isCertain = true
         for (const node of this.options.candidates(subscription.shard)) {
           if (this.isStopped || !this.isCurrent(shard)) break
@@ -453,12 +453,9 @@ export class Watches implements WatchService, WatchOwner, Part {
           const request = { shard: subscription.shard, after, target, bytesMax: askedBytes, waitMs: 0 }
           const fetching = callNode(this.options, node, this.method, request, historyFetchMs)
           const response = readOrNull(await fetching.catch(() => null))
-          if (
-            response === null ||
-            (response.start <= subscription.position && response.upTo <= subscription.position)
-          )
-            isCertain = false
-          else if (response.start <= subscription.position) {
+          if (response !== null && response.start > subscription.position) continue
+          if (response === null || response.upTo <= subscription.position) isCertain = false
+          else {
             subscription.position = response.upTo
             return { kind: 'changes', changes: response.changes, position: response.upTo }
           }
@@ -473,25 +470,24 @@ export class Watches implements WatchService, WatchOwner, Part {
 
   /** Mirrors another node's ring while the shard has subscriptions and no local replica. */
   private async follow(shard: Shard): Promise<void> {
-    if (shard.isFollowing || shard.feed.size === 0 || this.isStopped) return
+    if (shard.isFollowing || shard.feed.all.size === 0 || this.isStopped) return
     shard.isFollowing = true
-    const { feed } = shard
-    const isWanted = () => !this.isStopped && feed.size > 0 && this.isCurrent(shard)
+    const { number, feed } = shard
+    const isWanted = () => !this.isStopped && feed.all.size > 0 && this.isCurrent(shard)
     const hasLocal = () => this.localOf(shard) !== null
-    const { clock } = this.options
     for (let attempt = 0, gaps = 0, renewalMs = 0; isWanted() && !hasLocal(); ) {
       const after = shard.mirror?.end ?? feed.seen
       const { responseBytesMax, longPollMs, promptPollMs, pollSlackMs, retryMs } = watchLimits
       if (shard.mirror?.ring.isFull === true) {
-        if (clock.now() >= renewalMs) {
-          renewalMs = clock.now() + retentionLimits.renewMs
-          this.sendLease(feed.shard, after)
+        if (this.clock.now() >= renewalMs) {
+          renewalMs = this.clock.now() + retentionLimits.renewMs
+          this.sendLease(number, after)
         }
-        await sleep(clock, retentionLimits.reviewMs)
+        await sleep(this.clock, retentionLimits.reviewMs)
         continue
       }
       const request: ChangesRequest = {
-        shard: feed.shard,
+        shard: number,
         after,
         target: everything,
         bytesMax: responseBytesMax,
@@ -499,18 +495,12 @@ export class Watches implements WatchService, WatchOwner, Part {
         isMirror: true,
       }
       const timeoutMs = longPollMs + pollSlackMs
-      const response = readOrNull(
-        await this.longPolls.poll(feed.shard, attempt, this.method, request, timeoutMs),
-      )
+      const response = readOrNull(await this.longPolls.poll(number, attempt, this.method, request, timeoutMs))
       if (!isWanted() || hasLocal()) break
       if (response === null) {
         const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
-        await sleep(clock, pauseMs)
-      } else if (
-        response.start > after &&
-        after >= 0 &&
-        ++gaps < this.options.candidates(feed.shard).length
-      ) {
+        await sleep(this.clock, pauseMs)
+      } else if (response.start > after && after >= 0 && ++gaps < this.options.candidates(number).length) {
         // The ring of the node that responded starts too late, but another node's may not.
         attempt++
       } else {
@@ -520,7 +510,7 @@ export class Watches implements WatchService, WatchOwner, Part {
     }
     shard.isFollowing = false
     if (!this.isCurrent(shard)) return
-    if (shard.mirror !== null) this.sendLease(feed.shard, -1)
+    if (shard.mirror !== null) this.sendLease(number, -1)
     if (hasLocal()) shard.mirror = null
     if (isWanted()) this.advance(shard)
     else this.drop(shard)
@@ -580,20 +570,15 @@ export class Watches implements WatchService, WatchOwner, Part {
       watch.close()
     }
   }
-
-  get clock(): Clock {
-    return this.options.clock
-  }
 }
 
 /** A result stays true when the ring grows, because it states up to which entry it is complete. */
 function readShared(
   shard: Shard,
   { ring, end }: Source,
-  subscription: Subscription,
+  { position, target }: Subscription,
   bytesMax: number,
 ): FoundChanges {
-  const { position, target } = subscription
   const nameOf = () => JSON.stringify([position, target, bytesMax])
   if (shard.shared !== null && shard.shared.name === nameOf()) return shard.shared.found
   const found = ring.read(position, end, target, bytesMax)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromLatin1, toLatin1 } from '../../../../src/base/lib/bytes.ts'
 import { silentLogger } from '../../../../src/base/lib/logger.ts'
-import { turnBudgetOf, turnLimits } from '../../../../src/base/lib/turn-budget.ts'
+import { turnLimits } from '../../../../src/base/lib/turn-budget.ts'
 import type { Delivery, Message, Subscriber } from '../../../../src/cluster/node/pubsub/ports.ts'
 import { Subscribers } from '../../../../src/cluster/node/pubsub/subscribers.ts'
 import { WorkClock } from '../../../support/work-clock.ts'
@@ -17,7 +17,7 @@ const messageOf = (channel: string, text: string): Message => ({
 /** A write costs 20 µs, a message in it 0.2 µs, and a KiB 0.5 µs. */
 function setUp() {
   const clock = new WorkClock()
-  const subscribers = new Subscribers(turnBudgetOf(clock), silentLogger)
+  const subscribers = new Subscribers({ clock, log: silentLogger })
   const counts = { writes: 0 }
   const reader =
     (into: Delivery[] = []): Subscriber =>
@@ -75,7 +75,7 @@ describe('the delivery to the subscribers of a node', () => {
   it('pauses within the match of a pattern that backtracks', async () => {
     const clock = Object.assign(new WorkClock(), { now: () => 6 * reads++ })
     let reads = 0
-    const subscribers = new Subscribers(turnBudgetOf(clock), silentLogger)
+    const subscribers = new Subscribers({ clock, log: silentLogger })
     for (const end of 'bc') subscribers.add('pattern', `*${'a'.repeat(200)}${end}`, () => {})
     const delivered = subscribers.deliver([messageOf(`${'a'.repeat(2_000)}b`, 'm')])
     assert.ok((await clock.runTurns()).length > 20)
