@@ -132,10 +132,8 @@ export class Databases extends Component<DatabasesOptions> {
   async change(request: DatabaseChange, session: Session | null = null): Promise<DatabaseLimit> {
     const { decide, clock, timeoutMsMax, catchUp } = this.options
     await catchUp()
-    const { response: limit } = await decide<DatabaseLimit>(session, () => ({
-      command: changeDatabase.name,
-      request,
-    }))
+    const plan = () => ({ command: changeDatabase.name, request })
+    const { response: limit } = await decide<DatabaseLimit>(session, plan)
     const untilMs = clock.now() + timeoutMsMax
     const awaitAdoption = async (shard: number) => {
       while (!(await this.hasAdopted(shard, limit))) {

@@ -17,13 +17,13 @@ import type { DatabaseReport, DatabaseStatus } from './ports.ts'
 import { hashOfKey, slotBytes } from './recency.ts'
 import { Reports, visitUses } from './reports.ts'
 
-export interface EvictorOptions extends NodeContext, Pick<LimitedDatabaseOptions, 'leaderTerm'> {
+export interface EvictorOptions extends NodeContext, LimitedDatabaseOptions {
   readonly space: () => CacheSpace | undefined
   readonly recencyBytesMax: number | undefined
 }
 
 /** As in Redis, inspecting or watching a key does not count as a use of it. */
-const inspections = [
+const inspections = new Set([
   'EXISTS',
   'TYPE',
   'TTL',
@@ -34,19 +34,18 @@ const inspections = [
   'MEMORY',
   'KEY.REVISION',
   'KEY.WATCH',
-]
+])
 
 export class Evictor extends Component<EvictorOptions> implements Part {
   readonly periodic = [every(200, () => this.tick())]
   private readonly all = new Map<number, { readonly database: LimitedDatabase; readonly reports: Reports }>()
-  private readonly isUse = new Map<Command, boolean>()
   private readonly ceilings = new DiskCeilings()
   private sharding = oneShard
   private isScheduled = false
   private hasYielded = false
 
   registered({ databases = [], settings, doublings = 0 }: ClusterMetadata): void {
-    const { clock, host, leaderTerm, recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
+    const { recencyBytesMax = evictionLimits.recencyBytesMax } = this.options
     const changed = databases.filter(
       each => each.revision !== this.all.get(each.database)?.database.limit.revision,
     )
@@ -62,12 +61,8 @@ export class Evictor extends Component<EvictorOptions> implements Part {
       this.all.get(limit.database)?.database.change(limit)
       if (this.all.has(limit.database)) continue
       const shardCount = limit.database === 0 ? this.sharding.shardCount : 1
-      const database = new LimitedDatabase(limit, shardCount, {
-        clock,
-        leaderTerm,
-        touch: replica => host.touch(replica),
-      })
-      this.all.set(limit.database, { database, reports: new Reports(this.options, database) })
+      const database = new LimitedDatabase(limit, shardCount, this.options)
+      this.all.set(limit.database, { database, reports: new Reports({ ...this.options, database }) })
     }
     const slotsMax = recencyBytesMax / slotBytes / Math.max(1, databases.filter(evicts).length)
     for (const { database } of this.all.values()) database.slotsMax = slotsMax
@@ -187,14 +182,12 @@ export class Evictor extends Component<EvictorOptions> implements Part {
     if (isNoTouch === true && command.name !== 'TOUCH') return
     const found = this.all.get(number)
     if (found === undefined || !evicts(found.database.limit)) return
-    if (!this.isUse.has(command))
-      this.isUse.set(command, !inspections.includes(command.name) && command.dataKind === 'key')
-    if (!this.isUse.get(command)) return
+    if (command.dataKind !== 'key' || inspections.has(command.name)) return
     const nowMs = this.options.clock.now()
     for (const key of keys) {
       const shard = shardOfKey(key, number, this.sharding)
       const hash = hashOfKey(key)
-      found.database.shards.get(shard)?.use(hash, nowMs)
+      found.database.shards.get(shard)?.recency.use(hash, nowMs)
       found.reports.noteUse(shard, hash)
     }
   }
@@ -204,7 +197,7 @@ export class Evictor extends Component<EvictorOptions> implements Part {
     if (found === undefined) return
     const { database, reports } = found
     const nowMs = this.options.clock.now()
-    visitUses(uses, (shard, hash) => database.shards.get(shard)?.use(hash, nowMs))
+    visitUses(uses, (shard, hash) => database.shards.get(shard)?.recency.use(hash, nowMs))
     for (const report of shards) if (this.hasShard(number, report[0])) database.receive(report)
     if (node !== undefined) database.receiveCeiling(node, ceilingBytes)
     if (database.isOver) this.schedule()

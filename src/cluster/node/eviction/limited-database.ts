@@ -9,8 +9,8 @@
  */
 import { type DatabaseLimit, evicts } from '../../../base/api/databases.ts'
 import { isError } from '../../../base/errors.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { LimitedShard } from './limited-shard.ts'
 import { evictionLimits } from './limits.ts'
 import type { DatabaseStatus, ShardReport } from './ports.ts'
@@ -35,9 +35,7 @@ const reportLifeMs = 5_000
 /** Writers may add this share of the data that a count passes. The count thus ends, and the size grows by little until then. */
 const countedShare = 0.1
 
-export interface LimitedDatabaseOptions {
-  readonly clock: Clock
-  readonly touch: (replica: Replica) => void
+export interface LimitedDatabaseOptions extends Pick<NodeContext, 'clock' | 'host'> {
   /** The term of the shard's leader, or 0 if this node knows none. */
   readonly leaderTerm: (shard: number) => number
 }
@@ -352,7 +350,7 @@ export class LimitedDatabase {
       if (shard.needs === 'count' && this.countDebtBytes > 0)
         this.countDebtBytes -=
           countedShare * (haltIfCorrupt(shard.replica, () => shard.nextCountedBytes()) ?? 0)
-      this.options.touch(shard.replica)
+      this.options.host.touch(shard.replica)
     }
     if (!this.isOver || !evicts(this.limit)) return false
     let oldestMs = Number.POSITIVE_INFINITY
@@ -409,7 +407,7 @@ export class LimitedDatabase {
         for (const [other, share] of this.evictedShares)
           this.evictedShares.set(other, Math.min(1, share + victims.bytes / Math.max(1, ownBytes)))
         entriesLeft--
-        this.options.touch(shard.replica)
+        this.options.host.touch(shard.replica)
       }
     }
     return spent > 0 && this.isOver

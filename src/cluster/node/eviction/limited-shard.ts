@@ -53,12 +53,8 @@ export class LimitedShard {
     this.hand = new Hand(limit.eviction, this.recency)
   }
 
-  use(hash: number, nowMs: number): void {
-    this.recency.use(hash, nowMs)
-  }
-
   noteStored(name: string, header: Bytes, nowMs: number): void {
-    this.use(hashOfName(name), nowMs)
+    this.recency.use(hashOfName(name), nowMs)
     this.hand.noteStored(name, header, nowMs)
   }
 
@@ -105,9 +101,7 @@ export class LimitedShard {
   }
 
   get inFlightBytes(): number {
-    let sum = 0
-    for (const { bytes } of this.inFlight) sum += bytes
-    return sum
+    return this.inFlight.reduce((sum, { bytes }) => sum + bytes, 0)
   }
 
   get isExhausted(): boolean {
@@ -138,15 +132,10 @@ export class LimitedShard {
     if (this.inFlight.length > 0 || !this.mayPropose) return false
     const { revision, maxBytes } = this.limit
     const rows = evictionLimits.countedRowsMax
-    if (this.needs === 'count') return this.propose(countSize, [rows], [], 0, nowMs)
+    if (this.needs === 'count') return this.propose(countSize, [rows], nowMs)
     // All shards apply this entry at the same time, so it counts fewer rows.
-    return this.propose(
-      setLimit,
-      [revision, Number(maxBytes > 0), Math.ceil(rows / 8), Number(evicts(this.limit))],
-      [],
-      0,
-      nowMs,
-    )
+    const numbers = [revision, Number(maxBytes > 0), Math.ceil(rows / 8), Number(evicts(this.limit))]
+    return this.propose(setLimit, numbers, nowMs)
   }
 
   /** Does one increment. Returns null if it must wait for an entry. Throws CORRUPT. */
@@ -166,17 +155,16 @@ export class LimitedShard {
     }
     const victims = hand.advance(view, bytesWanted)
     const { names, bytes } = victims
-    return names.length === 0 || this.propose(evict, [revision, replica.revision], names, bytes, nowMs)
-      ? victims
-      : null
+    if (names.length === 0) return victims
+    return this.propose(evict, [revision, replica.revision], nowMs, names, bytes) ? victims : null
   }
 
   private propose(
     command: Command,
     numbers: number[],
-    names: string[],
-    bytes: number,
     atMs: number,
+    names: string[] = [],
+    bytes = 0,
   ): boolean {
     const args = [...numbers.map(each => integerBytes(each)), ...names.map(name => fromLatin1(name))]
     const index = this.replica.writes.proposeOwn({

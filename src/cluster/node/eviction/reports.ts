@@ -2,6 +2,7 @@
  * Sends the reports on one database to the other nodes. A lost report costs only precision, so none is repeated. Uses go to every
  * replica of their shard, so that a new leader knows them too.
  */
+import { Component } from '../part.ts'
 import { callNode } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { LimitedDatabase } from './limited-database.ts'
@@ -20,19 +21,12 @@ interface Peer {
   isSending: boolean
 }
 
-export class Reports {
-  private readonly options: NodeContext
-  private readonly database: LimitedDatabase
+export class Reports extends Component<NodeContext & { readonly database: LimitedDatabase }> {
   private peers = new Map<string, Peer>()
   /** The peers that have each shard, until the next tick. */
   private readonly holders = new Map<number, readonly Peer[]>()
   private sentMs = Number.NEGATIVE_INFINITY
   private isScheduled = false
-
-  constructor(options: NodeContext, database: LimitedDatabase) {
-    this.options = options
-    this.database = database
-  }
 
   noteUse(shard: number, hash: number): void {
     let holders = this.holders.get(shard)
@@ -50,7 +44,7 @@ export class Reports {
   }
 
   tick(): void {
-    const { nodeId: self, metadata, isDown, clock } = this.options
+    const { nodeId: self, metadata, isDown, clock, database } = this.options
     const nodes = metadata()!.nodes.filter(
       ({ nodeId, state }) => nodeId !== self && state !== 'left' && !isDown(nodeId),
     )
@@ -61,16 +55,16 @@ export class Reports {
       ]),
     )
     this.holders.clear()
-    const { news, isOver, isFull } = this.database
+    const { news, isOver, isFull } = database
     const hasUses = [...this.peers.values()].some(({ uses }) => uses.length > 0)
     if (hasUses || news !== 'none' || (isOver && !isFull) || clock.now() - this.sentMs >= repeatMs)
       this.sendToAll()
   }
 
   sendIfUrgent(): void {
+    const { clock, database } = this.options
     // Any other database has one shard, so no other node acts on its size.
-    if (this.isScheduled || this.database.news !== 'urgent' || this.database.limit.database !== 0) return
-    const { clock } = this.options
+    if (this.isScheduled || database.news !== 'urgent' || database.limit.database !== 0) return
     this.isScheduled = true
     clock.after(Math.max(0, Math.ceil(this.sentMs + pauseMs - clock.now())), () => {
       this.isScheduled = false
@@ -80,7 +74,7 @@ export class Reports {
 
   private sendToAll(): void {
     this.sentMs = this.options.clock.now()
-    this.database.noteReported()
+    this.options.database.noteReported()
     for (const [node, peer] of this.peers) {
       peer.isDue = true
       if (!peer.isSending) void this.send(node, peer)
@@ -89,18 +83,18 @@ export class Reports {
 
   /** One request at a time keeps the reports in order. */
   private async send(node: string, peer: Peer): Promise<void> {
-    const { nodeId } = this.options
+    const { nodeId, database } = this.options
     peer.isSending = true
     while (peer.isDue) {
       peer.isDue = false
 
-      const { ceilingBytes } = this.database
+      const { ceilingBytes } = database
       const hasCeiling = Number.isFinite(ceilingBytes)
       const report = {
         node: nodeId,
         ...(hasCeiling && { ceilingBytes }),
-        database: this.database.limit.database,
-        shards: this.database.report(),
+        database: database.limit.database,
+        shards: database.report(),
         uses: encodeUses(peer.uses),
       }
       peer.uses = []
