@@ -122,7 +122,7 @@ export function createClusterParts(options: NodeOptions, hooks: NodeHooks) {
   peers.sharding = shared.sharding
 
   // The clocks, the event log and the replicas.
-  const leaderWaits = new LeaderWaits(clock)
+  const leaderWaits = new LeaderWaits({ clock })
   const clusterClock: ClusterClock = new ClusterClock({
     ...shared,
     stampedMs: () => host.stampedMs,

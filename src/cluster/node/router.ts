@@ -1,4 +1,4 @@
-import { shardOfSlot, slotCount, slotOf } from '../../base/api/slot.ts'
+import { shardOfSlot, slotOf } from '../../base/api/slot.ts'
 import { type ErrorKind, hasCode, invalid, notReady, overloaded } from '../../base/errors.ts'
 import { assert } from '../../base/lib/assert.ts'
 import type { Bytes } from '../../base/lib/bytes.ts'
@@ -15,7 +15,7 @@ import { Keyspace } from '../../core/keyspace/keyspace.ts'
 import { MemoryRows } from '../../core/keyspace/rows/memory-rows.ts'
 import type { Replica } from '../shard/replica/replica.ts'
 import type { Evictor } from './eviction/evictor.ts'
-import { every, type Part as NodePart, promptMs } from './part.ts'
+import { Component, every, type Part as NodePart, promptMs } from './part.ts'
 import {
   type Call,
   type CallReceiver,
@@ -75,16 +75,16 @@ export function isOnOneKey({ redis, isRouted, keys, destination, plan, operation
 /** For such a batch, `countBatched` counts the calls in it instead. A batch that a client has formed counts as one call. */
 const isBatchOfConnection = ({ batch, isSessionOwn }: Call) => batch !== undefined && isSessionOwn === true
 
-export class Router implements CallTarget, NodePart {
+export class Router extends Component<RouterOptions> implements CallTarget, NodePart {
   readonly periodic = [
     every(promptMs, () => this.shards.forwarded.review()),
     every(promptMs, () => this.shards.gate.review()),
     every(100, () => this.transactions.review()),
   ]
   readonly onStop = { drained: (untilMs: number) => this.transactions.steps.drain(untilMs) }
-  private readonly options: RouterOptions & Routing
-  readonly gate: CallGate
-  readonly longCalls: LongCalls
+  readonly gate = new CallGate(this.options.clock, this.options.sharding)
+  readonly longCalls = new LongCalls({ clock: this.options.clock, gate: this.gate })
+  private readonly routing = { ...this.options, routedUnder: () => this.gate.routedUnder() }
   readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
   /** The calls that only accompany a restore's images. If they counted as load, each image would yield to the next. */
   restoreCalls = 0
@@ -93,28 +93,17 @@ export class Router implements CallTarget, NodePart {
   /** Failed client calls, by kind of error. */
   readonly failures = new Map<ErrorKind | 'internal', number>()
   readonly failuresByCommand = new Map<string, number>()
+  private readonly routes = new Routes(this.options)
   /** Key accesses per slot since the counters were last reset. */
-  readonly slotCalls = new Uint32Array(slotCount)
-  private readonly routes: Routes
+  readonly slotCalls = this.routes.slotCalls
   callsInFlight = 0
   /** The size of their arguments. */
   callBytes = 0
   /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
   private finished: LocatedCall[] = []
-  readonly held: HeldCalls
-  readonly shards: ShardCalls
-  readonly transactions: Transactions
-
-  constructor(given: RouterOptions) {
-    this.gate = new CallGate(given.clock, given.sharding)
-    this.longCalls = new LongCalls(given.clock, this.gate)
-    const options = { ...given, routedUnder: () => this.gate.routedUnder() }
-    this.options = options
-    this.routes = new Routes(options, this.slotCalls)
-    this.held = new HeldCalls(options.clock)
-    this.shards = new ShardCalls(options, this.counters)
-    this.transactions = new Transactions(options, this.shards)
-  }
+  readonly held = new HeldCalls(this.options)
+  readonly shards = new ShardCalls(this.routing, this.counters)
+  readonly transactions = new Transactions(this.routing, this.shards)
 
   progressed(replica: Replica): void {
     this.shards.gate.progressed(replica)
@@ -257,7 +246,7 @@ export class Router implements CallTarget, NodePart {
     if (!isBatchOfConnection(call)) this.counters.calls++
     this.callsInFlight++
     this.callBytes += bytes
-    const located = locate(part, call, this.options)
+    const located = locate(part, call, this.routing)
     located.receiver = receiver
     located.bytes = bytes
     located.number = number
@@ -284,12 +273,12 @@ export class Router implements CallTarget, NodePart {
     return this.callsInFlight >= fullCalls
   }
 
-  private countFailure(command: Command, call: Call, error: unknown): void {
+  private countFailure(command: Command, call: Call, error: Error): void {
     // Only the node that the client called counts the failure.
     if (call.hops > 0 || isBatchOfConnection(call)) return
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
-    if (!call.forward && error instanceof Error && mayResend(failureOf(error), isRepeatable)) return
+    if (!call.forward && mayResend(failureOf(error), isRepeatable)) return
     this.failuresByCommand.set(command.name, (this.failuresByCommand.get(command.name) ?? 0) + 1)
     const kind = hasCode(error) ? error.kind : 'internal'
     this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)

@@ -1,6 +1,6 @@
 import { busyMs } from '../../shard/replica/replica.ts'
 import { Component } from '../part.ts'
-import { callPeer } from '../peer-methods.ts'
+import { callPeer, type PeerResponse } from '../peer-methods.ts'
 import type { ShardContext } from './context.ts'
 
 /** The interval between two queries to a shard's leader. It must be well below `busyMs`. */
@@ -55,7 +55,7 @@ export class BusyShards extends Component<
     if (clock.now() < (this.reportedUntilMs.get(shard) ?? 0))
       this.reportedUntilMs.set(shard, Number.POSITIVE_INFINITY)
     const sentMs = clock.now()
-    const received = (report: { readonly isBusy: boolean; readonly oldestMs?: number } | null) => {
+    const received = (report: PeerResponse<'busy'> | null) => {
       if (report?.oldestMs !== undefined) this.held.set(shard, { node, sinceMs: sentMs - report.oldestMs })
       const isBusy = report?.isBusy === true
       this.respondedMs.set(shard, report === null ? -1 : clock.now())

@@ -1,5 +1,6 @@
-import type { Clock } from '../../../base/lib/clock.ts'
 import { Fifo } from '../../../base/lib/fifo.ts'
+import { Component } from '../part.ts'
+import type { ShardContext } from './context.ts'
 
 /** Calls that arrive within this time count as equally old. */
 const cohortMs = 250
@@ -14,20 +15,15 @@ export interface Cohort {
  * Knows the age of the oldest call that another node has forwarded to this one. A node whose call is older than that will get no
  * response from here, unless one is already on its way (forwarded-calls.ts).
  */
-export class HeldCalls {
-  private readonly clock: Clock
+export class HeldCalls extends Component<Pick<ShardContext, 'clock'>> {
   /** Oldest first, without `newest`. */
   private readonly cohorts = new Fifo<Cohort>()
   private newest: Cohort = { sinceMs: Number.NEGATIVE_INFINITY, count: 0 }
 
-  constructor(clock: Clock) {
-    this.clock = clock
-  }
-
   /** At least the age of every unfinished call. */
   get oldestMs(): number {
     const oldest = this.oldest()
-    return oldest.count === 0 ? 0 : Math.ceil(this.clock.now() - oldest.sinceMs)
+    return oldest.count === 0 ? 0 : Math.ceil(this.options.clock.now() - oldest.sinceMs)
   }
 
   add(nowMs: number): Cohort {
@@ -41,7 +37,7 @@ export class HeldCalls {
   }
 
   async during<Result>(serve: () => Promise<Result>): Promise<Result> {
-    const cohort = this.add(this.clock.now())
+    const cohort = this.add(this.options.clock.now())
     try {
       return await serve()
     } finally {

@@ -113,8 +113,7 @@ export class LeaderContact extends Component<LeaderContactOptions> implements Pa
   }
 
   private hasOther({ confirmedTicks }: Observed): boolean {
-    for (const tick of confirmedTicks.values()) if (this.isRecent(tick)) return true
-    return false
+    return [...confirmedTicks.values()].some(tick => this.isRecent(tick))
   }
 
   private schedule(): void {

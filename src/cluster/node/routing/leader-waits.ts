@@ -1,15 +1,11 @@
-import type { Clock } from '../../../base/lib/clock.ts'
+import { Component } from '../part.ts'
+import type { ShardContext } from './context.ts'
 
 /** Pauses between the attempts of a call, which end as soon as this node learns something new about the shard's leader. */
-export class LeaderWaits {
-  private readonly clock: Clock
+export class LeaderWaits extends Component<Pick<ShardContext, 'clock'>> {
   private readonly waiting = new Map<number, Set<() => void>>()
   private readonly changes = new Map<number, number>()
   private readonly unknownSinceMs = new Map<number, number>()
-
-  constructor(clock: Clock) {
-    this.clock = clock
-  }
 
   /** A caller takes this before an attempt, so that it does not miss a change during the attempt. */
   changesOf(shard: number): number {
@@ -18,7 +14,7 @@ export class LeaderWaits {
 
   /** Notes that the shard has no known leader. Returns when that was first noted since the last change. */
   noteUnknown(shard: number): number {
-    if (!this.unknownSinceMs.has(shard)) this.unknownSinceMs.set(shard, this.clock.now())
+    if (!this.unknownSinceMs.has(shard)) this.unknownSinceMs.set(shard, this.options.clock.now())
     return this.unknownSinceMs.get(shard)!
   }
 
@@ -39,7 +35,7 @@ export class LeaderWaits {
         waiting.delete(wake)
         resolve()
       }
-      const cancel = this.clock.after(this.changesOf(shard) === changes ? ms : 0, wake)
+      const cancel = this.options.clock.after(this.changesOf(shard) === changes ? ms : 0, wake)
       this.waiting.set(shard, waiting.add(wake))
     })
   }

@@ -8,6 +8,7 @@
 import { isBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../../base/api/redis-streams/read-arguments.ts'
 import { type Clock, sleep } from '../../../base/lib/clock.ts'
+import { Component } from '../part.ts'
 import type { Call } from '../ports.ts'
 import type { Pause } from './pause.ts'
 
@@ -25,19 +26,15 @@ export interface LongCallsWait {
   readonly waitedMs: number
 }
 
-export class LongCalls {
-  private readonly clock: Clock
-  private readonly gate: { readonly markedCalls: number; mark(): void; readonly replies: Pause }
+export class LongCalls extends Component<{
+  readonly clock: Clock
+  readonly gate: { readonly markedCalls: number; mark(): void; readonly replies: Pause }
+}> {
   private lastEndMs = Number.NEGATIVE_INFINITY
-
-  constructor(clock: Clock, gate: LongCalls['gate']) {
-    this.clock = clock
-    this.gate = gate
-  }
 
   /** Waits for the calls that are in flight now. New ones start as usual. */
   async wait(): Promise<LongCallsWait> {
-    const { clock, gate } = this
+    const { clock, gate } = this.options
     const { msMin, replyDelayMsMax, waitMsMax } = longCallLimits
     const startedMs = clock.now()
     gate.mark()
@@ -52,8 +49,8 @@ export class LongCalls {
 
   /** How long the reply to a call that has just ended must wait. */
   delayMsOf({ command, args, callerTimeoutMs = Number.POSITIVE_INFINITY }: Call, startedMs: number): number {
-    if (!this.gate.replies.isOn) return 0
-    const nowMs = this.clock.now()
+    if (!this.options.gate.replies.isOn) return 0
+    const nowMs = this.options.clock.now()
     if (nowMs - startedMs < longCallLimits.msMin) return 0
     // A pause does not wait for blocking calls.
     const name = command.toUpperCase()

@@ -1,7 +1,7 @@
 /** Decides where a call runs: key → slot → shard. `router.ts` has one function for each kind of route. */
 
 import { shardOfDatabase } from '../../../base/api/databases.ts'
-import { oneShard, type Sharding, shardOfSlot, slotsOfShard } from '../../../base/api/slot.ts'
+import { oneShard, type Sharding, shardOfSlot, slotCount, slotsOfShard } from '../../../base/api/slot.ts'
 import { invalid } from '../../../base/errors.ts'
 import type { Pausable } from '../../../base/lib/pausable.ts'
 import type { Command, Plan } from '../../../core/commands/command.ts'
@@ -14,9 +14,9 @@ import { argsOfPart } from '../../../core/commands/shared/scatter.ts'
 import { checkSlots } from '../../../core/commands/table.ts'
 import { keysByShard, Split } from '../../../core/commands/transactions/split.ts'
 import { rejectAbove } from '../../../core/metadata/feature-level.ts'
+import { Component } from '../part.ts'
 import type { Call } from '../ports.ts'
 import { requireSharding } from '../require.ts'
-import type { NodeContext } from './context.ts'
 import { partCommandOf } from './inherited-parts.ts'
 import type { Part } from './located-call.ts'
 import { needsPacking, needsPauses } from './packed-writes.ts'
@@ -42,16 +42,9 @@ export type Route =
 export const mayPause = ({ args, order, isAlone }: Call) =>
   needsPauses(args) && (order === undefined || isAlone === true)
 
-export class Routes {
-  private readonly cluster: Pick<NodeContext, 'sharding' | 'random'> &
-    Pick<ReplicaCallsOptions, 'metadata' | 'commands'>
+export class Routes extends Component<ReplicaCallsOptions> {
   /** Counts the accesses to each slot. */
-  private readonly slotCalls: Uint32Array
-
-  constructor(cluster: Routes['cluster'], slotCalls: Uint32Array) {
-    this.cluster = cluster
-    this.slotCalls = slotCalls
-  }
+  readonly slotCalls = new Uint32Array(slotCount)
 
   /** Throws if the call has no route. */
   of(parsed: ResolvedCall, call: Call): Route {
@@ -60,7 +53,7 @@ export class Routes {
     if (database !== 0) return this.inDatabase(parsed, call, database)
     if (command.keys === 'catalogue') return { kind: 'catalog' }
     if (command.keys === 'none') return { kind: 'stateless' }
-    const sharding = requireSharding(this.cluster)
+    const sharding = requireSharding(this.options)
     const { shardCount } = sharding
     if (call.shard !== null) {
       if (call.shard >= shardCount) throw invalid(`shard ${call.shard}`, `0 to ${shardCount - 1}`)
@@ -82,7 +75,7 @@ export class Routes {
   /** A database other than 0 has one shard, which runs the whole call. */
   private inDatabase(parsed: ResolvedCall, call: Call, database: number): Route {
     const { command } = parsed
-    const sharding = requireSharding(this.cluster)
+    const sharding = requireSharding(this.options)
     const shard = shardOfDatabase(database, sharding)
     this.slotCalls[slotsOfShard(shard, sharding.shardCount).from]!++
     if (command.plan === undefined || call.shard !== null) return toShard(shard, parsed, call)
@@ -92,7 +85,7 @@ export class Routes {
   }
 
   private planOf({ command, args }: ResolvedCall, { keyFilter }: Call, sharding: Sharding): Plan {
-    const { random, metadata, commands } = this.cluster
+    const { random, metadata, commands } = this.options
     if (command.name === keyList.name) {
       rejectAbove(metadata(), [{ command: command.name }], commands)
       return planList(args, sharding.shardCount, random, keyFilter)
@@ -117,7 +110,7 @@ export class Routes {
     if (command.across !== undefined) return { kind: 'plan', plan: planAcross(command, args, shardCount) }
     const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
       shard,
-      command: partCommandOf(command, this.cluster.sharding().shardEpoch),
+      command: partCommandOf(command, this.options.sharding().shardEpoch),
       args: argsOfPart(command, args, positions),
       positions,
     }))

@@ -10,6 +10,7 @@ import { type Span, spanOf } from '../../shard/loop/delays.ts'
 import { slowDiskError } from '../../shard/loop/prefetcher.ts'
 import type { StaleRead } from '../../shard/reads/stale-reads.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { Component } from '../part.ts'
 import type { Pauses } from '../pauses.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import { requireAddress } from '../require.ts'
@@ -30,6 +31,7 @@ import {
   retryReserveMs,
   withDoubtShown,
 } from './call-outcome.ts'
+import type { NodeContext } from './context.ts'
 import { ForwardedCalls, type ForwardedCallsOptions, type Leader } from './forwarded-calls.ts'
 import type { LeaderWaits } from './leader-waits.ts'
 import { type LocatedCall, locate, noteUnknown, type Part, type Routing } from './located-call.ts'
@@ -47,10 +49,9 @@ export interface ShardCallsOptions
   extends ForwardedCallsOptions,
     ReplicaCallsOptions,
     ReadSessionsOptions,
+    Pick<NodeContext, 'hasQuorum'>,
     Routing {
   readonly pauses?: Pick<Pauses, 'isWaking'>
-  /** Whether enough of the shard's voters can be reached from here. */
-  readonly hasQuorum: (shard: number) => boolean
   /** Whether the node has refused a connection since it was last heard from. */
   readonly hasRefused: (node: string) => boolean
   readonly leaderWaits: LeaderWaits
@@ -86,28 +87,20 @@ class LeaderSearch {
   }
 }
 
-export class ShardCalls {
-  private readonly options: ShardCallsOptions
+export class ShardCalls extends Component<ShardCallsOptions> {
   private readonly counters: { forwarded: number; retried: number }
-  private readonly readSessions: ReadSessions
-  readonly local: ReplicaCalls
-  readonly forwarded: ForwardedCalls
-  readonly gate: LockGate
-  readonly busy: BusyShards
-  readonly replies: ReplyBudget
+  readonly gate = new LockGate(this.options.clock, this.options.commands)
+  readonly busy = new BusyShards(this.options)
+  readonly replies = new ReplyBudget(this.options.clock, this.options.replyBytesMax)
+  private readonly readSessions = new ReadSessions(this.options)
+  readonly local: ReplicaCalls = new ReplicaCalls(this.options, this)
+  readonly forwarded: ForwardedCalls = new ForwardedCalls(this.options, this)
   /** The stale reads that wait for the disk, for a thread or for their predecessors. */
   private staleReadsHeld = 0
 
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
-    this.options = options
+    super(options)
     this.counters = counters
-    const { clock } = options
-    this.gate = new LockGate(clock, options.commands)
-    this.busy = new BusyShards(options)
-    this.replies = new ReplyBudget(clock, options.replyBytesMax)
-    this.readSessions = new ReadSessions(options)
-    this.local = new ReplicaCalls(options, this)
-    this.forwarded = new ForwardedCalls(options, this)
   }
 
   /** Runs a command whose keys all live in one shard. */
@@ -187,7 +180,8 @@ export class ShardCalls {
 
   /** Waits for the call's predecessors, then runs it with retries. */
   private async runInOrder(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
-    const { command, call } = located
+    const { shard, command, call } = located
+    const { clock, host } = this.options
     try {
       // A write yields once even without a predecessor, so that calls from the same socket read can join its bundle.
       if (
@@ -208,23 +202,16 @@ export class ShardCalls {
             located.unknown ?? notSent(notReady('the call timed out waiting for earlier calls')),
           )
       }
-      const replica =
-        command.access === 'read' && call.read === 'stale'
-          ? this.options.host.group(located.shard)
-          : undefined
-      if (
-        replica !== undefined &&
-        (this.staleReadsHeld > 0 || this.options.host.prefetcher.isCold(replica, 'read'))
-      ) {
+      const replica = isStaleRead(located) ? host.group(shard) : undefined
+      if (replica !== undefined && (this.staleReadsHeld > 0 || host.prefetcher.isCold(replica, 'read'))) {
         this.staleReadsHeld++
-        const { clock, host } = this.options
         const sinceMs = clock.now()
         const isLoaded = await this.loadRows(replica, located)
-        host.delays.end(located.trace, 'cold_read', located.shard, sinceMs)
+        host.delays.end(located.trace, 'cold_read', shard, sinceMs)
         // A stale read is otherwise served at once, and so in order. It must not overtake one that waits for the disk or a thread.
         if (isLoaded) await ticket?.hold()
         this.staleReadsHeld--
-        if (!isLoaded) return notSent(slowDiskError(located.shard))
+        if (!isLoaded) return notSent(slowDiskError(shard))
       }
       const outcome =
         ticket === null || command.access !== 'read' || call.read === 'stale'
@@ -235,7 +222,7 @@ export class ShardCalls {
         else if (returnsData(located)) call.order!.returnedBytes = bytesOfReply(outcome.result.reply)
       }
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
-      if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(located.shard)
+      if (ticket?.next?.hasWaited === true && outcome.status === 'applied') this.busy.note(shard)
       return outcome
     } catch (error) {
       // Only a bug gets here.
@@ -354,9 +341,7 @@ export class ShardCalls {
     const { clock, host } = this.options
     const { shard, replyBytes, timeoutMs, call } = located
     const isLocal = () =>
-      call.read === 'stale' && isRead(located)
-        ? host.readable(shard) !== null
-        : located.isAtFollower || this.leadsLocally(shard)
+      isStaleRead(located) ? host.readable(shard) !== null : located.isAtFollower || this.leadsLocally(shard)
     if (call.order !== undefined) call.order.reserving++
     const release = await this.replies.reserve(replyBytes, () => !isLocal(), call.trace?.turn)
     if (call.order !== undefined) call.order.reserving--
@@ -459,7 +444,7 @@ export class ShardCalls {
     const { shard, command, args, call } = located
     const { host } = this.options
     if (this.isOutdated(located)) throw new RoundhouseError('DOUBLING', {})
-    const isStale = command.access === 'read' && call.read === 'stale'
+    const isStale = isStaleRead(located)
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
       const { database, order: client, trace } = call
@@ -588,22 +573,14 @@ export class ShardCalls {
   /** Serves a forwarded bundle. Nothing is retried here, because the sending node maintains the order. */
   async serveBundle(call: Call): Promise<CallResult> {
     const shard = call.shard ?? 0
-    const replica = this.options.host.group(shard)
-    if (shard >= this.options.sharding().shardCount || replica?.isLeader !== true)
+    const { host, sharding, commands } = this.options
+    const replica = host.group(shard)
+    if (shard >= sharding().shardCount || replica?.isLeader !== true)
       throw new RoundhouseError('HOP_LIMIT', { shard })
     const bundle = decodeBundle(call).map(each => {
-      const { command, args } = parseSpanningCall(
-        each.command,
-        each.args,
-        this.options.commands,
-        false,
-        each.database,
-      )
-      return locate(
-        { shard, command, args },
-        changedCall(each, { shardEpoch: call.shardEpoch }),
-        this.options,
-      )
+      const { command, args } = parseSpanningCall(each.command, each.args, commands, false, each.database)
+      const inEpoch = changedCall(each, { shardEpoch: call.shardEpoch })
+      return locate({ shard, command, args }, inEpoch, this.options)
     })
     // The writes get one response, so their waits are the same and they share a trace.
     for (const each of bundle) each.trace = call.trace
@@ -628,6 +605,7 @@ export class ShardCalls {
   }
 }
 
+const isStaleRead = ({ command, call }: LocatedCall) => command.access === 'read' && call.read === 'stale'
 const revisionOf = ({ revision }: CallResult) => revision
 
 /** The chain must break before the call yields, because the replica that has rejected it takes the next write at once. */

@@ -106,7 +106,7 @@ const younger = { ...commands.get('SET')!, name: 'SET2', since: supportedLevel }
 /** A node whose replicas and peers respond as the test specifies. */
 class Bench {
   readonly clock = new LeapingClock()
-  readonly leaderWaits = new LeaderWaits(this.clock)
+  readonly leaderWaits = new LeaderWaits({ clock: this.clock })
   /** The calls that local replicas and peers received. */
   readonly here: { readonly shard: number; readonly caller: Write | Read }[] = []
   readonly remote: { readonly address: string; readonly call: Call }[] = []
