@@ -15,9 +15,7 @@ import { noticeCommand, placedCommand, recordedCommand } from './transactions/fi
 
 type Handler = (call: Call) => Promise<CallResult>
 
-export type PeerCommands = ReadonlyMap<string, Handler>
-
-export function peerCommands(router: Router, channels: Channels, archives: Archives): PeerCommands {
+export function peerCommands(router: Router, channels: Channels, archives: Archives) {
   const serveStep: Handler = call => router.held.during(() => router.transactions.steps.serve(call))
   const { finisher } = router.transactions
   return new Map<string, Handler>([

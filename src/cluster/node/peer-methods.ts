@@ -8,7 +8,7 @@
 
 import { topDurationMs, topSorts, topViews } from '../../base/api/top.ts'
 import { invalid } from '../../base/errors.ts'
-import { fits, isCount } from '../../base/lib/shape.ts'
+import { fits, isCount, type Shape } from '../../base/lib/shape.ts'
 import { tryJsonObject } from '../../base/lib/try-json.ts'
 import { isTransfer } from '../../base/transfer/parts.ts'
 import type { ReplicaLag } from '../../core/gossip/member.ts'
@@ -163,15 +163,13 @@ type Empty = Record<never, never>
 
 interface Method<Request, Response> {
   /** A check for each field of the request. Other fields are ignored: a later release may have added them. */
-  readonly fields: { readonly [Field in keyof Request]-?: Check }
+  readonly fields: Shape<Request>
   /** Never set; it only carries the types. */
   readonly types?: { readonly request: Request; readonly response: Response }
 }
 
 /** Without `Response`, the handler returns nothing and the caller receives `{}`. */
-function method<Request, Response = void>(
-  fields: Method<Request, Response>['fields'],
-): Method<Request, Response> {
+function method<Request, Response = void>(fields: Shape<Request>): Method<Request, Response> {
   return { fields }
 }
 

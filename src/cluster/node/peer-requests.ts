@@ -167,10 +167,8 @@ async function join(parts: NodeParts, request: JoinRequest, from: Identity): Pro
       level: levelIn(controller.metadata),
     })
   const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
-  const node = await controller.execute<NodeRecord>('META.JOIN', {
-    ...joiner,
-    ...(machine !== undefined && { machine }),
-  })
+  const withMachine = machine === undefined ? joiner : { ...joiner, machine }
+  const node = await controller.execute<NodeRecord>('META.JOIN', withMachine)
   const nodes = controller.metadata?.nodes.filter(each => each.state !== 'left') ?? []
   return { clusterId: membership.clusterId!, node, nodes }
 }

@@ -1,8 +1,7 @@
 /** Calls, which a node runs or forwards, and the interfaces between nodes. service.ts has the interface for clients. */
 
 import type { Sharding } from '../../base/api/slot.ts'
-import type { Bytes } from '../../base/lib/bytes.ts'
-import { fromUtf8 } from '../../base/lib/bytes.ts'
+import { type Bytes, fromUtf8 } from '../../base/lib/bytes.ts'
 import type { Clock } from '../../base/lib/clock.ts'
 import { extended } from '../../base/lib/extended.ts'
 import type { Command, CommandTable, Reply } from '../../core/commands/command.ts'

@@ -21,7 +21,7 @@ import type { Replica } from '../../shard/replica/replica.ts'
 import type { ArchiveStatus } from '../control/ports.ts'
 import { Component } from '../part.ts'
 import { type Call, type CallResult, executeAt, plainCall, type Session } from '../ports.ts'
-import { requireAddress, requireJoined } from '../require.ts'
+import { presentIds, requireAddress, requireJoined } from '../require.ts'
 import { type ArchiveOptions, confirmMsMax, LocalLogs, shardEpochOf } from './local-logs.ts'
 
 /** The node-to-node command. Its argument is a `NodeRequest` in JSON, and its reply is encoded excerpts. */
@@ -83,11 +83,10 @@ export class Archives extends Component<ArchiveOptions> {
 
   /** Returns at most one excerpt per log, encoded. A log without a reachable leader has none. Throws ARCHIVE_TAKEN. */
   async read(request: ReadLogsRequest): Promise<Bytes> {
-    // Only a writer that has opened the archive may read, and the other nodes rely on this check.
-    if (requireJoined(this.options.metadata()).epoch < request.writer)
-      throw notReady('its cluster metadata does not have this writer yet')
-    this.note(request)
     const metadata = requireJoined(this.options.metadata())
+    // Only a writer that has opened the archive may read, and the other nodes rely on this check.
+    if (metadata.epoch < request.writer) throw notReady('its cluster metadata does not have this writer yet')
+    this.note(request)
     const { doublings = 0, doubling } = metadata
     const behind = doublings - shardEpochOf(request.positions, metadata)
     const byLog = new Map<number, ReadExcerpt>()
@@ -140,7 +139,7 @@ export class Archives extends Component<ArchiveOptions> {
 
   private async readEverywhere(request: ReadLogsRequest, wanted?: readonly number[]) {
     const { metadata, nodeId, isDown, peers, addressOf } = this.options
-    const members = requireJoined(metadata()).nodes.filter(({ state }) => state !== 'left')
+    const members = presentIds(requireJoined(metadata()))
     const bytesMax = request.error === '' ? Math.ceil(responseBytes / members.length) : 0
     const args = [fromUtf8(JSON.stringify({ ...request, bytesMax, wanted }))]
     const call = { ...plainCall(readLogsCommand, args, peerMsMax), forward: false, hops: 1 }
@@ -155,7 +154,7 @@ export class Archives extends Component<ArchiveOptions> {
         return []
       }
     }
-    return (await Promise.all(members.map(member => readAt(member.nodeId)))).flat()
+    return (await Promise.all(members.map(readAt))).flat()
   }
 
   /** Serves `readLogsCommand`. */
@@ -237,10 +236,8 @@ export class Archives extends Component<ArchiveOptions> {
     const { metadata, clock, timeMs } = this.options
     return (metadata()?.archives ?? []).map(({ id, location, coverage }) => {
       const { throughMs, error, firstSeenMs } = this.reportOf(id)
-      const lagMs = Math.max(
-        0,
-        Math.round(throughMs === 0 ? clock.now() - firstSeenMs : timeMs() - throughMs),
-      )
+      const behindMs = throughMs === 0 ? clock.now() - firstSeenMs : timeMs() - throughMs
+      const lagMs = Math.max(0, Math.round(behindMs))
       return { id, location, throughMs: throughMs || null, lagMs, state: coverage ?? 'starting', error }
     })
   }

@@ -169,14 +169,11 @@ export class LocalLogs extends Component<ArchiveOptions> {
 
   /** Returns null if the entry was freed or is damaged. */
   private entryAt({ id, raft, isInstalling, halted }: Replica, index: number): Entry | null {
+    const { journal } = this.options
     if (isInstalling || halted !== null || index < raft.firstIndex) return null
-    if (
-      this.options.journal.term(id, index - 1) === undefined ||
-      this.options.journal.term(id, index) === undefined
-    )
-      return null
+    if (journal.term(id, index - 1) === undefined || journal.term(id, index) === undefined) return null
     try {
-      return this.options.journal.entries(id, index, index + 1, 0)[0]!
+      return journal.entries(id, index, index + 1, 0)[0]!
     } catch (error) {
       if (isError(error, 'CORRUPT')) return null
       throw error

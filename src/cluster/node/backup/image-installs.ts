@@ -112,7 +112,7 @@ export class ImageInstalls extends Component<NodeContext> implements ImageServic
     if (ready.includes(replica.id) && isQuorum(confState.voters) && isQuorum(confState.votersOutgoing))
       return true
     const errors = results.flatMap(result => (result.status === 'rejected' ? [result.reason as Error] : []))
-    const lasting = errors.find(error => hasCode(error, 'NO_SPACE') || hasCode(error, 'CORRUPT'))
+    const lasting = errors.find(error => hasCode(error, 'NO_SPACE', 'CORRUPT'))
     throw lasting ?? errors[0] ?? new RoundhouseError('NO_LEADER', { shard: replica.group })
   }
 

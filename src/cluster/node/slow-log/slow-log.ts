@@ -5,10 +5,11 @@
  */
 import { partsOf } from '../../../base/api/slow-calls.ts'
 import { hasCode } from '../../../base/errors.ts'
-import type { Clock } from '../../../base/lib/clock.ts'
 import { type Outcome, withReport } from '../../../core/commands/machine/call-codec.ts'
-import { type Delays, floorMsMax, spanOf } from '../../shard/loop/delays.ts'
+import { type Delays, floorMsMax, type Span, spanOf } from '../../shard/loop/delays.ts'
+import { Component } from '../part.ts'
 import type { Call } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { replyBytes } from '../top/reply-bytes.ts'
 import type { Sampler, StreamUse } from '../top/sampler.ts'
 import { causeFacts } from './causes.ts'
@@ -32,14 +33,11 @@ const floorShare = 1 / 5
 /** A leader reports the cost of a forwarded call from this amount on, and always while `top` runs. */
 const reportedUsMin = 500
 
-export interface SlowLogOptions {
-  readonly nodeId: string
-  readonly clock: Clock
+export interface SlowLogOptions extends Pick<NodeContext, 'nodeId' | 'clock' | 'hasQuorum'> {
   readonly delays: Delays
   readonly sampler: Sampler
   /** 0 disables the log. */
   readonly thresholdMs?: number | undefined
-  readonly hasQuorum: (shard: number) => boolean
   /** Shares the span of a pause that has just ended, if no tick has noticed it yet. */
   readonly notePause: () => void
 }
@@ -73,22 +71,20 @@ export interface Spike {
   durationMs: number
 }
 
-export class SlowLog {
+export class SlowLog extends Component<SlowLogOptions> {
   /** Oldest first. */
   entries: SlowEntry[] = []
   spikes: Spike[] = []
   /** The slowest spike since the last reset, even if it has left `spikes`. */
   slowestMs = 0
-  readonly sampler: Sampler
-  private readonly options: SlowLogOptions
+  readonly sampler = this.options.sampler
   private limitUs = 0
   private lengthMax: number = slowLogLimits.entries
   private nextId = 0
 
   constructor(options: SlowLogOptions) {
+    super(options)
     const { thresholdMs = slowLogLimits.thresholdMs } = options
-    this.options = options
-    this.sampler = options.sampler
     this.thresholdUs = thresholdMs === 0 ? -1 : thresholdMs * 1_000
   }
 
@@ -220,8 +216,7 @@ export class SlowLog {
     notePause()
     const shared = [null, ...shards].flatMap(shard => delays.since(shard, fromMs))
     if (shared.length > spansMax) {
-      const lengthOf = (span: (typeof shared)[number]) =>
-        Math.min(span.toMs, toMs) - Math.max(span.fromMs, fromMs)
+      const lengthOf = (span: Span) => Math.min(span.toMs, toMs) - Math.max(span.fromMs, fromMs)
       shared.sort((a, b) => lengthOf(b) - lengthOf(a)).length = spansMax
     }
     return { fromMs, toMs, own: spans, shared }

@@ -1,19 +1,17 @@
 /** Finds what a call has used. Only an argument that is certainly a name becomes a label, because any other may be a secret. */
 import { shardOfKey } from '../../../base/api/databases.ts'
 import { isBlockingPop, parseBlockingPop } from '../../../base/api/pubsub/blocking-pops.ts'
-import type { Sharding } from '../../../base/api/slot.ts'
 import { type Bytes, toLatin1 } from '../../../base/lib/bytes.ts'
-import type { Random } from '../../../base/lib/prng.ts'
+import { sum } from '../../../base/lib/lists.ts'
 import type { Command } from '../../../core/commands/command.ts'
 import type { Operation } from '../../../core/commands/machine/envelope.ts'
 import { keysOf } from '../../../core/commands/shared/scatter.ts'
 import { commands } from '../../../core/commands/table.ts'
+import type { NodeContext } from '../routing/context.ts'
 import { named, streamSubject } from '../slow-log/subject.ts'
 import type { Access, Label, SampledCall } from './ports.ts'
 
-export interface AccessContext {
-  readonly random: Random
-  readonly sharding: () => Sharding
+export interface AccessContext extends Pick<NodeContext, 'random' | 'sharding'> {
   readonly streamName: (id: number) => string | undefined
 }
 
@@ -36,8 +34,7 @@ export function accessesOf(
   visited: readonly number[],
 ): Accesses {
   const statements = statementsOf(call)
-  let count = 0
-  for (const { keys } of statements) count += keys.length
+  const count = sum(statements.map(({ keys }) => keys.length))
   if (count === 0) return { accesses: withoutKeys(call, visited), accessWeight: 1 }
   const step = Math.max(1, count / accessesMax)
   const accesses: Access[] = []

@@ -1,5 +1,6 @@
 import type { TopSort, TopView } from '../../../base/api/top.ts'
 import type { Subject } from '../slow-log/ports.ts'
+import type { Trace } from '../slow-log/trace.ts'
 
 export interface TopQuery {
   readonly by: TopView
@@ -61,13 +62,7 @@ export interface Access {
   readonly isWrite: boolean
 }
 
-export interface Origin {
-  /** The client's address and port. */
-  readonly client: string
-  readonly user: string | null
-  /** The name that the client has given itself, with one character per byte, or ''. */
-  readonly clientName: string
-}
+export type Origin = Pick<Trace, 'client' | 'user' | 'clientName'>
 
 export interface SampledCall {
   readonly origin: Origin

@@ -29,16 +29,12 @@ const adjustmentCalls = 256
 
 const timeUsOf = (trace: Trace) => Math.max(callUsMin, trace.takeCostUs())
 
-export interface SamplerOptions extends AccessContext {
-  readonly clock: Clock
-}
-
 export interface StreamUse {
   readonly partition: number | null
   readonly bytes: number
 }
 
-export class Sampler extends Component<SamplerOptions> {
+export class Sampler extends Component<AccessContext & { readonly clock: Clock }> {
   /** Callers test this first, so that a call costs nothing more without a viewer. */
   isActive = false
   private readonly running = new Map<string, { readonly tally: Tally; readonly sample: Promise<Sample> }>()

@@ -29,11 +29,7 @@ export class Tally {
     const whole = rowOf(callLabel(by, call), call, accesses)
     addCounts(this.total, whole)
     if (by === 'client' || by === 'command') this.rows.add(whole)
-    else if (accesses.length > 1 || call.accessWeight > 1) this.addEach(call, accesses)
-    else {
-      const label = accessLabel(by, accesses[0]!)
-      if (label !== null) this.rows.add(rowOf(label, call, accesses))
-    }
+    else this.addEach(call, accesses)
   }
 
   sample(elapsedMs: number): Sample {
@@ -70,16 +66,13 @@ export class Tally {
 
 /** The bytes and the time of a call are divided evenly among its accesses. */
 function rowOf(label: Label, call: SampledCall, accesses: readonly Access[], factor = 1): Row {
-  let { shard, isWrite } = accesses[0]!
-  for (const access of accesses) {
-    isWrite ||= access.isWrite
-    if (access.shard !== shard) shard = null
-  }
+  const { shard } = accesses[0]!
+  const isWrite = accesses.some(each => each.isWrite)
   const calls = call.weight * factor
   const part = (call.weight * accesses.length) / call.accesses.length
   return {
     label,
-    shard,
+    shard: accesses.every(each => each.shard === shard) ? shard : null,
     reads: isWrite ? 0 : calls,
     writes: isWrite ? calls : 0,
     bytes: part * call.bytes,
